@@ -14,6 +14,7 @@ from typing import IO, Any
 from swarm_agent.system.waiting import defer_cancellation, wait_for_exit, wait_until_ready
 
 CHUNK = 64 * 1024
+MAX_ERROR_LINE = CHUNK  # ``on_error`` gets no more of a line; a user's command may never end it
 DIES_WITH_AGENT = ("setpriv", "--pdeathsig", "KILL")
 """Prefix for a program that must also end if the agent is killed."""
 
@@ -47,7 +48,7 @@ async def run_program(
     process: subprocess.Popen[Any] = subprocess.Popen(argv, bufsize=0, start_new_session=True, **options)  # noqa: ASYNC220
     with process:
         output = asyncio.create_task(_read(process.stdout, on_line))
-        errors = asyncio.create_task(_read(process.stderr, on_error))
+        errors = asyncio.create_task(_read(process.stderr, on_error, MAX_ERROR_LINE))
         pipes = output, errors, asyncio.create_task(_write_and_close(process.stdin, request or b""))
         try:
             if on_start is not None:
@@ -77,7 +78,7 @@ async def _write_and_close(pipe: IO[bytes] | None, data: bytes) -> None:
             rest = rest[os.write(pipe.fileno(), rest) :]
 
 
-async def _read(pipe: IO[bytes] | None, on_line: OnLine | None) -> bytes:
+async def _read(pipe: IO[bytes] | None, on_line: OnLine | None, max_line: int | None = None) -> bytes:
     kept = bytearray()
     while pipe is not None:
         await wait_until_ready(pipe.fileno())
@@ -86,7 +87,8 @@ async def _read(pipe: IO[bytes] | None, on_line: OnLine | None) -> bytes:
         if on_line is not None:
             *lines, kept = (kept if data else kept + b"\n").replace(b"\r", b"\n").split(b"\n")
             for line in filter(None, lines):
-                on_line(line.decode(errors="replace"))
+                on_line(line[:max_line].decode(errors="replace"))
+            kept = kept[:max_line]
         if not data:
             break
     return bytes(kept)

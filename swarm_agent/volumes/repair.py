@@ -15,6 +15,7 @@ import json
 import shutil
 from collections.abc import Collection, Iterator
 from pathlib import Path
+from subprocess import DEVNULL
 
 from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes import damage, files, pack_headers
@@ -67,7 +68,9 @@ async def _find_damaged_packs(repository: ResticRepository, *, read_data: bool) 
         packs.update(filter(None, [damage.find_damaged_pack(line)]))
 
     with contextlib.suppress(RepositoryDamaged):
-        await repository.execute("check", *FROM_STORAGE, *["--read-data"] * read_data, watch=note)
+        await repository.execute(
+            "check", *FROM_STORAGE, *["--read-data"] * read_data, watch=note, stdout=DEVNULL
+        )
     unread = damage.list_unread_packs(repository.errors)
     if read_data and (not has_index or any(not any(p.startswith(u) for p in packs) for u in unread)):
         raise VolumeError(
@@ -84,10 +87,13 @@ async def _salvage(repository: ResticRepository, packs: Collection[str], scratch
     ordered = sorted(packs)
     for start in range(0, len(ordered), PACKS_AT_ONCE):
         batch = ordered[start : start + PACKS_AT_ONCE]
-        await repository.execute("repair", "packs", "--no-cache", *batch, cwd=scratch, watch=reject_retry)
+        await repository.execute(
+            "repair", "packs", "--no-cache", *batch, cwd=scratch, watch=reject_retry, stdout=DEVNULL
+        )
         for pack in batch:
             (scratch / f"pack-{pack}").unlink(missing_ok=True)
-    await repository.execute("repair", "index", "--no-cache")  # last: it drops a truncated pack as a whole
+    # This comes last, because it drops a truncated pack as a whole.
+    await repository.execute("repair", "index", "--no-cache", stdout=DEVNULL)
 
 
 async def _reindex(repository: ResticRepository, packs: set[str] | None, cache: Path, *, whole: bool) -> None:
@@ -96,8 +102,9 @@ async def _reindex(repository: ResticRepository, packs: set[str] | None, cache: 
         await _cache_headers(repository, packs, cache)
     rebuild = ("rebuild-index", f"--cache-dir={cache.parent}")
     if packs is None or (packs and whole):
-        await repository.execute(*rebuild, "--read-all-packs")
-    await repository.execute(*rebuild)  # it also adds a pack whose header could not be read just now
+        await repository.execute(*rebuild, "--read-all-packs", stdout=DEVNULL)
+    # This also adds a pack whose header could not be read just now.
+    await repository.execute(*rebuild, stdout=DEVNULL)
     if unread := damage.list_unread_packs(repository.errors):
         raise VolumeError(f"pack {min(unread)} could not be read{repository.format_last_errors()}")
 

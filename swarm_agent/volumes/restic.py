@@ -12,6 +12,7 @@ import json
 import os
 import re
 import shutil
+import subprocess
 import tempfile
 import time
 from collections import deque
@@ -401,7 +402,7 @@ class ResticRepository:
         sparse = ["--sparse"] if "--sparse" in await self._run("restore", "--help") else []
         scratch = Path(tempfile.mkdtemp(dir=target))
         options = [*sparse, *[f"--exclude=/{DUMP}"] * has_dump, f"--target={scratch}"]
-        await self._run("restore", "--no-lock", "--verify", *options, snapshot)
+        await self._run("restore", "--no-lock", "--verify", *options, snapshot, stdout=subprocess.DEVNULL)
         await defer_cancellation(asyncio.to_thread(_unwrap, scratch, target))
 
     async def read_dump(self, snapshot: str, output: int) -> None:
@@ -566,8 +567,9 @@ def _unwrap(scratch: Path, target: Path) -> None:
         raise VolumeError("the snapshot is not a backup of a volume: it must contain exactly one directory")
     root = entries[0]
     status = root.stat()
-    for entry in root.iterdir():
-        entry.rename(target / entry.name)
+    with os.scandir(root) as children:  # one at a time, because there may be millions
+        for child in children:
+            Path(child.path).rename(target / child.name)
     os.chown(target, status.st_uid, status.st_gid)
     shutil.copystat(root, target)
     root.rmdir()

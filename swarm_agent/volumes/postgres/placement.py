@@ -12,7 +12,7 @@ import os
 import re
 import stat
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -80,14 +80,19 @@ async def _read_image(
 
 def find_databases(root: Path) -> dict[PurePosixPath, str]:
     """Return the major version of each data directory, by its path below ``root``."""
-    found = {}
-    for folder, folders, names in os.walk(root):
-        path = PurePosixPath(folder).relative_to(root)
-        if "PG_VERSION" in names and (version := _read_version(Path(folder))):
-            found[path] = version
-        if len(path.parts) >= MAX_DEPTH:
-            folders.clear()
-    return found
+    return dict(_search(root, root))
+
+
+def _search(root: Path, folder: Path) -> Iterator[tuple[PurePosixPath, str]]:
+    """Unlike ``os.walk``, this does not hold the names of a directory's files in memory."""
+    path = PurePosixPath(folder).relative_to(root)
+    if version := _read_version(folder):
+        yield path, version
+    if len(path.parts) < MAX_DEPTH:
+        with contextlib.suppress(OSError), os.scandir(folder) as entries:  # a running task may remove it
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    yield from _search(root, Path(entry.path))
 
 
 def _read_version(folder: Path) -> str:

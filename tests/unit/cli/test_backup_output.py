@@ -73,3 +73,14 @@ def test_list_marks_the_default_and_other_swarms(monkeypatch, capsys):
     )
     ends = [line.split()[-2:] for line in capsys.readouterr().out.splitlines()]
     assert ends == [["HOST", "NOTE"], ["web", "-"], ["web", "default"], ["web", "other-swarm"]]
+
+
+def test_backup_warns_that_it_has_shrunk(monkeypatch, capsys):
+    last = {"ID": "2", "Size": 20, "ShrunkFrom": "1", "FormerSize": 5 << 19}
+    finished = Namespace(volumes={"db": {"Name": "db", "LastBackup": last, "Warnings": []}}, results={})
+    run_operation = mock.Mock(return_value=finished)
+    monkeypatch.setattr(volume_backups, "run_operation", run_operation)
+    volume_backups.back_up("", Namespace(volume="db", new_repository=False, accept_size=False))
+    assert "backup 2 has only 20 B, after 2.5 MiB in backup 1" in capsys.readouterr().err
+    volume_backups.back_up("", Namespace(volume="db", new_repository=False, accept_size=True))
+    assert run_operation.call_args.args[-1] == {"AcceptSize": True}

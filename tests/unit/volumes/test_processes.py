@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.system import syscalls
+from swarm_agent.system.programs import MAX_ERROR_LINE
 from swarm_agent.volumes.processes import VolumeError, lock, run
 
 
@@ -20,6 +21,13 @@ def test_missing_tool_names_the_remedy(monkeypatch, tmp_path):
 def test_error_keeps_the_first_and_last_lines():
     with pytest.raises(VolumeError, match=r"^sh failed with exit code 3: 1; 2; 3; 998; 999; 1000$"):
         asyncio.run(run(["sh", "-c", "seq 1000 >&2; exit 3"]))
+
+
+def test_endless_error_line_is_not_kept():
+    lines = []
+    script = "head -c 1000000 /dev/zero >&2; printf '\\nlast' >&2"
+    asyncio.run(run(["sh", "-c", script], on_error=lines.append))
+    assert list(map(len, lines)) == [MAX_ERROR_LINE, 4]
 
 
 def test_cancellation_ends_the_program():

@@ -209,3 +209,17 @@ def test_database_that_may_lose_its_volume_is_reported_every_time(shop, text, wa
             assert ("add swarm-agent.volume-affinity: require" in output) == warns
 
     shop(story)
+
+
+def test_pipe_without_pipefail_is_reported_once(shop):  # noqa: F811
+    settings = {"repository": "/b", "secret": "restic", "command": "sh -c 'dump | gzip'"}
+    labels = {f"swarm-agent.volume.backup.{key}": value for key, value in settings.items()}
+    service = {"image": "a", "volumes": ["data:/data"], "deploy": {"labels": labels}}
+
+    async def story(s):
+        await s.home.ask("POST", "/secrets/create", {"Name": "restic", "Data": "eA=="})
+        s.write("compose.yaml", json.dumps({"services": {"db": service}, "volumes": {"data": {}}}))
+        for words in (("plan", "shop"), ("deploy", "shop", "-d"), ("deploy", "shop", "-d")):
+            assert (await s.ctl(*words)).count("has a pipe without pipefail") == 1
+
+    shop(story)

@@ -465,7 +465,8 @@ class ResticRepository:
     async def _run_once(
         self, *argv: str, password: str = "", watch: Callable[[str], None] | None = None, **options: Any
     ) -> str:
-        if self._read_only:
+        is_elsewhere = len(argv) > 1 and argv[1].startswith("--repo=")  # a verification's local copy
+        if self._read_only and not is_elsewhere:
             if argv[0] not in _READING and argv[:2] != ("key", "list"):
                 raise VolumeError(
                     f"repository {self.location} is read-only here: restic {argv[0]} is refused"

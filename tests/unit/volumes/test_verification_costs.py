@@ -59,7 +59,7 @@ def test_verification_downloads_no_data_of_other_backups(node):
     others = list_packs(node)
     (node.data / "rows").write_text("2")
     node.run("backup")
-    assert others.isdisjoint(key for _, key in record_requests(node, "verify"))
+    assert others.isdisjoint(key for _, key in record_requests(node, "verify", read_only=True))
 
 
 def test_downloaded_data_is_deleted_during_the_verification(node, monkeypatch):
@@ -95,7 +95,7 @@ def test_pack_is_not_deleted_before_restic_has_finished_it(tmp_path):
     for name, mode in modes.items():
         (tmp_path / "data/aa" / name).touch(mode)
     asyncio.run(verification._discard_packs(tmp_path))
-    assert sorted(os.listdir(tmp_path / "data/aa")) == list(modes)[1:]
+    assert sorted(path.name for path in tmp_path.glob("data/aa/*")) == list(modes)[1:]
 
 
 def test_verification_is_refused_on_a_full_disk(node, monkeypatch):

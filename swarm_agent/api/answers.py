@@ -271,6 +271,22 @@ class DriftedView(ApiAnswer, frozen=True, kw_only=True):
     changes: Maybe[list[FieldChange]] = UNSET
 
 
+class DataStoreView(ApiAnswer, frozen=True, kw_only=True):
+    """Data that a stack writes. It has the ``Method`` of its backups, is ``Excluded``, or has a ``Problem``.
+
+    ``Kind``: volume, data folder, image volume, anonymous volume or host path. ``Volume``: its name in the
+    routes of volumes, if it has one.
+    """
+
+    kind: str
+    name: str
+    volume: str
+    services: list[str]
+    method: str
+    problem: str
+    excluded: bool
+
+
 class StackView(ApiAnswer, frozen=True, kw_only=True):
     name: str
     services: list[ProgressView]
@@ -280,6 +296,7 @@ class StackView(ApiAnswer, frozen=True, kw_only=True):
     deployments: list[DeploymentView]
     urls: dict[str, list[str]] = msgspec.field(name="URLs")
     drift: list[DriftedView]
+    backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
     outcome: Maybe[OutcomeView] = UNSET
 
 
@@ -302,6 +319,7 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     changes: list[StackChangeView]
     warnings: list[str]
     deployment: int
+    backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
     to: Maybe[int] = UNSET
     change: Maybe[str] = UNSET  # for the query that gets its outcome
     fingerprint: Maybe[str] = UNSET  # only in the plan of a rollback

@@ -25,7 +25,7 @@ from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.volumes import list_volume_keys
 from swarm_agent.recommended import choice, table
 from swarm_agent.recommended.digests import get_image
-from swarm_agent.recommended.image_volumes import get_deployed_image
+from swarm_agent.recommended.image_volumes import get_deployed_image, keep_volumes
 from swarm_agent.recommended.table import ServiceFacts
 from swarm_agent.store import View
 
@@ -64,14 +64,22 @@ def find_stored(view: View, spec: ServiceSpec) -> ServiceSpec | None:
 async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
     """Return the stack with the defaults that the labels of its services select."""
     stack = command.spec
-    specs = [spec for spec in stack.services if _needs_image(spec, find_stored(backend.store, spec))]
+    # Only a named volume can be backed up, so backups keep the volumes of images whatever the defaults.
+    backed_up = {spec.name for spec in stack.services if stack.backup and not defaults.is_job(spec)}
+    specs = [
+        s for s in stack.services if s.name in backed_up or _needs_image(s, find_stored(backend.store, s))
+    ]
     facts = await gather_facts(backend, specs, command.registry_auth, command.name, is_plan=command.dry_run)
     services = []
     for spec in stack.services:
         with name_errors("service", spec):
             own = facts.get(spec.name) or ServiceFacts(find_stored(backend.store, spec))
             needs_defaults = DEFAULTS in spec.labels or spec.name in facts
-            services.append(fill_service(backend.store, spec, own) if needs_defaults else spec)
+            filled = fill_service(backend.store, spec, own) if needs_defaults else spec
+            if spec.name in backed_up and not choice.is_recommended(spec):
+                filled = keep_volumes(filled, own)
+                check_inheritance(backend.store, filled)
+            services.append(filled)
     return replace(stack, services=tuple(services))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Mapping
 from typing import Literal
 
 import msgspec
@@ -10,10 +11,14 @@ from msgspec.structs import replace
 
 from swarm_agent.api.answers import ApiAnswer
 from swarm_agent.api.views import time_text
+from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.volumes import claims, lookups, managed, verification
+from swarm_agent.control.volumes.stores import coverage
 from swarm_agent.objects.backup_credentials import locate_repository
+from swarm_agent.objects.image_facts import ImageFacts
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import VolumeClaim
 from swarm_agent.objects.stored.volume_records import (
@@ -25,7 +30,7 @@ from swarm_agent.objects.stored.volume_records import (
 )
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.objects.volumes import is_shared, list_mounts
-from swarm_agent.store import Store
+from swarm_agent.store import Store, View
 
 CopyState = Literal["current", "previous", "unused", "shared"]
 
@@ -372,3 +377,25 @@ def _list_running(store: Store) -> defaultdict[tuple[str, str], set[str]]:
             for name in claims.get_mounts(store, task) if task.ready or task.preset else ():
                 found[name, task.node_id].add(task.service_name)
     return found
+
+
+def describe_stores(view: View, stack: str, images: Mapping[str, ImageFacts] | None = None) -> list[Json]:
+    """Return ``answers.DataStoreView``s; none unless the swarm or the stack uses backups."""
+    found: dict[coverage.DataStore, list[str]] = {}
+    for service in sorted(history.list_services(view, stack), key=lambda one: one.spec.name or ""):
+        for store in coverage.list_stores(view, service, images):
+            found.setdefault(store, []).append(service.spec.name or "")
+    if not (any(store.volume and store.method for store in found) or coverage.uses_backups(view)):
+        return []
+    return [
+        {
+            "Kind": store.kind,
+            "Name": store.name,
+            "Volume": store.volume,
+            "Services": services,
+            "Method": store.method,
+            "Problem": store.problem,
+            "Excluded": store.is_excluded,
+        }
+        for store, services in sorted(found.items(), key=lambda item: item[0].name)
+    ]

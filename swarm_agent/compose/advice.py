@@ -120,7 +120,7 @@ def _has_placement(spec: ServiceSpec) -> bool:
 
 def _note_anonymous_volumes(given: ComposeFields, key: str, spec: ServiceSpec) -> None:
     """Note only new ones, because the plan of an update names the others."""
-    if given.reading.is_recommended:
+    if given.reading.is_recommended or given.reading.has_backups:
         return
     deployed = given.reading.sources.deployed.get(spec.name or "")
     mounts = (deployed and defaults.container(deployed.task_template).mounts) or ()

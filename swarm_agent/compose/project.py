@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
+from swarm_agent.compose import backups
 from swarm_agent.compose.budget import MAX_DEPTH, MAX_INCLUDES, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.interpolation import interpolate
@@ -209,6 +210,10 @@ class _Loader:
         """Add what is included. The including file overrides it, and so does an earlier include."""
         self._reading.input.charge_copy(item.place, _count_entries(tree))
         out = dict(tree.mapping)
+        if backup := included.mapping.get(backups.KEY):
+            self._reading.warn(
+                backup.place, backups.KEY, "has no effect in an included file: move it to the main file"
+            )
         for section in SECTIONS:
             theirs = included.mapping.get(section)
             if theirs is None or not theirs.mapping:

@@ -6,7 +6,7 @@ import re
 
 import msgspec
 
-from swarm_agent.compose import resources, services, stack_defaults
+from swarm_agent.compose import backups, resources, services, stack_defaults
 from swarm_agent.compose.advice import add_advice, condense_warnings
 from swarm_agent.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
@@ -157,6 +157,9 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     specs = apply_relations(entries | jobs, specs)
     specs = apply_conventions(entries | jobs, specs)
     specs = stack_defaults.record_choice(entries | jobs, specs, chosen)
+    backup = backups.read_backup(project, names)
+    reading.has_backups = backup is not None
+    specs = backups.complete_labels(specs, backup)
     add_advice(entries | jobs, specs)
     resources.volumes(names)
     spec = StackSpec(
@@ -164,9 +167,11 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         networks=stack_defaults.make_attachable(reading, name, resources.networks(names, used)),
         secrets=resources.secrets(names, find_build_only_secrets(entries | jobs, builds)),
         configs=resources.configs(names),
+        backup=backup,
     )
     project.finish()
     fields = {f"network {names.scoped(DEFAULT_NETWORK)}": project.nothing("services")}
+    fields[backups.KEY] = project.nothing(backups.KEY)
     fields |= {f"service {names.scoped(key)}": entry for key, entry in (entries | jobs).items()}
     for kind in ("network", "secret", "config"):
         fields |= {f"{kind} {one.name}": one.fields for one in names.declared[f"{kind}s"].values()}

@@ -3,7 +3,7 @@
 The job has the service's task template, without whatever would attract traffic or restart the command.
 The first rule that applies chooses its node:
 
-1. A managed volume is used on its owner. It is mounted read-only while a service may write to it.
+1. A managed volume is used on its owner. If it allows one writer, it is read-only while that may run.
 2. The slot has a claim: the task runs where that copy is.
 3. The service has local volumes or host paths: the task runs where the slot runs, or ran last.
 4. The scheduler chooses among the nodes that have its volumes, and prefers those that run the service.
@@ -37,6 +37,7 @@ KEPT_LABELS = (
     SOCKET_LABEL,
     host_paths.CREATE,
     host_paths.REQUIRE,
+    host_paths.BACKUP,
     host_paths.DEVICES,
     PRIVILEGED,
     PID,
@@ -56,7 +57,7 @@ def derive_job(view: View, source: Service, command: CreateOneOff, id_: str) -> 
     mounts = claims.get_mounts(view, slot)
     volumes = _list_managed(view, slot)
     node_id = volumes[0].owner if volumes else _find_node(view, source, slot)
-    written = {volume.id for volume in volumes if not mounts[volume.id].read_only}
+    written = {v.id for v in volumes if not mounts[v.id].read_only and managed.is_exclusive(view, v.id)}
     busy = {name for name in written if _has_writer(view, name)}
     template = source.spec.task_template
     container = _expand(view, defaults.container(template), replace(slot, node_id=node_id))

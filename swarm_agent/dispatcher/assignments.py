@@ -12,6 +12,7 @@ from swarm_agent.control.service_logins import get_service_login
 from swarm_agent.control.volumes import managed
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import readiness
+from swarm_agent.objects.labels.backup_scope import is_path_volume
 from swarm_agent.objects.labels.options import KEEP_IMAGES, options, swarm_label
 from swarm_agent.objects.registries import login_for
 from swarm_agent.objects.spec import defaults
@@ -154,6 +155,7 @@ def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:
         volume.id
         for volume in managed.list_mounted(store, task)
         if volume.owner == task.node_id
+        and not is_path_volume(volume.id)
         and not managed.is_unplaced(store, volume)
         and (
             volume.replicated

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import posixpath
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
@@ -28,7 +29,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.gotemplate import TemplateError
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec import defaults, templates
-from swarm_agent.objects.spec.specs import ContainerSpec, VolumeOptions
+from swarm_agent.objects.spec.specs import ContainerSpec, Mount, VolumeOptions
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import (
     ManagedVolume,
@@ -37,6 +38,7 @@ from swarm_agent.objects.stored.volume_records import (
     VolumeOperation,
 )
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.objects.volumes import is_within
 from swarm_agent.rpc.messages import VolumeSteps
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
 
@@ -100,6 +102,7 @@ def _build_step(
         id=operations.make_step_id(volume, operation),
         action=name,
         volume=volume.id,
+        host_path=managed.find_host_path(store, volume.id),
         epoch=volume.epoch,
         operation=operation.kind,
         operation_id=operation.id,
@@ -158,22 +161,35 @@ def _is_new_node(store: Store, volume: ManagedVolume, operation: VolumeOperation
 
 def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
     node = store.nodes.get(node_id)
-    for user in managed.list_writers(store, step.volume) or managed.list_writers(store, step.backup_of):
+    name = step.volume if managed.list_writers(store, step.volume) else step.backup_of
+    found = managed.find_backup_writer(store, name)
+    for user in [found[0]] if found else managed.list_writers(store, name):
         image = defaults.container(user.service.spec.task_template).image or ""
         logins = assignments.assignment(store, sketch_task(user.service, user.slot)).logins
         if node is not None and node.feature_level >= features.LEVEL_11:
-            step = replace(step, writer=_describe_writer(user, node))
+            step = replace(
+                step, writer=_describe_writer(user, node, name, managed.find_host_path(store, name))
+            )
         return replace(step, image=image, logins=logins.get(image, ()))
     return step
 
 
-def _describe_writer(user: managed.VolumeUser, node: Node) -> ContainerSpec | None:
+def _mount_as_volume(mount: Mount, name: str, path: str) -> Mount:
+    """Describe the mount of a backed-up host path, or of a part of it, like that of a volume."""
+    source = posixpath.normpath(mount.source or ".")
+    if not path or (mount.type or "bind") != "bind" or not is_within(source, path):
+        return mount
+    options = VolumeOptions(subpath=source.removeprefix(path).lstrip("/") or None)
+    return replace(mount, type="volume", source=name, bind_options=None, volume_options=options)
+
+
+def _describe_writer(user: managed.VolumeUser, node: Node, name: str, path: str) -> ContainerSpec | None:
     """Other variables may be passwords, and the node of a test restore need not run the service."""
     spec = defaults.container(user.service.spec.task_template)
     env = tuple(line for line in spec.env or () if line.partition("=")[0] in LAYOUT_VARIABLES)
     mounts = tuple(
         replace(m, volume_options=m.volume_options and VolumeOptions(subpath=m.volume_options.subpath))
-        for m in spec.mounts or ()
+        for m in (_mount_as_volume(mount, name, path) for mount in spec.mounts or ())
     )
     spec = ContainerSpec(
         command=spec.command, args=spec.args, dir=spec.dir, user=spec.user, env=env, mounts=mounts

@@ -22,25 +22,30 @@ from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.diagnostics.node_reports import NodeReports
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import lost_node, same_for_tasks
+from swarm_agent.control.volumes.stores import coverage
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.examiner import Examiner
 from swarm_agent.objects import features
+from swarm_agent.objects.data_surveys import DataQuery
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.findings import SEVERITIES, FindingSet
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.labels.http_routes import ANY_HOST
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.samples import NodeSample
+from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import Cluster, Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.objects.volumes import list_mounts
+from swarm_agent.objects.volumes import uses_volumes
 from swarm_agent.rpc.messages import COMPARE_ONLY, UsageQuery
 from swarm_agent.store import Change, Store
 from swarm_agent.system import ticks
 from swarm_agent.system.supervision import Supervisor
 
 DOCTOR = "findings"  # the name of this feature
+IMAGES_S = 300.0  # between the queries for the services' images
 TICK_S = 5.0
 RECHECK_S = 10.0  # for usage samples, and for services that depend on the time
 NODES_S = 30.0  # for certificates; also between two comparisons of the nodes' state with the leader's
@@ -106,6 +111,8 @@ class Doctor:
         self._dirty: set[str] = set()  # ids of services
         self._all_dirty = self._store_changed = self._objects_due = self._uncompared = True
         self._volumes_changed = False
+        self._images: dict[str, ImageFacts] = {}  # of the services, while the swarm uses backups
+        self._images_at = -math.inf
         self._timed: set[str] = set()  # services to evaluate every ``RECHECK_S``
         self._rechecked_at = self._nodes_at = -math.inf
         self._unreported: tuple[str, ...] = ()
@@ -124,6 +131,24 @@ class Doctor:
             await asyncio.sleep(ticks.compute_delay(TICK_S))
             self._compare_nodes()
             await self._update()
+            if self._clock() - self._images_at >= IMAGES_S:
+                await self._read_images()
+
+    async def _read_images(self) -> None:
+        """Ask the nodes for the services' images, whose own volumes may have data without a backup."""
+        store = self._store
+        if store.feature_level < features.LEVEL_11 or not coverage.uses_backups(store):
+            return
+        self._images_at = self._clock()
+        names = {defaults.container(one.spec.task_template).image or "" for one in store.services.all()} - {
+            ""
+        }
+        reports = await self._dispatcher.data.survey(DataQuery(images=tuple(sorted(names)))) if names else {}
+        found = {name: facts for name, facts in self._images.items() if name in names}  # a node may be down
+        for node_id in sorted(reports):
+            found |= {name: facts for name, facts in reports[node_id].images.items() if name in names}
+        self._all_dirty |= found != self._images
+        self._images = found
 
     @property
     def current(self) -> FindingSet:
@@ -157,7 +182,8 @@ class Doctor:
     async def diagnose(self, examiner: Examiner, request_id: str, port: PortKey | None) -> Diagnosis:
         """Have all nodes examine themselves, and conclude what is wrong. ``port``: a published one to report about."""
         expected = [node for node in self._store.nodes.all() if not lost_node(node)]
-        examined = await examiner.ask(self._dispatcher, request_id, port, [node.id for node in expected])
+        asking = examiner.ask(self._dispatcher, request_id, port, [node.id for node in expected])
+        examined, _ = await asyncio.gather(asking, self._read_images())
         for node in expected:
             if node.id in examined:
                 expires = not self._reports_itself(node)
@@ -190,6 +216,7 @@ class Doctor:
                 self._dirty.add(row.service_id)
             elif type(row) is Service:
                 self._dirty.add(row.id)
+                self._volumes_changed |= uses_volumes(row, row.spec.task_template)  # others may share them
             elif type(row) is Node:
                 self._on_node(change.old, change.new, row.id)
             elif type(row) in (Secret, StackPolicy):  # a route's password file may have changed
@@ -295,7 +322,7 @@ class Doctor:
             self._dirty.update(
                 service.id
                 for service in self._store.services.all()
-                if self._all_dirty or list_mounts(service.spec.task_template)
+                if self._all_dirty or defaults.container(service.spec.task_template).mounts
             )
         self._all_dirty = self._volumes_changed = False
 
@@ -305,7 +332,7 @@ class Doctor:
         with self._supervisor.contain(DOCTOR):  # one service must not hide the findings of all others
             service, found = store.services.get(service_id), []
             if service is not None and service.one_off is None:
-                found = list(doctor.find_in_service(store, service, now))
+                found = list(doctor.find_in_service(store, service, now, self._images))
                 found += resource_pressure.check_service(store, service, samples, now)
             self._set(service_id, found)
             if service is None or not (found or doctor.depends_on_time(store, service)):

@@ -79,6 +79,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     id: str  # unique for the volume, epoch, operation and step; usable as a file name
     action: str
     volume: str = ""
+    host_path: str = ""  # level 11: the directory that ``volume`` stands for, instead of a Docker volume
     epoch: int = 0
     operation: str = ""  # its kind
     operation_id: str = ""

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import json
+import posixpath
 from collections.abc import Mapping
 from hashlib import blake2b
 
+from msgspec.structs import replace
+
 from swarm_agent.objects.gotemplate import TemplateError, expand
+from swarm_agent.objects.labels import backup_scope, host_paths
+from swarm_agent.objects.labels.options import options as parse_options
 from swarm_agent.objects.spec import defaults, templates
-from swarm_agent.objects.spec.specs import Mount, NodeSpec, TaskTemplate
+from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, NodeSpec, ServiceSpec, TaskTemplate
 from swarm_agent.objects.stored.records import Node, Service, Task, VolumeDetails
 
 MAINTENANCE_LABEL = "swarm-agent.maintenance"
@@ -49,7 +54,8 @@ def find_details(node: Node | None, name: str) -> VolumeDetails | None:
 
 
 def has_copy(node: Node | None, name: str) -> bool:
-    return node is not None and name in node.description.volumes
+    """A host path counts on every node: its ``HostPath`` record, not the engine, shows where it exists."""
+    return node is not None and (name in node.description.volumes or backup_scope.is_path_volume(name))
 
 
 def is_shared(node: Node | None, name: str, mount: Mount | None = None) -> bool:
@@ -64,10 +70,50 @@ def list_mounts(template: TaskTemplate) -> list[Mount]:
     return [m for m in defaults.container(template).mounts or () if m.type == "volume" and m.source]
 
 
+def list_binds(template: TaskTemplate) -> list[Mount]:
+    """Return the bind mounts, with normalised sources."""
+    mounts = defaults.container(template).mounts or ()
+    binds = (m for m in mounts if (m.type or "bind") == "bind" and m.source)
+    return [replace(m, source=posixpath.normpath("/" + (m.source or "").lstrip("/"))) for m in binds]
+
+
+def is_within(path: str | None, directory: str) -> bool:
+    return f"{path}/".startswith(f"{directory}/")
+
+
+def resolve_path_mounts(labels: Mapping[str, str], template: TaskTemplate) -> dict[str, Mount]:
+    """Return a bind mount of each backed-up host path, or of a part of it, by the name of its volume."""
+    found = {}
+    for name, path in backup_scope.list_path_volumes(labels).items():
+        if mounts := [mount for mount in list_binds(template) if is_within(mount.source, path)]:
+            found[name] = min(mounts, key=lambda mount: (bool(mount.read_only), len(mount.source or "")))
+    return found
+
+
+def uses_volumes(service: Service | None, template: TaskTemplate) -> bool:
+    """Return whether a service's tasks mount named volumes or backed-up host paths."""
+    return bool(list_mounts(template)) or (service is not None and host_paths.BACKUP in service.spec.labels)
+
+
+def needs_several_nodes(spec: ServiceSpec) -> bool:
+    """Return whether a replicated service's own settings keep its replicas from sharing a node."""
+    if not defaults.is_replicated(spec) or defaults.replicas(spec) <= 1:
+        return False
+    placement, ports = spec.task_template.placement, spec.endpoint_spec and spec.endpoint_spec.ports
+    own = (spec.name, (spec.name or "").removeprefix(f"{spec.labels.get(STACK_LABEL)}_"))
+    affinities = parse_options(spec.labels).affinities
+    return (
+        0 < ((placement and placement.max_replicas) or 0) < defaults.replicas(spec)
+        or any(defaults.publish_mode(port) == "host" and port.published_port for port in ports or ())
+        or any(one.hard and not one.together and one.service in own for one in affinities)
+    )
+
+
 def list_volume_keys(service: Service) -> set[str]:
     """The index keys of a service: the names of its volumes."""
     sources = (mount.source or "" for mount in list_mounts(service.spec.task_template))
-    return {TEMPLATED if TEMPLATED in source else source for source in sources}
+    names = {TEMPLATED if TEMPLATED in source else source for source in sources}
+    return names.union(backup_scope.list_path_volumes(service.spec.labels))
 
 
 def resolve_mounts(template: TaskTemplate, task: Task) -> dict[str, Mount]:

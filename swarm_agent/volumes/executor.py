@@ -18,6 +18,7 @@ from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.backoff import generate_backoff
 from swarm_agent.system.waiting import cancel_tasks
 from swarm_agent.volumes import files, inspection, snapshot_sets, transfers
+from swarm_agent.volumes.host_directories import HostDirectoryStorage
 from swarm_agent.volumes.processes import VolumeError, require
 from swarm_agent.volumes.storage import VolumeStorage, check_plain
 from swarm_agent.volumes.transfers import Identity, Progress, TransferServer
@@ -42,6 +43,7 @@ class VolumeExecutor:
         self._storage = VolumeStorage(
             engine, Path(config.state_dir, FOLDER), config.volume_pool, images, containers
         )
+        self._containers = containers
         self._server = TransferServer(self._storage, identity, config.volume_port)
         self._socket_path = config.socket
         self._enabled = bool(config.volume_port)
@@ -50,7 +52,7 @@ class VolumeExecutor:
         self._cleanups: set[asyncio.Task[None]] = set()
 
     async def execute(self, step: VolumeStep, progress: Progress) -> VolumeReport | None:
-        storage = self._storage
+        storage = self._open(step)
         if step.action == "measure":
             return await self._measure(step)
         if step.action == "inspect":
@@ -119,8 +121,15 @@ class VolumeExecutor:
     async def close(self) -> None:
         await cancel_tasks(self._cleanups)
 
+    def _open(self, step: VolumeStep) -> VolumeStorage:
+        """A prune deletes only Docker volumes, so it never gets a host directory."""
+        own = self._storage
+        if not step.host_path or step.action == "prune":
+            return own
+        return HostDirectoryStorage(own.engine, own.folder, step, own.images, self._containers)
+
     async def _check(self, step: VolumeStep) -> None:
-        storage = self._storage
+        storage = self._open(step)
         if step.operation == "adopt":
             await storage.check_adoptable(step.volume)
         elif step.operation != "restore":
@@ -150,12 +159,12 @@ class VolumeExecutor:
     def _may_have_installed(self, step: VolumeStep, err: Exception) -> bool:
         try:
             unconfirmed = self._storage.is_installed(step) and not isinstance(err, VolumeError)
-            return unconfirmed or self._storage.is_installing(step)
+            return unconfirmed or self._open(step).is_installing(step)
         except OSError:  # the journal cannot be read
             return True
 
     async def _change(self, step: VolumeStep) -> None:
-        storage = self._storage
+        storage = self._open(step)
         change = {"activate": storage.activate, "adopt": storage.adopt, "prune": storage.prune}[step.action]
         try:
             async with storage.lock(step.volume):
@@ -189,4 +198,4 @@ class VolumeExecutor:
     async def _run_backup_step(self, step: VolumeStep, progress: Progress) -> VolumeReport | None:
         from swarm_agent.volumes import backup_steps  # noqa: PLC0415
 
-        return await backup_steps.run(step, self._storage, progress, self._socket_path)
+        return await backup_steps.run(step, self._open(step), progress, self._socket_path)

@@ -58,7 +58,7 @@ def _list_places(name: str, root: Path, mounts: Sequence[_Mount]) -> Iterator[Ou
                 has_data=has_data,
                 replaces=has_data and is_empty,
             )
-    for point in _list_mount_points(root):
+    for point in list_mount_points(root):
         yield OutsideData(path=str(own[0] / point.relative_to(root)), kind="host", source=str(point))
 
 
@@ -100,7 +100,7 @@ def _has_data(root: Path, ignored: Collection[str]) -> bool:
     return False
 
 
-def _list_mount_points(root: Path) -> list[Path]:
+def list_mount_points(root: Path) -> list[Path]:
     """What this node has mounted inside the volume. Snapshots and moves see only the directories beneath."""
     fields = (line.split(b" ")[4] for line in MOUNT_TABLE.read_bytes().splitlines())
     unescaped = (re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), one) for one in fields)

@@ -42,6 +42,7 @@ class _Journal(msgspec.Struct, frozen=True):
     staged: str = ""  # the operation whose staged data is complete
     installed: str = ""  # the last operation that installed its data
     pending: _Installation | None = None
+    kept: str = ""  # of a host directory: the operation that has kept its files, and is replacing them
 
 
 def _parse_journal(data: bytes) -> _Journal:

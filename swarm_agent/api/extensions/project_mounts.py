@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.api import readiness
 from swarm_agent.api.backend import Reader
+from swarm_agent.api.extensions.stack_backups import resolve_folders
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.leader.stack_draft import list_of_stack
 from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
@@ -60,7 +61,7 @@ async def resolve_relative_mounts(
     if needed := await asyncio.to_thread(resolver.find_needed, local):
         return needed
     left = await _find_left_data(backend, folder, list(filter(deployed.may_leave_data, paths)), deployed)
-    return await asyncio.to_thread(resolver.resolve, local, left)
+    return resolve_folders(await asyncio.to_thread(resolver.resolve, local, left), paths)
 
 
 async def _find_left_data(

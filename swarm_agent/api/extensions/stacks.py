@@ -19,11 +19,13 @@ from swarm_agent.api.extensions.build_platforms import assign_platforms
 from swarm_agent.api.extensions.images import resolve as resolve_uploaded
 from swarm_agent.api.extensions.progress import describe_change, progress_of
 from swarm_agent.api.extensions.project_mounts import resolve_relative_mounts
+from swarm_agent.api.extensions.stack_backups import check_backup
 from swarm_agent.api.extensions.stack_paths import apply_host_paths
 from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_image
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.api.recommended_defaults import add_swarm_state
+from swarm_agent.api.volume_views import describe_stores
 from swarm_agent.compose import validation
 from swarm_agent.compose.advice import list_volume_notes
 from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
@@ -36,6 +38,7 @@ from swarm_agent.control.deployments.failures import find_failure, find_warning
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
+from swarm_agent.control.volumes.stores import stack_labels
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import features, limits
@@ -135,6 +138,7 @@ async def read(backend: Reader, request: Request) -> Response:
             raise HttpError(501, "services with build: need feature level 8: upgrade all managers")
         project = assign_platforms(project, list(backend.store.nodes.all()))
     if readiness.is_managing(backend):
+        project = check_backup(backend.store, project, is_admin=_is_admin(request))
         project = await apply_host_paths(backend, project, is_admin=_is_admin(request))
     unknown: list[str] = []
     if given.digests:
@@ -151,7 +155,8 @@ async def read(backend: Reader, request: Request) -> Response:
         }
         if backend.store.feature_level >= features.LEVEL_10:
             spec = msgspec.structs.replace(spec, origins=validation.list_origins(project))
-    advice = list_volume_notes(project.name, spec.services, project.fields, warned)
+    labelled = stack_labels.fill_labels(spec).services
+    advice = list_volume_notes(project.name, labelled, project.fields, warned)
     auth = {service.name: _login(_image(service), given.registries) for service in spec.services}
     return json_response(
         {
@@ -324,6 +329,8 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
                 501, f"stack {name} has more than {most}, which needs feature level 10: upgrade all managers"
             )
         command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, origins=None))
+    if command.spec.backup and backend.store.feature_level < features.LEVEL_11:  # the leader might ignore it
+        raise HttpError(501, "x-swarm-backup needs feature level 11: upgrade all managers")
     if command.rollback_on_failure:
         _require_rollbacks(backend)
     return command
@@ -436,6 +443,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
             for d in (stack.deployments if stack is not None else ())
         ],
         "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
+        **({"Backups": stores} if (stores := describe_stores(store, wanted)) else {}),
         "Drift": _drift(store, stack, services) if stack is not None else [],
     }
 

@@ -12,6 +12,7 @@ from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
+from swarm_agent.api.volume_views import describe_stores
 from swarm_agent.control import http_admission, route_secrets
 from swarm_agent.control.deployments import (
     databases,
@@ -23,7 +24,7 @@ from swarm_agent.control.deployments import (
     texts,
 )
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
-from swarm_agent.control.diagnostics import labels, volumes
+from swarm_agent.control.diagnostics import labels, unsaved_data, volumes
 from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.orchestrator import dependencies, update_volumes
@@ -39,6 +40,7 @@ from swarm_agent.objects.errors import (
     InvalidSpec,
     UserError,
 )
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.objects.labels.options import PREFIX
@@ -132,6 +134,9 @@ class StackDraft:
         self.warnings += stack_warnings.list_unmet(self.view, spec)
         self.warnings += stack_warnings.list_traefik_hints(self.view, spec)
         self.warnings += databases.list_warnings(self.view, spec)
+        self.warnings += unsaved_data.list_stack_warnings(
+            self.view, history.list_services(self.view, self._name)
+        )
         for service, _ in self.services:
             if (before := store.services.get(service.id)) is not None:
                 _check_route_kept(before, service)
@@ -215,13 +220,14 @@ class StackDraft:
         groups = self.view.groups()
         return not groups or (await self._backend.propose(groups)).accepted[0]
 
-    def describe(self, placements: dict[str, Json]) -> Json:
+    def describe(self, placements: dict[str, Json], images: Mapping[str, ImageFacts] | None = None) -> Json:
         """Return an ``answers.StackAppliedView``."""
         changes = [{**change, **placements.get(change.get("ID", ""), {})} for change in self.changes]
         return {
             "Changes": changes,
             "Warnings": list(dict.fromkeys(self.warnings)),
             "Deployment": self._number,
+            **({"Backups": stores} if (stores := describe_stores(self.view, self._name, images)) else {}),
             **({"Change": self._change} if self._change else {}),
         }
 

@@ -18,7 +18,9 @@ from swarm_agent.api.leader.writes import check_shared_data
 from swarm_agent.api.recommended_defaults import fill_stack
 from swarm_agent.api.resolve import content_of
 from swarm_agent.api.service_images.discards import list_discards
+from swarm_agent.api.service_images.facts import read_image_facts
 from swarm_agent.control.plan import forecast
+from swarm_agent.control.volumes.stores import coverage, stack_labels
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.images import catalog
 from swarm_agent.objects import features
@@ -26,6 +28,7 @@ from swarm_agent.objects.commands import ApplyStack, RemoveStack
 from swarm_agent.objects.errors import NotFound, SwarmError, UserError
 from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.specs import (
     StackSpec,
 )
@@ -42,10 +45,12 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
     await backend.read_barrier()
     with locate_errors(command.spec.origins or {}):
         spec = await fill_stack(backend, command)
-        return await _apply(backend, msgspec.structs.replace(command, spec=spec))
+        labelled = stack_labels.fill_labels(spec)
+        warnings = stack_labels.list_unused(spec)
+        return await _apply(backend, msgspec.structs.replace(command, spec=labelled), warnings)
 
 
-async def _apply(backend: Leader, command: ApplyStack) -> Response:
+async def _apply(backend: Leader, command: ApplyStack, warnings: list[str]) -> Response:
     size = sum(len(content.data or "") for _, content in _contents(command.spec))
     is_divided = size > MAX_CONTENTS and backend.store.feature_level < features.LEVEL_10
     done: list[Json] = []
@@ -53,6 +58,7 @@ async def _apply(backend: Leader, command: ApplyStack) -> Response:
 
     def prepare() -> StackDraft:
         draft = StackDraft(backend, command.name, before)
+        draft.warnings += warnings
         draft.deploy(command, done)
         draft.check(without_contents=is_divided)
         return draft
@@ -63,7 +69,7 @@ async def _apply(backend: Leader, command: ApplyStack) -> Response:
         draft = prepare()
     if command.dry_run:
         _check_uploaded(backend, draft)
-        return json_response(await _describe_plan(backend, draft))
+        return json_response(await _describe_plan(backend, draft, command))
     early: list[_EarlyContent] = []
     try:
         if is_divided:
@@ -80,8 +86,12 @@ async def _apply(backend: Leader, command: ApplyStack) -> Response:
     return json_response(draft.describe({}))
 
 
-async def _describe_plan(backend: Leader, draft: StackDraft) -> Json:
-    plan = draft.describe(forecast_placements(backend, draft))
+async def _describe_plan(backend: Leader, draft: StackDraft, command: ApplyStack) -> Json:
+    placements, images = forecast_placements(backend, draft), {}
+    specs = [service.spec for service in list_of_stack(draft.view, Service, command.name)]
+    if coverage.uses_backups(backend.store) or any(options(spec.labels).volume for spec in specs):
+        images = await read_image_facts(backend, specs, command.registry_auth, stack=command.name)
+    plan = draft.describe(placements, images)
     discards = await list_discards(backend, draft.services, draft.removed)
     for change in plan["Changes"]:
         if change["Kind"] == "service" and change["Name"] in discards:

@@ -132,7 +132,7 @@ def complete_backup(store: Store, given: BackupPolicy | None, *names: str) -> Ba
     """The request's repository and secrets, with those of the first labelled volume as defaults."""
     empty = BackupPolicy(repository="", secret="")
     given = given or empty
-    known = next(filter(None, (managed.find_backup(store, name) for name in names)), empty)
+    known = next(filter(None, (managed.find_backup_settings(store, name) for name in names)), empty)
     backup = replace(
         known,
         repository=given.repository or known.repository,

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Container
 
 from swarm_agent.cli.services import print_fields
+from swarm_agent.cli.terminal import plain
 from swarm_agent.objects.json_types import Json
 
 
@@ -35,3 +36,12 @@ def print_changes(
                     if (line := f"    {reason['Code']}: {reason['Text']}") not in printed:
                         printed.add(line)
                         print(line)
+
+
+def print_backups(answer: Json) -> None:
+    """Print how each of the stack's stores of data is backed up, if the swarm uses backups."""
+    if stores := answer.get("Backups"):
+        print("backups:")
+        for store in stores:
+            lacking = "none, as declared" if store["Excluded"] else f"NONE, because {store['Problem']}"
+            print(plain(f"  {store['Kind']} {store['Name']}: {store['Method'] or lacking}"))

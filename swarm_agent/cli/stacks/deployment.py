@@ -14,7 +14,7 @@ from swarm_agent.cli.progress import (
     wait_for_services,
 )
 from swarm_agent.cli.services import hide_in_change
-from swarm_agent.cli.stacks.changes import print_changes
+from swarm_agent.cli.stacks.changes import print_backups, print_changes
 from swarm_agent.cli.stacks.files import STACK_PATIENCE_S, load_project
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.objects.json_types import Json
@@ -32,6 +32,7 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
         print(json.dumps(answer, indent=2))
         return
     print_changes(answer, would=True, show_values=arguments.show_values, known=project["Warnings"])
+    print_backups(answer)
 
 
 def deploy(path: str, arguments: argparse.Namespace) -> None:

@@ -13,7 +13,7 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli import backups as state
 from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.terminal import print_table
-from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
+from swarm_agent.cli.volumes.operations import FinishedOperation, add_operation_arguments, run_operation
 from swarm_agent.objects.units import format_bytes
 
 _NOTES = {"Latest": "default", "OtherSwarm": "other-swarm", "ShrunkFrom": "shrunk"}
@@ -24,6 +24,11 @@ def _build_target(arguments: argparse.Namespace) -> str:
 
 
 def back_up(path: str, arguments: argparse.Namespace) -> None:
+    back_up_volume(path, arguments)
+
+
+def back_up_volume(path: str, arguments: argparse.Namespace) -> list[str]:
+    """Return the volumes that were stored together."""
     body = {"NewRepository": True} if arguments.new_repository else {}
     body |= {"AcceptSize": True} if arguments.accept_size else {}
     if finished := run_operation(path, arguments, "backup", body):
@@ -37,6 +42,7 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
         warn_of_damage(volume)
         for member in finished.volumes.values():
             _warn_of_shrinking(member)
+    return list(finished.results) if finished else []
 
 
 def verify(path: str, arguments: argparse.Namespace) -> None:
@@ -151,16 +157,20 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "Force": arguments.force,
     } | ({"Alone": True} if arguments.alone else {})
     if finished := run_operation(path, arguments, "restore", body):
-        for name, result in finished.results.items():
-            if backup := result.get("Restored"):  # feature level 11
-                host = f" from host {backup['Host']}" if backup["Host"] else ""
-                print(f"{name}: restored backup {backup['ID']} of {backup['At'][:19]}Z{host}")
-        for volume in finished.volumes.values():
-            for migration in volume.get("UndoneMigrations", ()):
-                print(f"warning: {migration['Message']}", file=sys.stderr)
-        copies = finished.volumes[arguments.volume]["Kept"]
-        if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
-            print(f"earlier data is kept in {kept} until: swarmctl volume prune {arguments.volume} --force")
+        print_restored(finished, arguments.volume)
+
+
+def print_restored(finished: FinishedOperation, volume: str) -> None:
+    for name, result in finished.results.items():
+        if backup := result.get("Restored"):  # feature level 11
+            host = f" from host {backup['Host']}" if backup["Host"] else ""
+            print(f"{name}: restored backup {backup['ID']} of {backup['At'][:19]}Z{host}")
+    for member in finished.volumes.values():
+        for migration in member.get("UndoneMigrations", ()):
+            print(f"warning: {migration['Message']}", file=sys.stderr)
+    copies = finished.volumes[volume]["Kept"]
+    if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
+        print(f"earlier data is kept in {kept} until: swarmctl volume prune {volume} --force")
 
 
 def register(verbs: Any) -> None:

@@ -80,11 +80,24 @@ def run_operation(
     if not started["Changed"]:
         print(f"{name}: already on {started['Node']}" if verb == "move" else f"{name}: nothing to {verb}")
         return None
-    where = f" to {started['Node']}" if verb in ("move", "failover", "restore") else ""
-    subject = f"{', '.join(started['Volumes'])}: {verb}{where}"
     if arguments.dry_run or arguments.detach:
-        print(f"{subject} {'would start' if arguments.dry_run else 'started'}")
+        print(f"{_describe(verb, started)} {'would start' if arguments.dry_run else 'started'}")
         return None
+    finished = finish_operation(path, name, verb, started)
+    if verb in ("restore", "failover", "backup") and name in finished.volumes:
+        sys.stdout.flush()
+        restarts.wait_for_services(path, finished.volumes[name])
+    return finished
+
+
+def _describe(verb: str, started: Json) -> str:
+    where = f" to {started['Node']}" if verb in ("move", "failover", "restore") else ""
+    return f"{', '.join(started['Volumes'])}: {verb}{where}"
+
+
+def finish_operation(path: str, name: str, verb: str, started: Json) -> FinishedOperation:
+    """Show the progress of an operation that has started, and then its end. Raises Failed."""
+    subject = _describe(verb, started)
     try:
         finished = _follow(path, started["ID"])
     except KeyboardInterrupt:
@@ -97,9 +110,6 @@ def run_operation(
         print(f"{subject} has ended, but left out the data in {', '.join(omitted)}: see swarmctl volume ls")
     else:
         print(f"{subject} complete")
-    if verb in ("restore", "failover", "backup") and name in finished.volumes:
-        sys.stdout.flush()
-        restarts.wait_for_services(path, finished.volumes[name])
     return finished
 
 

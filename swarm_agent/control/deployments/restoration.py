@@ -33,7 +33,7 @@ from swarm_agent.control.tasks import at_work
 from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
-from swarm_agent.objects.labels import volume_options
+from swarm_agent.objects.labels import backup_scope, host_paths, volume_options
 from swarm_agent.objects.labels.http_routes import list_secrets
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
@@ -41,7 +41,7 @@ from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.deployment_records import DeployedService, Deployment
 from swarm_agent.objects.stored.records import Service, Stack
-from swarm_agent.objects.volumes import list_mounts
+from swarm_agent.objects.volumes import list_binds, list_mounts
 from swarm_agent.store import View
 
 
@@ -284,8 +284,13 @@ def _keep_volume_labels(spec: ServiceSpec, service: Service | None, warnings: li
     if service is None or _list_volumes(spec) != _list_volumes(service.spec):
         return spec
     prefix = volume_options.PREFIX
-    labels = {key: value for key, value in spec.labels.items() if not key.startswith(prefix)}
-    labels |= {key: value for key, value in service.spec.labels.items() if key.startswith(prefix)}
+    kept: tuple[str, ...] = (prefix, backup_scope.NO_BACKUP)
+    if list_binds(spec.task_template) == list_binds(service.spec.task_template):
+        kept += (host_paths.BACKUP,)
+    elif host_paths.BACKUP in spec.labels | service.spec.labels:
+        return spec  # the labels name host paths that only one of the two specs mounts
+    labels = {key: value for key, value in spec.labels.items() if not key.startswith(kept)}
+    labels |= {key: value for key, value in service.spec.labels.items() if key.startswith(kept)}
     if labels != spec.labels:
         warnings.append(f"service {spec.name} keeps its labels {prefix}*, so that its volumes do not change")
     return replace(spec, labels=labels)

@@ -19,6 +19,7 @@ from swarm_agent.control.diagnostics import (
     managed_volumes,
     names,
     routes,
+    unsaved_data,
     volume_data,
     volumes,
 )
@@ -29,6 +30,7 @@ from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.objects import ports
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.examination import Examination
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.samples import NodeSample
@@ -114,7 +116,9 @@ def find_in_objects(view: View, usage: ClusterUsage | None) -> Iterator[Finding 
     yield from managed_volumes.find_state_problems(view)
 
 
-def find_in_service(view: View, service: Service, now: int) -> Iterator[Finding]:
+def find_in_service(
+    view: View, service: Service, now: int, images: Mapping[str, ImageFacts] | None = None
+) -> Iterator[Finding]:
     if service.one_off is not None:  # its client reports the result
         return
     yield from _held_ports(view, service)
@@ -126,6 +130,7 @@ def find_in_service(view: View, service: Service, now: int) -> Iterator[Finding]
     yield from volumes.find_moves(view, service)
     yield from managed_volumes.find_problems(view, service, now)
     yield from volume_data.find_problems(view, service)
+    yield from unsaved_data.find_problems(view, service, images)
     yield from volumes.find_ignored_options(view, service)
     yield from labels.find_in_service(service)
 

@@ -206,6 +206,13 @@ CODES: Final[dict[str, Code]] = {
         "backups, standbys and moves lack that data, and a restart empties an anonymous volume",
         "copy the data into a named volume and mount that; if it is of no value, mount a tmpfs there",
     ),
+    "DATA_NOT_BACKED_UP": Code(
+        WARNING,
+        "The swarm uses backups, but a volume or host path that a service writes has none",
+        "the data is lost with its node",
+        "back it up as the finding shows; if it needs no backup, add {name} to the service's label "
+        "swarm-agent.no-backup",
+    ),
     "VOLUME_HAS_BACKUPS": Code(
         CRITICAL,
         "A new, empty volume has backups in its repository",

@@ -27,7 +27,7 @@ from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.objects.volumes import has_copy, list_mounts
+from swarm_agent.objects.volumes import has_copy, uses_volumes
 from swarm_agent.store import View
 
 
@@ -39,14 +39,19 @@ class _Gap(NamedTuple):
 
 
 def list_written(view: View, service: Service) -> list[ManagedVolume]:
-    if not len(view.volumes) or not list_mounts(service.spec.task_template):
+    if not len(view.volumes) or not uses_volumes(service, service.spec.task_template):
         return []
     names = dict.fromkeys(name for user in managed.list_slots(view, service) for name in user.written)
     return list(filter(None, map(view.volumes.get, names)))
 
 
+def list_reported(view: View, service: Service) -> list[ManagedVolume]:
+    """The volumes whose findings name this service, of several that write to them."""
+    return [one for one in list_written(view, service) if managed.is_first_writer(view, service, one.id)]
+
+
 def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
-    for volume in list_written(view, service):
+    for volume in list_reported(view, service):
         for code, text in (*_check_target(view, service, volume), *_list_problems(view, volume, now)):
             yield finding(
                 code,

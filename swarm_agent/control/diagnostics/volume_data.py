@@ -7,15 +7,16 @@ from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
+from swarm_agent.control.diagnostics import unsaved_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
-from swarm_agent.control.diagnostics.managed_volumes import list_written
+from swarm_agent.control.diagnostics.managed_volumes import list_reported, list_written
 from swarm_agent.control.scheduler.feasibility import options_of
-from swarm_agent.control.volumes import backups, lookups, managed, outside_data
+from swarm_agent.control.volumes import lookups, managed, outside_data
 from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.objects.volumes import is_shared, list_mounts
+from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.store import View
 
 
@@ -34,7 +35,7 @@ def find_in_volume(view: View, volume: ManagedVolume, service: str = "") -> Iter
 
 
 def find_problems(view: View, service: Service) -> Iterator[Finding]:
-    for volume in list_written(view, service):
+    for volume in list_reported(view, service):
         yield from find_in_volume(view, volume, service.spec.name or "")
 
 
@@ -57,7 +58,7 @@ def list_warnings(view: View, service: Service) -> list[str]:
     return [
         *found,
         *_list_anonymous(view, service),
-        *_list_left_out(view, service),
+        *unsaved_data.list_warnings(view, service),
         *_list_renamed(view, service),
     ]
 
@@ -76,25 +77,6 @@ def _list_anonymous(view: View, service: Service) -> Iterator[str]:
                     f'{path} is not part of volume "{named.source}": it is an anonymous volume, which '
                     f"copies of the volume lack; mount a named volume at {path} ({outside_data.MANUAL})"
                 )
-
-
-def _list_left_out(view: View, service: Service) -> Iterator[str]:
-    """The named volumes that a service with backup labels writes to, but that are not backed up."""
-    if backups.resolve_policy(view, service) is None:
-        return
-    user = managed.list_slots(view, service)[0]
-    names = {mount.source: name for name, mount in user.mounts.items()}
-    for mount in list_mounts(service.spec.task_template):
-        name = names.get(mount.source)
-        if mount.read_only:
-            continue
-        if name is None or any(is_shared(node, name) for node in view.nodes.all()):
-            yield (
-                f"backups leave out volume {mount.source}, because it has a driver or shared storage, or is "
-                "named after a node or task: back it up by other means"
-            )
-        elif not managed.is_backed_up(view, user, name):
-            yield f"backups leave out volume {mount.source}, because backup.volumes does not list it"
 
 
 def _list_renamed(view: View, service: Service) -> list[str]:

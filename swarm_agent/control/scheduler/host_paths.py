@@ -28,6 +28,7 @@ from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.host_mounts import list_fixed_binds
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Revision, Service
+from swarm_agent.objects.volumes import is_within
 from swarm_agent.policy.lookup import find_policy
 from swarm_agent.store import PendingView, View
 
@@ -42,9 +43,13 @@ class PathFilter(NamedTuple):
     is_checking: bool = False  # a report that may change the result is expected soon
 
 
-def build_filter(view: View, service: Service | None, revision: Revision) -> PathFilter | None:
-    """Return None if the tasks need no host path."""
-    if service is None or not (records := list_records(view, service, revision)):
+def build_filter(
+    view: View, service: Service | None, revision: Revision, restored: Collection[str] = ()
+) -> PathFilter | None:
+    """Return None if the tasks need no host path. ``restored``: directories that a restore will provide."""
+    records = [] if service is None else list_records(view, service, revision)
+    records = [one for one in records if not any(is_within(one.id, path) for path in restored)]
+    if service is None or not records:
         return None
     found = sorted((_judge(view, service, record) for record in records), key=lambda one: len(one.nodes))
     nodes = frozenset.intersection(*(one.nodes for one in found))

@@ -24,7 +24,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import Attachment, Cluster, Network, Node, Service, Task
-from swarm_agent.objects.volumes import list_mounts
+from swarm_agent.objects.volumes import uses_volumes
 from swarm_agent.store import Change, Store
 
 MAX_PLACED = 1000  # tasks per pass, including waiting ones that are tried again
@@ -182,7 +182,7 @@ class PlacementController(Controller):
         dependency = NodeDependency(
             self.memory.rankings.requirements(revision, p.view),
             defaults.constraints(service.spec.task_template),
-            broad=bool(list_mounts(revision.template))
+            broad=uses_volumes(service, revision.template)
             or any(r.code in (ADDRESS, HOST_PATH) for r in task.reasons),
         )
         self._unschedulable.add(task.id, dependency)

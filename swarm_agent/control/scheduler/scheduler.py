@@ -36,7 +36,7 @@ from swarm_agent.control.volumes.claims import make_warning
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Reason, Revision, Service, Task
-from swarm_agent.objects.volumes import list_mounts
+from swarm_agent.objects.volumes import list_mounts, uses_volumes
 
 _ASSIGNED = "scheduler assigned task to node"
 _CONFIRMED = "scheduler confirmed task can run on preassigned node"
@@ -104,7 +104,7 @@ def _can_wait(task: Task) -> bool:
 def _place_with_data(p: Transaction, task: Task, avoid: str, left: list[Task]) -> bool:
     """Assign a task to the node that has its data, or let it wait for that node. False if neither applies."""
     revision = p.view.revisions.get(task.revision_id)
-    if revision is None or not list_mounts(revision.template):
+    if revision is None or not uses_volumes(p.view.services.get(task.service_id), revision.template):
         return False
     if not p.room_for(task):
         left.append(task)
@@ -234,6 +234,9 @@ def _confirm(p: Transaction, task: Task, left: list[Task]) -> None:
     requirements = p.memory.rankings.requirements(revision, p.view)
     service = p.view.services.get(task.service_id)
     preferences = preferences_of(revision, service, p.view, p.usage, preset=True)
+    if uses_volumes(service, revision.template) and (wait := volume_affinity.confirm(p.view, p.usage, task)):
+        _pend(p, task, wait)
+        return
     node = p.usage.rows.get(task.preset)
     code = "ready" if node is None else refusal_of(p.usage, requirements, preferences, node)
     if node is not None and not code:

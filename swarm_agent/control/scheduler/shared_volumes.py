@@ -3,7 +3,7 @@
 Once a node reports the volume, claims and the preference for that node take over. Until then:
 
 1. A volume joins the services of a ``swarmctl`` stack that mount it, if one of them has a single task.
-   A project's data folder always joins them, and their replicas.
+   A project's data folder always joins them, and their replicas. So does a volume with backups, in any stack.
    Services that are joined directly or through others form a group.
 2. The task goes to a node where a task has its new data folder, else to one that has a volume of the group,
    else to one with a task of the group.
@@ -25,10 +25,12 @@ from swarm_agent.control.scheduler.feasibility import (
 from swarm_agent.control.scheduler.host_paths import PathFilter, build_filter
 from swarm_agent.control.scheduler.rejections import refusal_of
 from swarm_agent.control.scheduler.usage import FAILURES_THAT_COUNT, ClusterUsage
-from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes import claims, managed
+from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.spec.project_files import DATA_INFIX, list_data_volumes
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Node, Revision, Service, Task
+from swarm_agent.objects.volumes import resolve_path_mounts
 from swarm_agent.store import View
 
 MAX_GROUP = 32  # services; larger groups are spread as usual
@@ -39,15 +41,19 @@ def choose_common_node(
 ) -> Node | None:
     """Apply the rules above. Return None if the task is to be scheduled as usual."""
     stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
-    if own is None or view.stacks.get(stack) is None or task.failures >= FAILURES_THAT_COUNT:
+    folders = list_backed_up(view, task)
+    is_free = view.stacks.get(stack) is None or task.failures >= FAILURES_THAT_COUNT
+    if own is None or (is_free and not folders):
         return None
-    folders = {name for name in list_data_volumes(own.template) if name not in usage.volumes}
+    folders |= {name for name in list_data_volumes(own.template) if name not in usage.volumes}
     if not folders and (preferences.held or preferences.preferred):
         return None
     if len(group := _list_group(view, stack, own)) == 1 and not folders:
         return None
     holders = {id_ for one in group for name in local_volumes(one) for id_ in usage.volumes.get(name, ())}
-    if first := _find_placed(view, usage, [one for one in group if folders.intersection(local_volumes(one))]):
+    if first := _find_placed(
+        view, usage, [one for one in group if folders.intersection(_list_names(view, one))]
+    ):
         holders = set()
     first = first or _find_placed(view, usage, group)
     demands = [demand_of(one, view) for one in group]
@@ -62,6 +68,23 @@ def choose_common_node(
     nodes = (usage.rows[id_] for id_ in holders or ([first] if first else usage.up))
     feasible = (node for node in nodes if not refusal_of(usage, requirements, preferences, node))
     return min(feasible, key=rank, default=None)
+
+
+def list_backed_up(view: View, task: Task) -> set[str]:
+    """Return the task's volumes that have backup labels and several writers, which must use one copy."""
+    return {name for name in claims.get_mounts(view, task) if _is_backed_up(view, name)}
+
+
+def _is_backed_up(view: View, name: str) -> bool:
+    if not any(options_of(service).volume for service in view.services.by("volume", name)):
+        return False
+    return len(managed.list_writers(view, name)) > 1 and managed.find_backup(view, name) is not None
+
+
+def _list_names(view: View, revision: Revision) -> list[str]:
+    service = view.services.get(revision.service_id)
+    paths = resolve_path_mounts(service.spec.labels if service else {}, revision.template)
+    return [*local_volumes(revision), *paths]
 
 
 def _find_placed(view: View, usage: ClusterUsage, group: list[Revision]) -> str:
@@ -84,20 +107,23 @@ def _list_filters(view: View, group: list[Revision]) -> list[PathFilter]:
 
 def _list_group(view: View, stack: str, own: Revision) -> list[Revision]:
     group, seen = {own.service_id: own}, set()
-    pending = list(local_volumes(own))
+    pending = _list_names(view, own)
     while pending:
         if (name := pending.pop()) in seen:
             continue
         seen.add(name)
-        users = [one for one in view.services.by("volume", name) if _may_join(one, stack)]
-        is_joining = name.startswith(stack + DATA_INFIX) or any(map(claims.has_one_slot, users))
+        is_backed_up = _is_backed_up(view, name)
+        users = [one for one in view.services.by("volume", name) if is_backed_up or _may_join(one, stack)]
+        is_joining = (
+            is_backed_up or name.startswith(stack + DATA_INFIX) or any(map(claims.has_one_slot, users))
+        )
         for service in users if is_joining else ():
             # The record of a managed volume decides where its users run.
-            if options_of(service).volume or len(group) > MAX_GROUP:
+            if sharing.demands_one_writer(view, service.spec) or len(group) > MAX_GROUP:
                 return [own]
             if service.id not in group and (revision := view.revisions.get(service.revision_id)):
                 group[service.id] = revision
-                pending += local_volumes(revision)
+                pending += _list_names(view, revision)
     return list(group.values())
 
 

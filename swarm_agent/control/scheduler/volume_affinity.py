@@ -5,12 +5,13 @@ The first rule that applies decides:
 1. A new volume is replicated and has no owner yet, or its repository may have backups: the task waits.
 2. A volume is pinned (by labels, the pool or an operation), or is managed and has never been used. Its record
    alone decides: the task runs on the owner, or waits. It waits for a hold, a lost or deleted copy, another
-   writer, and a volume of the task that is elsewhere.
+   writer unless the volume may have several, and a volume of the task that is elsewhere.
 3. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits with the affinity
    ``require``, after an operator's choice or a move, and while the obstacle is temporary.
 4. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
    So do the replicas in a ``swarmctl`` stack that read a volume's only copy.
-5. Services of a stack that share a new volume start on one node (``shared_volumes``).
+5. Services of a stack that share a new volume start on one node (``shared_volumes``), as do the writers of
+   a new volume with backups.
 6. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
 """
 
@@ -30,7 +31,7 @@ from swarm_agent.control.scheduler.feasibility import (
 )
 from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.scheduler.rejections import refusal_of, texts
-from swarm_agent.control.scheduler.shared_volumes import awaits_paths, choose_common_node
+from swarm_agent.control.scheduler.shared_volumes import awaits_paths, choose_common_node, list_backed_up
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.volumes import claims, location, lookups, managed
@@ -66,7 +67,30 @@ def choose_node(
         return _choose_owner(view, usage, service, task, volumes, requirements, preferences)
     if claims.is_tracked(service):
         return _choose_claimed(view, usage, service, task, requirements, preferences)
+    if list_backed_up(view, task):
+        return VolumePlacement(choose_common_node(view, usage, task, requirements, preferences))
     return VolumePlacement()
+
+
+def confirm(view: View, usage: ClusterUsage, task: Task) -> tuple[Reason, ...]:
+    """Return why the task of a global service has to wait for a volume on its node, if it does."""
+    service, store = view.services.get(task.service_id), _get_committed(view)
+    if service is None or not claims.is_enabled(view):
+        return ()
+    mounts = claims.get_mounts(view, task)
+    writes = [
+        name for name, mount in mounts.items() if not mount.read_only and managed.find_policy(view, name)
+    ]
+    if writes and (obstacle := lookups.find_obstacle(view, store, usage, service, task)):
+        return _wait(usage, obstacle.text, cause_code=obstacle.cause_code).wait
+    for volume in list_binding(view, service, task):
+        is_bound = volume.id in writes and not defaults.is_job(service.spec)
+        is_held = managed.is_held(volume) and managed.stops_global_task(view, volume, task)
+        if (is_bound or is_held) and (found := _find_obstacle(view, service, task, volume)).text:
+            return _wait(usage, found.text, cause_code=found.cause_code).wait
+        if is_bound and volume.owner != task.preset:
+            return _wait(usage, managed.format_location(view, volume)).wait
+    return ()
 
 
 def _wait(
@@ -166,7 +190,10 @@ def _describe_unavailable(view: View, service: Service, task: Task, volume: Mana
     missing = managed.is_missing(view, volume) and not managed.may_start_empty(view, volume)
     if missing or lost_node(view.nodes.get(volume.owner)):
         return f"{managed.format_location(view, volume)}: {managed.format_recovery(view, volume)}"
-    for other in managed.list_tasks(view, volume) if _writes(view, service, task, name) else ():
+    others = managed.list_tasks(view, volume) if _writes(view, service, task, name) else []
+    if others and not managed.is_exclusive(view, name):
+        others = [other for other in others if _is_predecessor(view, other, task)]
+    for other in others:
         # the orchestrator starts a prepared task only after the others of its slot have stopped
         prepared = task.desired_state == TaskState.READY and (live(other) or other.displaced)
         if prepared and (other.service_id, other.slot) == (task.service_id, task.slot):
@@ -174,6 +201,12 @@ def _describe_unavailable(view: View, service: Service, task: Task, volume: Mana
         if _writes(view, view.services.get(other.service_id), other, name):
             return f'volume "{name}" is still in use by {_name_user(task, other)}'
     return ""
+
+
+def _is_predecessor(view: View, other: Task, task: Task) -> bool:
+    """Return whether a task is still stopping in the same slot, or as part of a removed service."""
+    is_same_slot = (other.service_name, other.slot_key) == (task.service_name, task.slot_key)
+    return (is_same_slot or view.services.get(other.service_id) is None) and _is_stopping(other, task)
 
 
 def _name_user(task: Task, other: Task) -> str:

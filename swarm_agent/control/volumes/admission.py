@@ -1,15 +1,21 @@
-"""Refuses service specs that would give a managed volume a second writer, or that its labels cannot serve."""
+"""Refuses service specs that break the rules of their own volume labels, or of those of another writer."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from swarm_agent.control.volumes import backups, managed, state_backups
+from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.labels.backup_scope import PER_VOLUME, is_path_volume
+from swarm_agent.objects.labels.host_paths import BACKUP
 from swarm_agent.objects.labels.options import options
-from swarm_agent.objects.labels.volume_options import PREFIX, VolumePolicy
+from swarm_agent.objects.labels.volume_options import PREFIX, TARGET_LABEL, VolumePolicy
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import Mount, ServiceSpec
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.timetable import Timetable
-from swarm_agent.objects.volumes import classify_mount, list_mounts
+from swarm_agent.objects.volumes import classify_mount, is_within, list_binds, list_mounts
 from swarm_agent.policy.lookup import describe_outsider
 from swarm_agent.store import View
 
@@ -18,16 +24,19 @@ def check_service(view: View, service: Service) -> None:
     """Raises InvalidSpec. Two requests can race past this, so the scheduler checks for writers too."""
     state_backups.check_service(view, service)
     policy = options(service.spec.labels).volume
+    _check_scope(view, service)
     if policy is None and not list_mounts(service.spec.task_template):
         return
     slots = managed.list_slots(view, service)
     if policy is not None and (problem := _find_problem(view, service, policy, slots[0])):
         raise InvalidSpec(f"labels {PREFIX}*: {problem}", "Labels")
-    written = {name for user in slots for name in user.written}
+    written = {name for user in slots for name in user.written if not is_path_volume(name)}
     for other in view.services.all():
         if other.id == service.id or not list_mounts(other.spec.task_template):
             continue
-        if policy is None and not any(label.startswith(PREFIX) for label in other.spec.labels):
+        if not (
+            sharing.demands_one_writer(view, service.spec) or sharing.demands_one_writer(view, other.spec)
+        ):
             continue
         if shared := written & {name for user in managed.list_slots(view, other) for name in user.written}:
             writer = describe_outsider(view, service.spec.labels, other) or other.spec.name
@@ -37,27 +46,55 @@ def check_service(view: View, service: Service) -> None:
             )
 
 
+def _check_scope(view: View, service: Service) -> None:
+    """Refuse the labels that would have no effect."""
+    spec, wanted = service.spec, options(service.spec.labels)
+    if wanted.backups_per_volume is not None and backups.build_policy(view, service) is None:
+        raise InvalidSpec(f"label {PER_VOLUME} needs {TARGET_LABEL}, or a repository", "Labels")
+    for path in wanted.backed_up_paths:
+        mounts = [mount for mount in list_binds(spec.task_template) if is_within(mount.source, path)]
+        if not mounts:
+            raise InvalidSpec(f"label {BACKUP}: the service has no bind mount of {path}", "Labels")
+        if wanted.volume and (wanted.volume.standbys or wanted.volume.on_drain == "move"):
+            raise InvalidSpec(
+                f"label {BACKUP}: {path} cannot move with the service's volumes: make it a named volume",
+                "Labels",
+            )
+
+
 def _find_problem(view: View, service: Service, policy: VolumePolicy, user: managed.VolumeUser) -> str:
     spec = service.spec
     backup = backups.build_policy(view, service)
     if backup is not None and backup.schedule:
         Timetable.parse(backup.schedule, backup.timezone)
+    written = {name: mount for name, mount in user.mounts.items() if not mount.read_only}
+    if sharing.demands_one_writer(view, spec) and (
+        problem := _find_second_writer(view, spec, policy, written)
+    ):
+        return problem
+    if not written:
+        return "the service has no writable mount of a named local volume"
+    if all(classify_mount(mount).digest for mount in written.values()):
+        return f"volume {min(written)} has driver options, so Docker does not hold its data"
+    return backups.find_problem(view, service, backup, written) if backup else ""
+
+
+def _find_second_writer(
+    view: View, spec: ServiceSpec, policy: VolumePolicy, written: Mapping[str, Mount]
+) -> str:
+    """Apply the rules of replication, moves and dump commands."""
     if defaults.mode(spec) != "replicated":
         return f"the service must be replicated, not {defaults.mode(spec)}"
-    if not user.written:
-        return "the service has no writable mount of a named local volume"
-    if any(config and config.order == "start-first" for config in (spec.update_config, spec.rollback_config)):
+    if written and sharing.starts_first(spec):
         return "with the order start-first, a volume would have two writers"
-    if policy.standbys and len(user.written) > 1 and not managed.has_level_7(view):
+    if policy.standbys and len(written) > 1 and not managed.has_level_7(view):
         return (
-            f"replicating volumes {' and '.join(user.written)} at the same instant needs feature level 7: "
+            f"replicating volumes {' and '.join(written)} at the same instant needs feature level 7: "
             "upgrade every manager"
         )
-    for name in user.written:
-        mount = user.mounts[name]
+    for name, mount in written.items():
         if defaults.replicas(spec) > 1 and ".Task.Slot" not in (mount.source or ""):
             return f"volume {name} allows one writer: use one replica, or put {{{{.Task.Slot}}}} in its name"
         if classify_mount(mount).digest:
             return f"volume {name} has driver options, so Docker does not hold its data"
-    written = {name: user.mounts[name] for name in user.written}
-    return backups.find_problem(view, service, backup, written) if backup else ""
+    return ""

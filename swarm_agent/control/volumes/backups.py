@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from swarm_agent.backup_methods import methods
+from swarm_agent.backup_methods.methods import BackupMethod
 from swarm_agent.control.names import meant
+from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.objects import features
 from swarm_agent.objects.backup_choice import ORIGINAL, BackupOwner
 from swarm_agent.objects.errors import InvalidSpec, Unimplemented
+from swarm_agent.objects.image_facts import ImageFacts
+from swarm_agent.objects.kept_volumes import is_kept
+from swarm_agent.objects.labels.backup_scope import EVERYTHING, PER_VOLUME, is_path_volume, name_path_volume
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.labels.shell_pipes import has_unchecked_pipe
 from swarm_agent.objects.labels.volume_options import (
@@ -33,22 +40,28 @@ from swarm_agent.objects.stored.volume_records import (
 )
 from swarm_agent.objects.timetable import Timetable
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.objects.volumes import classify_mount, list_mounts
 from swarm_agent.store import View
 
 CHECK_INTERVAL = 7 * 24 * HOUR - HOUR  # a weekly backup does not start on the second
 REKEY_RETRY = 10 * MINUTE
 FORMER_PASSWORDS = 20
+_METHOD = ("consistency", "database", "command", "restore-command")
 _SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
 
 
 def build_policy(
-    view: View, service: Service, swarm_labels: Mapping[str, str] | None = None
+    view: View,
+    service: Service,
+    swarm_labels: Mapping[str, str] | None = None,
+    settings: Mapping[str, str] | None = None,
 ) -> BackupPolicy | None:
     """Combine a service's labels with the settings of its target, which they override. Raises InvalidSpec.
 
     Secrets get their full names. A label prefers one of the service's own stack; a target does not.
+    ``settings``: those of one volume, which override the labels.
     """
-    own = labels = service.spec.labels
+    own = labels = _override(service.spec.labels, settings) if settings else service.spec.labels
     if name := own.get(TARGET_LABEL):
         if swarm_labels is None and view.cluster is not None:
             swarm_labels = view.cluster.spec.labels
@@ -73,6 +86,100 @@ def build_policy(
     backup = policy.backup
     return replace(
         backup, secret=resolve("secret", backup.secret), env_secret=resolve("env-secret", backup.env_secret)
+    )
+
+
+def _override(labels: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
+    """The settings of a method belong together, so a volume's method replaces all of the service's."""
+    replaced = [f"{PREFIX}backup.{key}" for key in _METHOD if not settings.keys().isdisjoint(_METHOD)]
+    kept = {label: value for label, value in labels.items() if label not in replaced}
+    return kept | {f"{PREFIX}backup.{key}": value for key, value in settings.items()}
+
+
+def find_settings(service: Service, name: str, mount: Mount) -> Mapping[str, str]:
+    """Return what overrides the service's labels for one of its volumes."""
+    given = options_of(service).backups_per_volume or {}
+    found = next((own for key, own in given.items() if is_selected(service, (key,), name, mount)), {})
+    has_dump = f"{PREFIX}backup.command" in service.spec.labels
+    if (
+        has_dump
+        and (is_path_volume(name) or _is_incidental(service, mount))
+        and found.keys().isdisjoint(_METHOD)
+    ):
+        return {**found, "consistency": "auto"}  # the service's dump belongs to one of its volumes
+    return found
+
+
+def _is_incidental(service: Service, mount: Mount) -> bool:
+    """Whether a volume is only there because of the image, beside one that the service names itself."""
+    spec = service.spec
+    named = (one for one in list_mounts(spec.task_template) if not is_kept(spec.name or "", one))
+    is_listed = f"{PREFIX}backup.volumes" in spec.labels
+    return is_kept(spec.name or "", mount) and not is_listed and any(not one.read_only for one in named)
+
+
+def is_excluded(service: Service, name: str, mount: Mount) -> bool:
+    """Whether the service declares that a volume or path needs no backup, by its name or its target."""
+    wanted = options_of(service)
+    if wanted.volume_affinity == "ignore" and mount.type == "volume":
+        return True
+    entries = wanted.no_backup
+    is_listed = EVERYTHING in entries or posixpath.normpath(mount.target or "/") in entries
+    return is_listed or (bool(entries) and is_selected(service, entries, name, mount))
+
+
+def is_covered(service: Service, name: str, mount: Mount) -> bool:
+    """Whether a service's backup labels apply to a volume that it writes."""
+    labels = service.spec.labels
+    if not (TARGET_LABEL in labels or f"{PREFIX}backup.secret" in labels) or is_excluded(
+        service, name, mount
+    ):
+        return False
+    if is_path_volume(name):
+        return True
+    selection = [one.strip() for one in labels.get(f"{PREFIX}backup.volumes", "").split(",") if one.strip()]
+    is_chosen = is_selected(service, tuple(selection), name, mount) or find_settings(service, name, mount)
+    return bool(is_chosen) and not classify_mount(mount).digest
+
+
+def resolve_volume_policy(view: View, service: Service, name: str, mount: Mount) -> BackupPolicy | None:
+    """Return how a service's labels back up a volume that it writes; None if they do not."""
+    if not is_covered(service, name, mount):
+        return None
+    try:
+        return build_policy(view, service, settings=find_settings(service, name, mount))
+    except InvalidSpec:
+        return None
+
+
+def choose_method(
+    service: Service, mount: Mount, policy: BackupPolicy, image: ImageFacts | None = None
+) -> BackupMethod:
+    """Predict the method that the node will choose. Without ``image``, the image's name stands for it."""
+    config = None
+    if image is not None:
+        config = {
+            "Env": image.env,
+            "Entrypoint": image.entrypoint,
+            "Cmd": image.cmd,
+            "Volumes": image.volumes,
+        }
+    container = defaults.container(service.spec.task_template)
+    source = next((one.source for one in container.mounts or () if one.target == mount.target), "")
+    return methods.choose_method(policy, source or "", container, config)
+
+
+def rank_method(service: Service, mount: Mount, policy: BackupPolicy) -> tuple[int, bool, bool, bool]:
+    """Order the policies that several writers give one volume. The lowest applies."""
+    kind = choose_method(service, mount, policy).kind
+    order = ("snapshot", "stop", "dump", "recipe", "unsafe", "live")
+    is_default = policy.consistency == "auto" and not policy.database
+    is_server = (mount.target or "").startswith("/var/lib/")  # the best guess for an image of another name
+    return (
+        order.index(policy.consistency if kind == "labels" else kind),
+        is_default,
+        not policy.exclude,
+        not is_server,
     )
 
 
@@ -131,7 +238,10 @@ def is_password(view: View, secret_id: str) -> bool:
 
 
 def is_selected(service: Service, selection: tuple[str, ...], name: str, mount: Mount) -> bool:
-    return not selection or any(full in (name, mount.source) for n in selection for full in meant(service, n))
+    """``selection``: volumes, with or without the stack's prefix, and host paths."""
+    names = [full for one in selection for full in meant(service, one)]
+    names += [name_path_volume(one) for one in selection if one.startswith("/")]
+    return not selection or name in names or mount.source in names
 
 
 def find_problem(view: View, service: Service, backup: BackupPolicy, written: Mapping[str, Mount]) -> str:
@@ -141,24 +251,27 @@ def find_problem(view: View, service: Service, backup: BackupPolicy, written: Ma
     for wanted in backup.volumes:
         if not any(is_selected(service, (wanted,), *item) for item in written.items()):
             return f"backup.volumes names {wanted}, but the service writes to {', '.join(written)}"
-    if backup.command and sum(is_selected(service, backup.volumes, *item) for item in written.items()) > 1:
+    covered = [item for item in written.items() if is_covered(service, *item)]
+    for wanted in options_of(service).backups_per_volume or ():
+        if not any(is_selected(service, (wanted,), *item) for item in covered):
+            return f"backup.per-volume names {wanted}, which is not among the service's backed-up volumes"
+    settings = {name: find_settings(service, name, mount) for name, mount in covered}
+    for name, own in settings.items():
+        try:
+            build_policy(view, service, settings=own)
+        except InvalidSpec as error:
+            return f"{PER_VOLUME.removeprefix(PREFIX)} of {name}: {error}"
+    if backup.command and sum(own.keys().isdisjoint(_METHOD) for own in settings.values()) > 1:
         return f"a dump belongs to one volume: set backup.volumes to one of {', '.join(written)}"
     return ""
 
 
 def list_warnings(view: View, service: Service) -> list[str]:
-    """Describe what a service's backups leave out, and commands that will not work as written."""
+    """Describe the backup commands that will not work as written."""
     backup = resolve_policy(view, service)
     if backup is None:
         return []
-    warnings = [
-        f"backups leave out the bind mount {mount.source}: if it holds data, turn it into a named volume "
-        "(docs/volumes.md), and otherwise mount it read-only"
-        for mount in defaults.container(service.spec.task_template).mounts or ()
-        if (mount.type or "bind") == "bind"
-        and not mount.read_only
-        and not (mount.source or "").endswith(".sock")
-    ]
+    warnings = []
     for key, command in (("command", backup.command), ("restore-command", backup.restore_command)):
         if operator := next((word for word in command if word in _SHELL_OPERATORS), ""):
             warnings.append(

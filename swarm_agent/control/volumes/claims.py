@@ -64,7 +64,12 @@ def list_owned(view: View, task: Task) -> list[str]:
 
 def get_mounts(view: View, task: Task) -> dict[str, Mount]:
     revision = view.revisions.get(task.revision_id)
-    return {} if revision is None else volumes.resolve_mounts(revision.template, task)
+    if revision is None:
+        return {}
+    # The present labels decide, because adding a host path to the backups replaces no task.
+    service = view.services.get(task.service_id)
+    paths = volumes.resolve_path_mounts(service.spec.labels if service else {}, revision.template)
+    return volumes.resolve_mounts(revision.template, task) | paths
 
 
 def find_service(view: View, claim: VolumeClaim) -> Service | None:

@@ -14,7 +14,7 @@ from swarm_agent.control.volumes import claims, location, managed
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.stored.records import Cluster, Node, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.objects.volumes import VOLUME_MOVED, list_mounts
+from swarm_agent.objects.volumes import VOLUME_MOVED, list_volume_keys, uses_volumes
 from swarm_agent.store import Change
 
 MAX_REMOVED_SERVICES = 16  # per volume: how many removed services keep their claims
@@ -31,8 +31,11 @@ class VolumeClaimController(PerServiceController):
         return [key for service in self.store.services.all() for key in self._list_keys(service.id)]
 
     def _list_keys(self, service_id: str) -> list[Key]:
-        revisions = self.store.revisions.by("service", service_id)
-        if not claims.is_enabled(self.store) or not any(list_mounts(r.template) for r in revisions):
+        service, revisions = (
+            self.store.services.get(service_id),
+            self.store.revisions.by("service", service_id),
+        )
+        if not claims.is_enabled(self.store) or not any(uses_volumes(service, r.template) for r in revisions):
             return []
         slots = {task.slot for task in self.store.tasks.by("service", service_id) if not task.preset}
         return [Key(self.kind, service_id, slot) for slot in sorted(slots)]
@@ -48,17 +51,19 @@ class VolumeClaimController(PerServiceController):
                 yield RESCHEDULE
         elif isinstance(new, Cluster) and old.feature_level != new.feature_level:
             yield from self.everything()
-        elif isinstance(new, Service) and claims.is_tracked(old) != claims.is_tracked(new):
+        elif isinstance(new, Service) and (
+            claims.is_tracked(old) != claims.is_tracked(new) or list_volume_keys(old) != list_volume_keys(new)
+        ):
             yield from self._list_keys(new.id)
 
     @property
     def heeds_tasks(self) -> bool:
         return claims.is_enabled(self.store)
 
-    def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:  # noqa: ARG002
+    def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:
         task = change.new
         revision = task and self.store.revisions.get(task.revision_id)
-        if revision and list_mounts(revision.template) and not task.preset and shifted(change):
+        if revision and uses_volumes(service, revision.template) and not task.preset and shifted(change):
             return (Key(self.kind, task.service_id, task.slot),)
         return ()
 
@@ -168,7 +173,8 @@ def _list_reported(node: Node | None) -> set[tuple[str, bool]]:
 def _is_obsolete(tx: Transaction, claim: VolumeClaim) -> bool:
     service = claims.find_service(tx.view, claim)
     if service is not None and not claims.is_tracked(service):
-        return True
+        # An operator's choice of an empty managed volume lasts until a task has created that.
+        return not (claim.pending and not claim.confirmed and managed.find_backup(tx.view, claim.volume))
     if claims.is_borrowed(tx.view, service, claim.volume):
         return True
     if service is None and tx.view.nodes.get(claim.current.node_id) is None and not claim.current.deleted:

@@ -4,7 +4,8 @@
 2. A volume qualifies if it is new. If its backups do not stop the task, it also qualifies when its service
    gets backup labels, or another repository.
 3. It waits while its repository may have the backups of earlier data.
-4. It waits until its task has been running for ``STEADY`` and its stack is not being deployed.
+4. It waits until its task has been running for ``STEADY``, or its job has ended, and its stack is not being
+   deployed.
 5. For up to ``STACK_WAIT``, it also waits for the stack's other tasks, which may need it in order to start.
 """
 
@@ -58,7 +59,8 @@ def is_ready(view: View, volume: ManagedVolume, now: int) -> bool:
         return False
     writers = managed.list_writers(view, volume.id)
     tasks = [task for task in managed.list_slot_tasks(view, writers) if at_work(task)]
-    if not tasks or not all(_is_steady(task, now) for task in tasks):
+    is_idle = volume.epoch and all(defaults.is_job(user.service.spec) for user in writers)
+    if not (tasks or is_idle) or not all(_is_steady(task, now) for task in tasks):
         return False
     name = writers[0].service.spec.labels.get(STACK_LABEL)
     stack = view.stacks.get(name) if name else None

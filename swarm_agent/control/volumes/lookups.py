@@ -26,6 +26,7 @@ from msgspec.structs import replace
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node, stores_causes
 from swarm_agent.control.volumes import claims, managed
+from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects import features
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.causes.codes import Cause
@@ -83,7 +84,8 @@ def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
     if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
         return False
     writers = managed.list_writers(view, name)
-    if len(writers) != 1 or not claims.is_tracked(writers[0].service) or not managed.find_backup(view, name):
+    has_one = len(writers) == 1 and claims.is_tracked(writers[0].service)
+    if not (has_one or sharing.allows_several(view, writers)) or not managed.find_backup(view, name):
         return False
     if any(is_shared(node, name) for node in usage.rows.values()) or has_placed_writer(view, name):
         return False

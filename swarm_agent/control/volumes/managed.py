@@ -5,19 +5,23 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterable
 from datetime import UTC, datetime
+from operator import attrgetter
 from typing import NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import at_work, live, lost_node, stopped
 from swarm_agent.control.volumes import backups, claims
+from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects import features
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.labels.volume_options import BackupPolicy, VolumePolicy
+from swarm_agent.objects.labels import backup_scope
+from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy, VolumePolicy
 from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import Mount
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, Task, VolumeClaim, VolumeCopy
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
 from swarm_agent.objects.volumes import (
@@ -27,6 +31,7 @@ from swarm_agent.objects.volumes import (
     has_copy,
     list_volume_keys,
     resolve_mounts,
+    resolve_path_mounts,
 )
 from swarm_agent.store import View, slot_index_key
 
@@ -46,9 +51,11 @@ class VolumeUser(NamedTuple):
 
     @property
     def written(self) -> list[str]:
-        """A job only borrows a volume."""
-        job = defaults.is_job(self.service.spec)
-        return [] if job else [name for name, mount in self.mounts.items() if not mount.read_only]
+        """A job only borrows a volume, unless its own labels back it up."""
+        service, writable = self.service, [name for name, mount in self.mounts.items() if not mount.read_only]
+        if not defaults.is_job(service.spec):
+            return writable
+        return [name for name in writable if backups.is_covered(service, name, self.mounts[name])]
 
 
 def list_slots(view: View, service: Service) -> list[VolumeUser]:
@@ -58,7 +65,8 @@ def list_slots(view: View, service: Service) -> list[VolumeUser]:
     for slot in sorted(slots) or [1]:
         mounts = resolve_mounts(service.spec.task_template, claims.sketch_task(service, slot))
         local = {name: mount for name, mount in mounts.items() if not classify_mount(mount).shared}
-        found.append(VolumeUser(service, slot, local))
+        paths = resolve_path_mounts(service.spec.labels, service.spec.task_template)
+        found.append(VolumeUser(service, slot, local | paths))
     return found
 
 
@@ -70,6 +78,12 @@ def list_users(view: View, name: str) -> list[VolumeUser]:
 
 def list_writers(view: View, name: str) -> list[VolumeUser]:
     return [user for user in list_users(view, name) if name in user.written]
+
+
+def is_first_writer(view: View, service: Service, name: str) -> bool:
+    """Whether findings about a volume belong to this service, so that each is reported once."""
+    writers = list_writers(view, name) if name else []
+    return not writers or writers[0].service.id == service.id
 
 
 def list_siblings(view: View, name: str) -> list[str]:
@@ -89,7 +103,23 @@ def has_level_7(view: View) -> bool:
 
 
 def list_slot_tasks(view: View, users: Iterable[VolumeUser]) -> list[Task]:
-    return [task for u in users for task in view.tasks.by("slot", slot_index_key(u.service.id, u.slot))]
+    return [task for user in users for task in _list_own_tasks(view, user)]
+
+
+def _list_own_tasks(view: View, user: VolumeUser) -> Iterable[Task]:
+    if defaults.is_global(user.service.spec):
+        return view.tasks.by("service", user.service.id)
+    return view.tasks.by("slot", slot_index_key(user.service.id, user.slot))
+
+
+def find_unclaimed_node(view: View, name: str) -> str:
+    """The node on which writers without claims, such as a global service, last used the volume."""
+    writers = (user for user in list_writers(view, name) if not claims.is_tracked(user.service))
+    ran = [task for task in list_slot_tasks(view, writers) if task.ready or task.status.started_at]
+    used = [
+        t for t in ran if name in claims.get_mounts(view, t) and has_copy(view.nodes.get(t.node_id), name)
+    ]
+    return max(used, key=lambda task: task.created_at).node_id if used else ""
 
 
 def list_misplaced(view: View, volume: ManagedVolume) -> list[Task]:
@@ -101,7 +131,30 @@ def list_misplaced(view: View, volume: ManagedVolume) -> list[Task]:
 
 
 def find_policy(view: View, name: str) -> VolumePolicy | None:
-    return next(filter(None, (options_of(user.service).volume for user in list_writers(view, name))), None)
+    """None also while the writers use separate copies, because no single node then has the data."""
+    writers = list_writers(view, name)
+    policy = next(filter(None, (options_of(user.service).volume for user in writers)), None)
+    return None if policy is None or _is_split(view, name, writers) else policy
+
+
+def _is_split(view: View, name: str, writers: list[VolumeUser]) -> bool:
+    return sharing.allows_several(view, writers) and bool(sharing.find_split(view, name, writers))
+
+
+def is_exclusive(view: View, name: str) -> bool:
+    """Whether only one task may write at a time. Backups of a running task need no such rule."""
+    writers = list_writers(view, name)
+    if not sharing.allows_several(view, writers):
+        return not backup_scope.is_path_volume(name)
+    is_stopped = writers[0].service.spec.labels.get(f"{PREFIX}backup.consistency") == "stop"
+    return is_stopped and not sharing.has_several(writers) and not backup_scope.is_path_volume(name)
+
+
+def find_host_path(view: View, name: str) -> str:
+    """The directory that a volume stands for; "" for a Docker volume."""
+    services = view.services.by("volume", name) if backup_scope.is_path_volume(name) else ()
+    paths = (backup_scope.list_path_volumes(service.spec.labels).get(name) for service in services)
+    return next(filter(None, paths), "")
 
 
 def wants_standbys(view: View, name: str) -> bool:
@@ -175,14 +228,26 @@ def list_tasks(view: View, volume: ManagedVolume) -> list[Task]:
         task
         for task in view.tasks.by("node", volume.owner)
         if (not task.status.state.terminal or _is_orphaned(view, task))
-        and not task.preset
         and volume.id in claims.get_mounts(view, task)
+        and (not task.preset or stops_global_task(view, volume, task))
     ]
 
 
+def stops_global_task(view: View, volume: ManagedVolume, task: Task) -> bool:
+    """Whether a hold applies to a global service's task. It cannot follow a move, so that leaves it alone."""
+    if task.preset != volume.owner or not backups.has_level_11(view):
+        return False
+    kind = volume.operation.kind if volume.operation else "backup"
+    return kind == "restore" or (kind == "backup" and not claims.get_mounts(view, task)[volume.id].read_only)
+
+
 def find_container(view: View, volume: ManagedVolume) -> str:
-    """The id of the container of the volume's running writer; "" if there is none."""
-    writers = {user.service.id for user in list_writers(view, volume.id)}
+    """The id of the container of the volume's running writer; "" if there is none.
+
+    Of several services, only the one that configures the backups is known to have the programs for a dump.
+    """
+    found = find_backup_writer(view, volume.id)
+    writers = {user.service.id for user in ([found[0]] if found else list_writers(view, volume.id))}
     running = (t for t in list_tasks(view, volume) if t.ready and t.service_id in writers)
     return next((task.status.container.container_id for task in running if task.status.container), "")
 
@@ -234,6 +299,9 @@ def find_last_claim(view: View, volume: ManagedVolume) -> VolumeClaim | None:
 
 def is_missing(view: View, volume: ManagedVolume) -> bool:
     """Whether the owner's copy was deleted, even if an empty volume has taken its name since."""
+    if path := find_host_path(view, volume.id):
+        record = view.tables[HostPath].get(path)
+        return record is not None and volume.owner in record.absent
     last = find_last_claim(view, volume)
     return not has_copy(view.nodes.get(volume.owner), volume.id) or bool(last and last.current.deleted)
 
@@ -375,6 +443,8 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
     if text := "; ".join(remedies):
         if lost_node(view.nodes.get(volume.owner)):
             return text
+        if path := find_host_path(view, volume.id):
+            return f"{text}; to start empty, create {path} on {volume.hostname}"
         return f"{text}; to start empty, run swarmctl volume use {volume.id} {volume.hostname} --allow-empty"
     return "to continue without its data, choose another copy with swarmctl volume use"
 
@@ -410,8 +480,7 @@ def list_owned_by(view: View, node_ids: Iterable[str]) -> list[ManagedVolume]:
 
 
 def is_backed_up(view: View, user: VolumeUser, name: str) -> bool:
-    backup = backups.resolve_policy(view, user.service)
-    return backup is not None and backups.is_selected(user.service, backup.volumes, name, user.mounts[name])
+    return backups.resolve_volume_policy(view, user.service, name, user.mounts[name]) is not None
 
 
 def list_names(view: View) -> set[str]:
@@ -429,8 +498,64 @@ def suggest_name(view: View, name: str) -> str:
 
 
 def find_backup(view: View, name: str) -> BackupPolicy | None:
-    for user in list_writers(view, name):
-        backup = backups.resolve_policy(view, user.service)
-        if backup and backups.is_selected(user.service, backup.volumes, name, user.mounts[name]):
-            return backup
-    return None
+    found = find_backup_writer(view, name)
+    return found[1] if found else None
+
+
+def find_backup_writer(view: View, name: str) -> tuple[VolumeUser, BackupPolicy] | None:
+    """The writer whose labels back up the volume, with their settings; None while its writers are split."""
+    writers = list_writers(view, name)
+    found = _choose_backup_writer(view, name, writers)
+    return None if found is None or _is_split(view, name, writers) else found
+
+
+def find_backup_settings(view: View, name: str) -> BackupPolicy | None:
+    """Like ``find_backup``, but also for split writers, whose earlier backups can still be read."""
+    found = _choose_backup_writer(view, name, list_writers(view, name))
+    return found[1] if found else None
+
+
+def _choose_backup_writer(
+    view: View, name: str, writers: list[VolumeUser]
+) -> tuple[VolumeUser, BackupPolicy] | None:
+    """The most careful method wins."""
+    first = {user.service.id: user for user in reversed(writers)}.values()
+    found = [
+        (user, backup)
+        for user in first
+        if (backup := backups.resolve_volume_policy(view, user.service, name, user.mounts[name]))
+    ]
+    if len(found) <= 1:
+        return next(iter(found), None)
+    return min(
+        found, key=lambda one: (backups.rank_method(one[0].service, one[0].mounts[name], one[1]), one[0].name)
+    )
+
+
+def is_dumped(view: View, name: str) -> bool:
+    """Whether a backup needs a running task, for its command or for a database's recipe."""
+    if (found := find_backup_writer(view, name)) is None:
+        return False
+    user, backup = found
+    return (
+        bool(backup.command)
+        or backups.choose_method(user.service, user.mounts[name], backup).kind == "recipe"
+    )
+
+
+def list_backup_group(view: View, name: str) -> list[str]:
+    """The volumes that are backed up at one instant, and so restored together, beginning with this one.
+
+    That takes a stop or a snapshot. Other volumes are on their own, so one failure does not affect the rest.
+    """
+    own = find_backup(view, name)
+    if own is None or own.consistency not in ("stop", "snapshot"):
+        return [name] if own else []
+    key = attrgetter("consistency", "repository", "secret", "env_secret", "schedule", "timezone")
+    group = [name]
+    for member in group:  # it grows by the volumes of other writers
+        others = (
+            (other, find_backup(view, other)) for other in list_siblings(view, member) if other not in group
+        )
+        group += [other for other, backup in others if backup and key(backup) == key(own)]
+    return group

@@ -83,6 +83,8 @@ def _place(tx: Transaction, volume: ManagedVolume) -> bool:
     view, name = tx.view, volume.id
     used = (c.current for c in view.volume_claims.by("volume", name) if claims.is_active(view, c))
     copy = next((c for c in used if not c.deleted and has_copy(view.nodes.get(c.node_id), name)), None)
+    if copy is None and (node_id := managed.find_unclaimed_node(view, name)):
+        copy = claims.make_copy(view, node_id)
     shared = any(is_shared(node, name) for node in tx.usage.rows.values())
     if copy is None and not shared:
         return False

@@ -14,10 +14,14 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
+from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, managed
 from swarm_agent.objects import features
+from swarm_agent.objects.labels.backup_scope import is_path_volume
+from swarm_agent.objects.spec.specs import Mount
 from swarm_agent.objects.stored.volume_records import ManagedVolume, OutsideData, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport
+from swarm_agent.objects.volumes import is_within
 from swarm_agent.store import View
 
 MAX_PLACES = 16
@@ -27,7 +31,7 @@ MANUAL = "docs/volumes.md#data-outside-a-volume"
 def is_supported(view: View, volume: ManagedVolume) -> bool:
     owner = view.nodes.get(volume.owner)
     equipped = owner is not None and owner.feature_level >= features.LEVEL_10
-    return equipped and backups.has_level_10(view) and volume.epoch > 0
+    return equipped and backups.has_level_10(view) and volume.epoch > 0 and not is_path_volume(volume.id)
 
 
 def find_uninspected(view: View, volume: ManagedVolume) -> str:
@@ -79,9 +83,21 @@ def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:
     siblings = managed.list_siblings(view, volume.id)
     covered = [name for name in siblings if backup is None or managed.find_backup(view, name)]
     places = [place for place in volume.outside if place.kind != "volume" or place.source not in covered]
+    if not is_copied:
+        places = [place for place in places if not _is_settled(view, volume, place)]
     if is_dumped:  # it would be restored beneath such a volume
         return [p for p in places if p.kind == "anonymous" and p.relation == "inside" and p.has_data]
     return places
+
+
+def _is_settled(view: View, volume: ManagedVolume, place: OutsideData) -> bool:
+    """Whether a nested volume or bind mount is backed up as a host path, or is declared to need no backup."""
+    mount = Mount(type=place.kind, source=place.source, target=place.path)
+    return place.kind in ("volume", "bind") and any(
+        backups.is_excluded(user.service, place.source, mount)
+        or any(is_within(place.source, path) for path in options_of(user.service).backed_up_paths)
+        for user in managed.list_writers(view, volume.id)
+    )
 
 
 def is_serious(volume: ManagedVolume, place: OutsideData) -> bool:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.slot import is_current
-from swarm_agent.control.scheduler.feasibility import demand_of, options_of, static_refusal
+from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
 from swarm_agent.control.tasks import aim, at_work, lost_node, make, same_for_tasks, shifted
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.control.volumes import (
@@ -27,11 +27,12 @@ from swarm_agent.control.volumes.policies import VolumePolicyPass
 from swarm_agent.control.volumes.steps import RETRY, compute_deadline
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import volume_options
+from swarm_agent.objects.labels.backup_scope import is_path_volume
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Cluster, Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
-from swarm_agent.objects.volumes import has_copy, list_mounts
+from swarm_agent.objects.volumes import has_copy, uses_volumes
 from swarm_agent.store import Change, Store
 
 _GROUP = f"{KeyKind.MANAGED_VOLUME}/"  # one for all volumes: those of a task must change together
@@ -73,7 +74,7 @@ class ManagedVolumeController(Controller):
             self._labelled.discard(row.id)
             if new is not None and _is_labelled(new):
                 self._labelled.add(row.id)
-            mounts = any(list_mounts(service.spec.task_template) for service in (old, new) if service)
+            mounts = any(uses_volumes(one, one.spec.task_template) for one in (old, new) if one)
             if mounts and (old is None or new is None or old.spec != new.spec):
                 yield from self.everything()
                 # a task may no longer be waiting for its volume to move
@@ -109,7 +110,7 @@ class ManagedVolumeController(Controller):
         if volume is not None and _reconcile_record(p, volume, group):
             return
         writers = managed.list_writers(p.view, key.id)
-        policy = next(filter(None, (options_of(user.service).volume for user in writers)), None)
+        policy = managed.find_policy(p.view, key.id)
         if volume is not None and policy is not None and _gather_readers(p, volume):
             return
         if volume is not None and writers:
@@ -277,9 +278,9 @@ def _replace_tasks(tx: Transaction, tasks: list[Task]) -> None:
             continue  # it could not be repeated, so the operation waits or times out
         tx.view.group(service.id)
         aim(tx, task, TaskState.SHUTDOWN)
-        if service.one_off is None and not any(map(at_work, tx.at(service.id, task.slot))):
+        if service.one_off is None and not any(map(at_work, tx.at(service.id, task.slot_key))):
             revision_id = service.revision_id if is_current(tx, service, task) else task.revision_id
-            make(tx, service, task.slot, ready=True, cause="volume operation", revision_id=revision_id)
+            make(tx, service, task.slot_key, ready=True, cause="volume operation", revision_id=revision_id)
     tx.view.group(_GROUP)
 
 
@@ -351,7 +352,7 @@ def _is_obsolete(tx: Transaction, volume: ManagedVolume) -> bool:
     if removal is not None and not removal.error:
         return True
     owner = tx.view.nodes.get(volume.owner)
-    deleted = managed.is_ready(owner) and not has_copy(owner, volume.id)
+    deleted = is_path_volume(volume.id) or (managed.is_ready(owner) and not has_copy(owner, volume.id))
     recoverable = volume.replicated or volume.copies or volume.last_backup
     failed_restore = not volume.epoch and "restore" in volume.results  # its error has to stay readable
     deleted = deleted or managed.is_unplaced(tx.view, volume)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, preferences_of, state_of
+from swarm_agent.control.scheduler.host_paths import build_filter
 from swarm_agent.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.tasks import lost_node
@@ -25,6 +26,7 @@ from swarm_agent.control.volumes import (
     state_backups,
     verification,
 )
+from swarm_agent.control.volumes.stores import refusals
 from swarm_agent.objects import features
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.durations import duration_text
@@ -84,7 +86,7 @@ class VolumePlanner:
     def load(self, name: str, source: str = "") -> ManagedVolume:
         """The record of a volume, stored or new. ``source``: the node whose copy is meant."""
         view = self._view
-        self._check_one_writer(name)
+        refusals.check_writers(view, name)
         if volume := view.volumes.get(name):
             nodes = {volume.owner}
         else:
@@ -92,6 +94,7 @@ class VolumePlanner:
             nodes = {claim.current.node_id for claim in stored if claims.is_active(view, claim)}
             if not nodes and not source:
                 nodes = {claim.current.node_id for claim in stored}
+            nodes = nodes or set(filter(None, [managed.find_unclaimed_node(view, name)]))
             nodes = nodes or set(self._usage.volumes.get(name, ()))
         hosts = ", ".join(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
         if not nodes:
@@ -142,6 +145,7 @@ class VolumePlanner:
         if running and self._has_level_6():
             fields |= {"steps": (*operations.STEPS["move"], "start"), "source": volume.owner}
         for member in group:
+            refusals.check_movable(self._view, member)
             self._check_source(member, _get_tool(member))
             self._check_plain(member)
             self._check_target(member, target, _get_tool(member))
@@ -228,8 +232,7 @@ class VolumePlanner:
 
     def list_backed_up(self, name: str) -> list[ManagedVolume]:
         """The volumes that are backed up together with this one."""
-        names = (other for user in managed.list_writers(self._view, name) for other in user.written)
-        return [v for v in map(self._view.volumes.get, names) if v and managed.find_backup(self._view, v.id)]
+        return list(filter(None, map(self._view.volumes.get, managed.list_backup_group(self._view, name))))
 
     def _require_backup(self, volume: ManagedVolume) -> BackupPolicy:
         rehearsal.refuse(self._view, "make, verify or change backups")
@@ -261,7 +264,7 @@ class VolumePlanner:
         if backup.consistency == "dump" and not any(t.ready for t in managed.list_tasks(self._view, volume)):
             raise FailedPrecondition(f"no task is running with volume {volume.id} to run the dump command")
         steps = operations.STEPS["backup"] if backup.consistency == "stop" else ("check", "backup", "forget")
-        fields: dict[str, object] = {"kind": "backup", "backup": backup, "forced": force}
+        fields: dict[str, object] = {"kind": "backup", "forced": force}
         if backup.consistency == "snapshot" and members[1:]:
             steps = ("check", "snapshot", *steps[1:])
             fields |= operations.plan_set(members, self._now)
@@ -272,10 +275,11 @@ class VolumePlanner:
         changed = []
         for member in members:
             self._check_source(member, "restic")
-            if backup.needs_level_11 and self._usage.rows[member.owner].feature_level < features.LEVEL_11:
+            own = self._require_backup(member)
+            if own.needs_level_11 and self._usage.rows[member.owner].feature_level < features.LEVEL_11:
                 raise FailedPrecondition(f"node {member.hostname} is below feature level 11: upgrade it")
             accepts = accept_size and member is volume  # not for the others of its group
-            begun = self._begin(member, target=member.owner, accepts_size=accepts, **fields)
+            begun = self._begin(member, target=member.owner, backup=own, accepts_size=accepts, **fields)
             changed.append(backups.assign_history(self._view, begun, self._blank.id))
         return changed
 
@@ -530,29 +534,14 @@ class VolumePlanner:
             requirements = demand_of(revision, view)
             preferences = preferences_of(revision, user.service, view, usage)
             together = tuple(id_ for id_ in preferences.with_hard if id_ not in moving)
-            preferences = preferences._replace(held=(), with_hard=together)
+            paths = build_filter(view, user.service, revision, options_of(user.service).backed_up_paths)
+            preferences = preferences._replace(held=(), with_hard=together, paths=paths)
             if preferences.paths is not None and not preferences.paths.nodes:
                 preferences = preferences._replace(paths=None)  # no node has them, so any is as good
             if code := refusal_of(usage, requirements, preferences, node):
                 (reason,) = reasons(usage, view, requirements, preferences, {code: 1}, node.id)
                 return f"{user.name} cannot run on {node.description.hostname}: {reason.best or reason.text}"
         return ""
-
-    def _check_one_writer(self, name: str) -> None:
-        writers = managed.list_writers(self._view, name)
-        if len(writers) > 1:
-            names = ", ".join(user.name for user in writers[:10])
-            raise FailedPrecondition(f"volume {name} has more than one writer: {names}")
-        for user in writers:
-            if not claims.is_tracked(user.service):
-                why = (
-                    "ignores its volumes"
-                    if options_of(user.service).volume_affinity == "ignore"
-                    else "is global"
-                )
-                raise FailedPrecondition(
-                    f"service {user.service.spec.name} {why}, so it would not follow volume {name}"
-                )
 
     def _check_idle(self, volume: ManagedVolume) -> None:
         if volume.operation is not None and managed.is_busy(volume):
@@ -566,6 +555,7 @@ class VolumePlanner:
         if managed.is_lost(self._view, volume):
             raise FailedPrecondition(managed.format_location(self._view, volume))
         check_tool(self._usage.rows[volume.owner], tool)
+        refusals.check_path_support(self._view, volume.id, self._usage.rows[volume.owner])
 
     def _check_plain(self, volume: ManagedVolume) -> None:
         details = find_details(self._view.nodes.get(volume.owner), volume.id)
@@ -576,6 +566,9 @@ class VolumePlanner:
 
     def _check_target(self, volume: ManagedVolume, target: Node, tool: str) -> None:
         check_tool(target, tool)
+        refusals.check_path_support(self._view, volume.id, target)
+        if managed.find_host_path(self._view, volume.id):
+            check_tool(target, "rsync")
         if target.id == volume.owner and volume.epoch:
             return
         if not takes_tasks(target):

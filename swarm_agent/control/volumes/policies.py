@@ -13,6 +13,7 @@ from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import (
     backup_schedule,
     backups,
+    claims,
     first_backups,
     lookups,
     managed,
@@ -23,6 +24,7 @@ from swarm_agent.control.volumes import (
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.replication import ReplicationPass
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
+from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import UserError
 from swarm_agent.objects.labels.volume_options import BackupPolicy, VolumePolicy
 from swarm_agent.objects.spec.defaults import MINUTE
@@ -59,14 +61,15 @@ class VolumePolicyPass:
         """Store the first record. Without a lookup, a plain volume gets it once its task has created it."""
         tx, name = self._tx, self._name
         claimed = any(tx.view.volume_claims.by("volume", name))
-        if not claimed and lookups.has_placed_writer(tx.view, name):
+        is_tracked = any(claims.is_tracked(user.service) for user in managed.list_writers(tx.view, name))
+        if not claimed and is_tracked and lookups.has_placed_writer(tx.view, name):
             return  # its claim decides, because a copy elsewhere may be a reader's empty one
         if lookups.is_needed(tx.view, tx.usage, name):
             if not self._policy.standbys or name in tx.usage.volumes:
                 new_volumes.create(tx, self._planner, name)
             elif node_id := self._choose_first_owner():
                 new_volumes.create(tx, self._planner, name, node_id)
-        elif claimed or name in tx.usage.volumes:
+        elif claimed or name in tx.usage.volumes or managed.find_unclaimed_node(tx.view, name):
             try:
                 volume = self._planner.load(name)
             except UserError:
@@ -224,8 +227,18 @@ class VolumePolicyPass:
         slots = managed.list_slot_tasks(tx.view, managed.list_writers(tx.view, self._name))
         tasks = (*managed.list_tasks(tx.view, volume), *(t for t in slots if live(t) and not t.node_id))
         starting = any(not task.ready for task in tasks)
-        busy = any(other.operation for other in self._planner.list_backed_up(self._name))
-        if busy or volume.lost_at or (starting and backup.consistency in ("dump", "auto")):
+        if starting and sharing.has_several(managed.list_writers(tx.view, self._name)):
+            starting = not managed.find_container(tx.view, volume)  # one failing writer must not block it
+        siblings = filter(None, map(tx.view.volumes.get, managed.list_siblings(tx.view, self._name)))
+        # A stop for one volume would interrupt the dump of another.
+        busy = any(other.operation for other in self._planner.list_backed_up(self._name)) or any(
+            other.operation
+            and other.operation.backup
+            and {backup.consistency, other.operation.backup.consistency}
+            in ({"stop", "dump"}, {"stop", "auto"})
+            for other in siblings
+        )
+        if busy or volume.lost_at or (starting and managed.is_dumped(tx.view, self._name)):
             return self._is_due(tx.now + RETRY)
         return True
 

@@ -18,10 +18,7 @@ ALONE = "pass --alone to restore only this volume"
 
 def list_companions(view: View, name: str) -> list[str]:
     """The other volumes that are backed up together with this one."""
-    if managed.find_backup(view, name) is None:
-        return []
-    others = {other for user in managed.list_writers(view, name) for other in user.written if other != name}
-    return [other for other in sorted(others) if managed.find_backup(view, other)]
+    return sorted(managed.list_backup_group(view, name)[1:])
 
 
 def match_backups(

@@ -8,6 +8,7 @@ from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.control.volumes import claims, location, lookups, managed, operations
+from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
@@ -31,11 +32,13 @@ def select_claims(store: Store, volume: str, service: str = "", slot: int | None
 
 
 def _list_claims(store: Store, name: str) -> list[VolumeClaim]:
-    """The claims on a volume, with a new one if the writer of a managed volume has not run yet."""
+    """The claims on a volume, with a new one if a writer of a managed volume has not run yet."""
     found, volume = list(store.volume_claims.by("volume", name)), store.volumes.get(name)
     writers = managed.list_writers(store, name) if volume else []
-    if volume and len(writers) == 1:
-        task = claims.sketch_task(writers[0].service, writers[0].slot)
+    if volume is None or (len(writers) != 1 and not managed.find_backup(store, name)):
+        return found
+    for user in writers:
+        task = claims.sketch_task(user.service, user.slot)
         claim = claims.make_claim(task, name, managed.get_owner_copy(store, volume))
         found += [] if store.volume_claims.get(claim.id) else [claim]
     return found
@@ -69,7 +72,10 @@ def use_copy(
     selected = [claim for claim in selected if claims.is_active(store, claim)] or selected
     places = {location.locate(store, claim) for claim in selected}
     is_lost = all(lost_node(store.nodes.get(place)) for place in places)  # so all its users need another
-    if len(places) > 1 or (len({c.service for c in selected}) < len(selected) and not is_lost):
+    # Replicas are meant to have copies of their own, unless the volume is to be backed up as one.
+    has_replicas = len({c.service for c in selected}) < len(selected)
+    is_one = sharing.allows_several(store, managed.list_writers(store, selected[0].volume))
+    if not is_one and (len(places) > 1 or (has_replicas and not is_lost)):
         users = ", ".join(f"{c.service}.{c.slot} on {c.current.hostname}" for c in selected[:10])
         raise InvalidSpec(
             f"volume {selected[0].volume} is used by {users}: choose one with --service and --slot"

@@ -17,6 +17,7 @@ from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.errors import UNDECODABLE
 from swarm_agent.objects.labels import (
     autoscale_options,
+    backup_scope,
     handover,
     host_paths,
     http_routes,
@@ -217,6 +218,10 @@ OPTIONS = {
     "host-paths.create": ServiceLabel("created_paths", LabelValue(host_paths.parse_paths, "`/srv/db`"),
         _HOST_PATHS, LabelRule.HOST_PATHS,
         "Like `host-paths.require`, but [creates a directory](../services.md#host-directories-and-devices)."),
+    "host-paths.backup": ServiceLabel("backed_up_paths",
+        LabelValue(backup_scope.parse_paths, "`/srv/exports`"), _LEVEL_11,
+        LabelRefusal("a restore would replace the directory as root"),
+        "Backs up and restores these [host directories](../backups.md#host-paths) like volumes."),
     "devices": ServiceLabel("devices", LabelValue(host_paths.parse_devices, "`/dev/dri, /dev/sdb:/dev/x:r`"),
         _HOST_PATHS, LabelRefusal("a restricted stack gets no devices"),
         "Maps these devices, and places tasks on nodes that have them. A change replaces the tasks."),
@@ -284,10 +289,16 @@ OPTIONS = {
     "volume.backup.volumes": ServiceLabel("backup.volumes",
         LabelValue(lambda value: tuple(_list(value)), "`data, wal`"), _LEVEL_5, _FREE,
         "Backs up only these of the task's writable volumes."),
+    "volume.backup.per-volume": ServiceLabel("backups_per_volume",
+        LabelValue(backup_scope.parse_per_volume, '`{"uploads": {"exclude": "tmp"}}`'), _LEVEL_11, _FREE,
+        "Overrides `consistency`, `database`, `exclude` and the commands for single volumes or host paths."),
     # Listed, because it deletes backups.
     "volume.backup.keep": ServiceLabel("backup.keep",
         LabelValue(volume_options.parse_retention, "`last=3,daily=7,monthly=12`"), _LEVEL_5, _LISTED,
         "Without it, no backup is deleted."),
+    "no-backup": ServiceLabel("no_backup",
+        LabelValue(backup_scope.parse_opt_outs, "`cache, /srv/tmp`, or `*`"), _LEVEL_11, _FREE,
+        "These volumes and paths [need no backup](../backups.md#choose-what-is-backed-up), and get none."),
     "singleton": ServiceLabel("singleton", LabelValue(_strict, "`strict`"), _FIRST, _FREE,
         "Never runs two tasks, even in a partition. "
         "The task is killed after 12 s without a leader ([assumptions](../design/fencing.md#assumptions))."),

@@ -15,6 +15,7 @@ from swarm_agent.objects.base import Part
 
 CREATE = "swarm-agent.host-paths.create"
 REQUIRE = "swarm-agent.host-paths.require"
+BACKUP = "swarm-agent.host-paths.backup"
 DEVICES = "swarm-agent.devices"
 MAX_PATHS = 1000  # in a label or a survey
 MAX_LENGTH = 4096
@@ -63,16 +64,16 @@ def format_devices(devices: Iterable[DeviceMapping]) -> str:
 
 
 def add_paths(labels: Mapping[str, str], label: str, paths: Iterable[str]) -> dict[str, str]:
-    """Return the labels with more paths in ``CREATE`` or ``REQUIRE``."""
+    """Return the labels with more entries in one that lists paths."""
     entries = {*map(_escape, paths), *(_split(labels[label]) if label in labels else ())}
     return {**labels, label: ", ".join(sorted(entries))} if entries else dict(labels)
 
 
 def list_paths(labels: Mapping[str, str]) -> set[str]:
-    """Return the host paths in all three labels. The store's index calls this, so it never raises."""
+    """Return the host paths in all these labels. The store's index calls this, so it never raises."""
     found: set[str] = set()
     with contextlib.suppress(ValueError):
-        for label in (CREATE, REQUIRE):
+        for label in (CREATE, REQUIRE, BACKUP):
             if label in labels:
                 found.update(parse_paths(labels[label]))
         if DEVICES in labels:

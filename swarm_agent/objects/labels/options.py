@@ -97,11 +97,14 @@ class Options(NamedTuple):
     volume_affinity: str = "prefer"
     required_paths: tuple[str, ...] = ()
     created_paths: tuple[str, ...] = ()
+    backed_up_paths: tuple[str, ...] = ()
     devices: tuple[DeviceMapping, ...] = ()
     project_files: str = "read-only"
     privileged: str = "false"
     pid: str = "private"
     volume: volume_options.VolumePolicy | None = None
+    backups_per_volume: Mapping[str, Mapping[str, str]] | None = None
+    no_backup: tuple[str, ...] = ()
     singleton: bool = False
     balance: str = "round-robin"  # or "source": connections from one address go to one task
     publish_tasks: str = "all"  # which tasks a host sends connections to its published ports to

@@ -341,6 +341,22 @@ IMAGE_LABEL = "com.docker.stack.image"
 """On services: the image as the Compose file names it."""
 
 
+class StackBackupEntry(Spec, frozen=True, kw_only=True):
+    """The settings of one volume, by the last parts of their labels."""
+
+    name: str = ""
+    settings: dict[str, str] = {}
+
+
+class StackBackup(Spec, frozen=True, kw_only=True):
+    """``x-swarm-backup``. An entry names a volume, a host path, or a mount as ``SERVICE:PATH``."""
+
+    target: str = ""
+    host_paths: tuple[str, ...] = ()
+    volumes: tuple[StackBackupEntry, ...] = ()
+    excluded: tuple[str, ...] = ()
+
+
 class StackSpec(Spec, frozen=True, kw_only=True):
     """What a stack consists of, under the names in the swarm. What it only uses is not in here."""
 
@@ -350,6 +366,7 @@ class StackSpec(Spec, frozen=True, kw_only=True):
     configs: tuple[ConfigSpec, ...] = ()
     # For errors, and never stored: "FILE:LINE" by "KIND NAME". Feature level 10.
     origins: dict[str, str] | None = None
+    backup: StackBackup | None = None  # becomes labels, and is never stored. Feature level 11.
 
 
 # --- the swarm -------------------------------------------------------------------------------------------------

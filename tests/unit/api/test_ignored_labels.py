@@ -85,7 +85,7 @@ def test_backup_warns_about_bind_mounts_and_commands(tmp_path):
         {"Type": "bind", "Source": "/srv/uploads", "Target": "/uploads"},
         {"Type": "bind", "Source": "/etc/localtime", "Target": "/etc/localtime", "ReadOnly": True},
     ]
-    bind, pipe, restore = collect_warnings(tmp_path, spec)
-    assert "leave out the bind mount /srv/uploads" in bind
+    pipe, restore, bind = collect_warnings(tmp_path, spec)
+    assert "leave out host path /srv/uploads" in bind
     assert "so | is an argument" in pipe
     assert "restore-command" in restore

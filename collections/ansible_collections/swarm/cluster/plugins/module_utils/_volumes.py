@@ -15,6 +15,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 Json = dict[str, Any]
 PATH = "/swarm-agent/volumes"
 ARGUMENTS = dict(_client.ARGUMENTS, wait_timeout={"type": "int", "default": 3600})
+STACK_ARGUMENTS = {"stack": {"type": "str"}, "partial": {"type": "bool", "default": False}}
 LEVEL = 5
 POLL_S = 0.5
 
@@ -45,6 +46,8 @@ class VolumeClient:
         names = [self.module.params["name"]]
         if names == [None]:
             volumes = self.client.get(PATH) if self.level >= LEVEL else ()
+            if self.module.params.get("stack") is not None:
+                volumes = self._select_stack(volumes)
             volumes = [self._wait_for_lookup(volume) for volume in volumes if volume["Backup"]]
             names = [volume["Name"] for volume in volumes if volume and wanted(volume)]
         errors = []
@@ -58,6 +61,26 @@ class VolumeClient:
         if errors:
             self.module.fail_json(msg=f"{label} {'; '.join(errors)}", **result)
         return result
+
+    def _select_stack(self, volumes: list[Json]) -> list[Json]:
+        """The volumes of the option ``stack``. Data without backups fails the task, unless ``partial``."""
+        stack = self.module.params["stack"]
+        if not stack:
+            raise ApiError("stack is empty")
+        stores = self.client.get(f"/swarm-agent/stacks/{quote(stack, safe='')}").get("Backups") or ()
+        problems = [
+            f"{one['Kind']} {one['Name']} has no backup, because {one['Problem']}"
+            for one in stores
+            if one["Problem"]
+        ]
+        if problems and not self.module.params["partial"]:
+            raise ApiError(f"{'; '.join(problems)}. To continue without that data, set partial=true")
+        for problem in problems:
+            self.module.warn(problem)
+        names = {one["Volume"] for one in stores if one["Method"]}
+        if not names:
+            raise ApiError(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
+        return [volume for volume in volumes if volume["Name"] in names]
 
     def find(self, name: str) -> Json:
         """The volume, or an empty dict."""

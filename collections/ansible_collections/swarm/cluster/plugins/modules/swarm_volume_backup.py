@@ -29,6 +29,15 @@ options:
   name:
     description: Name of the volume. If omitted, all volumes that have backup labels.
     type: str
+  stack:
+    description: Name of a stack. Selects all its volumes and host paths that have backups.
+    type: str
+    version_added: 0.9.0
+  partial:
+    description: Only warn if the O(stack) writes data that has no backup. Otherwise the task fails at once.
+    type: bool
+    default: false
+    version_added: 0.9.0
   operation:
     description: What to do with each volume.
     type: str
@@ -71,6 +80,10 @@ EXAMPLES = r"""
 - name: Back up the database before a migration
   swarm.cluster.swarm_volume_backup:
     name: shop_data
+
+- name: Back up all data of a stack
+  swarm.cluster.swarm_volume_backup:
+    stack: shop
 
 - name: Verify the latest backup of every volume
   swarm.cluster.swarm_volume_backup:
@@ -179,13 +192,16 @@ def run(module: AnsibleModule) -> _volumes.Json:
 def main() -> None:
     spec = dict(
         _volumes.ARGUMENTS,
+        **_volumes.STACK_ARGUMENTS,
         name={"type": "str"},
         operation={"type": "str", "choices": list(OPERATIONS), "default": "backup"},
         backup={"type": "str"},
         accept_size={"type": "bool", "default": False},
         remove_old={"type": "bool", "default": False},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = AnsibleModule(
+        argument_spec=spec, mutually_exclusive=[("name", "stack")], supports_check_mode=True
+    )
     _outcome.finish(module, "swarm_volume_backup", lambda: run(module))
 
 

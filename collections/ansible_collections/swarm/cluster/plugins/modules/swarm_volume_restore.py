@@ -34,6 +34,15 @@ options:
   name:
     description: Name of the volume. If omitted, all volumes that have backup labels.
     type: str
+  stack:
+    description: Name of a stack. Selects all its volumes and host paths that have backups.
+    type: str
+    version_added: 0.9.0
+  partial:
+    description: Only warn if the O(stack) writes data that has no backup. Otherwise the task fails at once.
+    type: bool
+    default: false
+    version_added: 0.9.0
   node:
     description: ID or host name of the target. By default the volume's node, or one that can run its task.
     type: str
@@ -77,6 +86,11 @@ author:
 EXAMPLES = r"""
 - name: Restore every lost volume
   swarm.cluster.swarm_volume_restore:
+
+- name: Return all data of a stack to its latest backups
+  swarm.cluster.swarm_volume_restore:
+    stack: shop
+    replace: true
 
 - name: Return to an earlier backup
   swarm.cluster.swarm_volume_restore:
@@ -195,6 +209,7 @@ def restore(volumes: _volumes.VolumeClient, name: str) -> None:
 def main() -> None:
     spec = dict(
         _volumes.ARGUMENTS,
+        **_volumes.STACK_ARGUMENTS,
         name={"type": "str"},
         node={"type": "str"},
         backup={"type": "str"},
@@ -207,7 +222,10 @@ def main() -> None:
         force={"type": "bool", "default": False},
     )
     module = AnsibleModule(
-        argument_spec=spec, required_by={"backup": "name", "backup_of": "name"}, supports_check_mode=True
+        argument_spec=spec,
+        mutually_exclusive=[("name", "stack")],
+        required_by={"backup": "name", "backup_of": "name"},
+        supports_check_mode=True,
     )
 
     def run() -> _volumes.Json:

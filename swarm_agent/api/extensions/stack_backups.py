@@ -1,0 +1,65 @@
+"""Checks a Compose project's ``x-swarm-backup`` against the swarm, and resolves its relative paths."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.compose.backups import KEY
+from swarm_agent.compose.relative.paths import MountedPath
+from swarm_agent.compose.sources import Remark
+from swarm_agent.compose.stack import BadProject, Project
+from swarm_agent.control.volumes.stores import stack_labels
+from swarm_agent.objects import features
+from swarm_agent.objects.labels.volume_options import list_targets
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import StackBackup
+from swarm_agent.policy.lookup import get_policy
+from swarm_agent.store import Store
+
+
+def resolve_folders(project: Project, paths: list[MountedPath]) -> Project:
+    """Replace each ``./folder`` by what it has become. ``paths``: as they were before that was decided."""
+    backup = project.spec.backup
+    if backup is None:
+        return project
+    sources = {
+        (service.name, mount.target): mount.source or ""
+        for service in project.spec.services
+        for mount in defaults.container(service.task_template).mounts or ()
+    }
+    found = {
+        f"./{one.relative}": sources.get((one.uses[0].service.name, one.uses[0].mount.target))
+        for one in paths
+    }
+    backup = stack_labels.rename_entries(backup, found)
+    return replace(project, spec=replace(project.spec, backup=backup))
+
+
+def check_backup(store: Store, project: Project, *, is_admin: bool) -> Project:
+    """Return the project with notes on its backups. Raises BadProject."""
+    backup = project.spec.backup
+    if backup is None:
+        return project
+    place = project.fields[KEY].place
+    targets = list_targets(store.cluster.spec.labels if store.cluster else None)
+    if error := _find_error(store, project.name, backup, targets, is_admin=is_admin):
+        raise BadProject((Remark(*place, KEY, error),))
+    if not is_admin or "schedule" in targets[backup.target]:
+        return project
+    note = f"target {backup.target} has no schedule, so backups run only on request"
+    return replace(project, notes=(*project.notes, Remark(*place, KEY, note)))
+
+
+def _find_error(
+    store: Store, stack: str, backup: StackBackup, targets: Mapping[str, object], *, is_admin: bool
+) -> str:
+    if store.feature_level < features.LEVEL_11:
+        return "it needs feature level 11: upgrade all managers"
+    if backup.host_paths and (not is_admin or get_policy(store, stack) is not None):
+        return "only admins may back up host paths, in stacks without a policy"
+    if is_admin and backup.target not in targets:  # the policy decides for others, who may not see targets
+        known = ", ".join(sorted(targets)) or "none"
+        return f"backup target {backup.target} is not in swarm_backup_targets, which has {known}"
+    return ""

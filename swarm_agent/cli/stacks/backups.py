@@ -1,0 +1,138 @@
+"""``swarmctl stack backup`` and ``restore``, which run the operations of all of a stack's volumes."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Iterable
+from typing import Any
+from urllib.parse import quote
+
+from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.stacks.paths import to_stack_path
+from swarm_agent.cli.volumes import backups, operations, restarts
+from swarm_agent.objects.json_types import Json
+
+_VOLUMES = "/swarm-agent/volumes"
+
+
+def _list_volumes(path: str, stack: str) -> tuple[list[str], list[str]]:
+    """Return the volumes with backups, and the data without. Prints why each of those has none."""
+    stores = call(path, "GET", to_stack_path(stack)).get("Backups", ())
+    uncovered = [store for store in stores if store["Problem"]]
+    for store in uncovered:
+        text = f"{store['Kind']} {store['Name']} has no backup, because {store['Problem']}"
+        print(f"warning: {text}", file=sys.stderr)
+    names = list(dict.fromkeys(store["Volume"] for store in stores if store["Method"]))
+    if not names:
+        raise Failed(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
+    return names, [store["Name"] for store in uncovered]
+
+
+def _check_complete(verb: str, errors: Iterable[str], uncovered: list[str], *, partial: bool) -> None:
+    lines = list(errors)
+    if uncovered and not partial:
+        lines.append(f"the {verb} leaves out {', '.join(uncovered)}: pass --partial to accept that")
+    if lines:
+        raise Failed("\n".join(lines))
+
+
+def back_up(path: str, arguments: argparse.Namespace) -> None:
+    """Back up one volume after another. A failure does not keep the others from being stored."""
+    names, uncovered = _list_volumes(path, arguments.stack)
+    done: set[str] = set()
+    errors = []
+    for name in (name for name in names if name not in done):
+        one = argparse.Namespace(
+            volume=name, dry_run=arguments.dry_run, detach=False, new_repository=False, accept_size=False
+        )
+        try:
+            done.update(backups.back_up_volume(path, one))
+        except Failed as error:
+            errors.append(str(error) if name in str(error) else f"{name}: {error}")
+    _check_complete("backup", errors, uncovered, partial=arguments.partial)
+    if not arguments.dry_run:
+        print(f"stack {arguments.stack}: backed up {', '.join(names)}")
+
+
+def restore(path: str, arguments: argparse.Namespace) -> None:
+    """Check every volume, and then restore them all at once, so that old and new data meet only briefly."""
+    names, uncovered = _list_volumes(path, arguments.stack)
+    body = {"Force": arguments.force}
+    plans, errors = _plan_restores(path, names, body)
+    try:
+        _check_complete("restore", errors.values(), uncovered, partial=False)
+    except Failed as error:
+        if not (arguments.partial and plans):
+            advice = "\nTo restore the other volumes, pass --partial." if errors and plans else ""
+            raise Failed(f"nothing was restored:\n{error}{advice}") from None
+    for text in errors.values():
+        print(f"warning: not restored: {text}", file=sys.stderr)
+    if arguments.dry_run:
+        for plan in plans.values():
+            print(f"{', '.join(plan['Volumes'])}: restore to {plan['Node']} would start")
+        return
+    restored = _run_restores(path, list(plans), body)
+    print(f"stack {arguments.stack}: restored {', '.join(restored)}")
+
+
+def _plan_restores(path: str, names: list[str], body: Json) -> tuple[dict[str, Json], dict[str, str]]:
+    """Return the plan of each group of volumes, by its first one, and the errors by volume."""
+    plans: dict[str, Json] = {}
+    errors = {}
+    for name in names:
+        if any(name in plan["Volumes"] for plan in plans.values()):
+            continue
+        target = f"{_VOLUMES}/{quote(name, safe='')}"
+        try:
+            listed = call(path, "GET", f"{target}/backups")
+            if not any(one["Latest"] for one in listed):
+                choose = f"several swarms have made backups: see swarmctl volume backups {name}"
+                raise Failed(choose if listed else "it has no backup yet")
+            plans[name] = call(path, "POST", f"{target}/restore", {**body, "DryRun": True})
+        except Failed as error:
+            errors[name] = f"{name}: {error}"
+    return plans, errors
+
+
+def _run_restores(path: str, names: list[str], body: Json) -> list[str]:
+    started: dict[str, Json] = {}
+    restored: dict[str, Json] = {}
+    errors = []
+    for name in names:
+        try:
+            started[name] = call(path, "POST", f"{_VOLUMES}/{quote(name, safe='')}/restore", body)
+        except Failed as error:
+            errors.append(f"{name}: {error}")
+    for name, operation in started.items():
+        try:
+            finished = operations.finish_operation(path, name, "restore", operation)
+        except Failed as error:
+            errors.append(str(error))
+        else:
+            backups.print_restored(finished, name)
+            restored |= {member: finished.volumes[member] for member in finished.results}
+    if errors:
+        others = f"\nThese volumes were restored: {', '.join(restored)}." if restored else ""
+        raise Failed("\n".join(errors) + others)
+    sys.stdout.flush()
+    claims = [claim for volume in restored.values() for claim in volume["Claims"]]
+    restarts.wait_for_services(path, {"Claims": claims})
+    return list(restored)
+
+
+def register(verbs: Any) -> None:
+    for name, text, run in (
+        ("backup", "back up all data of a stack now", back_up),
+        ("restore", "restore all data of a stack from its latest backups; the present data is kept", restore),
+    ):
+        command = add_command(verbs, name, text, run)
+        command.add_argument("stack", metavar="STACK", help="name of the stack")
+        command.add_argument("--dry-run", action="store_true", help="check the request, and change nothing")
+        command.add_argument(
+            "--partial", action="store_true", help="succeed although some data has no backup"
+        )
+        if run is restore:
+            command.add_argument(
+                "--force", action="store_true", help="confirm that unreachable owners are off"
+            )

@@ -1,0 +1,1 @@
+"""Which data of services is backed up, and how several tasks share it."""

@@ -1,0 +1,45 @@
+"""Refuses the operations that a volume's writers, or its being a host path, rule out. Pure."""
+
+from __future__ import annotations
+
+from swarm_agent.control.volumes import claims, managed
+from swarm_agent.control.volumes.stores import sharing
+from swarm_agent.objects import features
+from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.records import Node
+from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.store import View
+
+
+def check_movable(view: View, volume: ManagedVolume) -> None:
+    if path := managed.find_host_path(view, volume.id):
+        raise FailedPrecondition(f"host path {path} cannot be moved: back it up, and restore it with --node")
+    _check_followers(managed.list_writers(view, volume.id), volume.id)
+
+
+def _check_followers(writers: list[managed.VolumeUser], name: str) -> None:
+    for user in writers:
+        if not claims.is_tracked(user.service) and not defaults.is_job(user.service.spec):
+            why = "is global" if defaults.is_global(user.service.spec) else "ignores its volumes"
+            raise FailedPrecondition(
+                f"service {user.service.spec.name} {why}, so it would not follow volume {name}"
+            )
+
+
+def check_writers(view: View, name: str) -> None:
+    writers = managed.list_writers(view, name)
+    if sharing.allows_several(view, writers):
+        if split := sharing.find_split(view, name, writers):
+            raise FailedPrecondition(f"volume {name} is not one set of files: {split}; see swarmctl doctor")
+    elif len(writers) > 1:
+        names = ", ".join(user.name for user in writers[:10])
+        raise FailedPrecondition(f"volume {name} has more than one writer: {names}")
+    else:
+        _check_followers(writers, name)
+
+
+def check_path_support(view: View, name: str, node: Node) -> None:
+    """An older agent would take the name for that of a Docker volume."""
+    if managed.find_host_path(view, name) and node.feature_level < features.LEVEL_11:
+        raise FailedPrecondition(f"node {node.description.hostname} is below feature level 11: upgrade it")

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import shutil
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 from swarm_agent.system import syscalls
@@ -55,6 +55,20 @@ def is_empty(path: Path) -> bool:
             return next(entries, None) is None
     except FileNotFoundError:
         return True
+
+
+def find_folders(folder: Path, name: str, depth: int) -> Iterator[Path]:
+    """Yield the directories down to ``depth`` that have a file with this name, parents first.
+
+    Unlike ``os.walk``, this does not hold the names of a directory's files in memory.
+    """
+    with contextlib.suppress(OSError):  # a running task may remove it
+        if os.path.lexists(folder / name) and not (folder / name).is_dir():
+            yield folder
+        with os.scandir(folder) as entries:
+            for entry in entries if depth > 0 else ():
+                if entry.is_dir(follow_symlinks=False):
+                    yield from find_folders(Path(entry.path), name, depth - 1)
 
 
 def check_space(path: Path, needed: int = 0) -> None:

@@ -20,6 +20,7 @@ from swarm_agent.backup_methods.servers import ImageConfig
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec.specs import ContainerSpec, Mount, VolumeOptions
 from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.volumes import files
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.storage import VolumeStorage
 
@@ -132,13 +133,8 @@ def _describe_database(writer: _Writer, method: BackupMethod, name: str, root: P
 
 
 def _search(root: Path, marker: str) -> PurePosixPath:
-    for folder, folders, names in os.walk(root) if marker else ():
-        path = PurePosixPath(folder).relative_to(root)
-        if marker in names:
-            return path
-        if len(path.parts) >= MAX_DEPTH:
-            folders.clear()
-    return PurePosixPath()
+    found = next(files.find_folders(root, marker, MAX_DEPTH), root) if marker else root
+    return PurePosixPath(found.relative_to(root))
 
 
 def open_place(root: Path, place: PurePosixPath) -> Path:

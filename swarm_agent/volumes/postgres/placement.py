@@ -12,7 +12,7 @@ import os
 import re
 import stat
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -23,6 +23,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.spec.project_files import parse_user
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.system.waiting import defer_cancellation
+from swarm_agent.volumes import files
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.postgres import layout
 from swarm_agent.volumes.postgres.layout import ROOT, DatabaseMove, PostgresServer
@@ -80,19 +81,10 @@ async def _read_image(
 
 def find_databases(root: Path) -> dict[PurePosixPath, str]:
     """Return the major version of each data directory, by its path below ``root``."""
-    return dict(_search(root, root))
-
-
-def _search(root: Path, folder: Path) -> Iterator[tuple[PurePosixPath, str]]:
-    """Unlike ``os.walk``, this does not hold the names of a directory's files in memory."""
-    path = PurePosixPath(folder).relative_to(root)
-    if version := _read_version(folder):
-        yield path, version
-    if len(path.parts) < MAX_DEPTH:
-        with contextlib.suppress(OSError), os.scandir(folder) as entries:  # a running task may remove it
-            for entry in entries:
-                if entry.is_dir(follow_symlinks=False):
-                    yield from _search(root, Path(entry.path))
+    folders = files.find_folders(root, "PG_VERSION", MAX_DEPTH)
+    return {
+        PurePosixPath(one.relative_to(root)): version for one in folders if (version := _read_version(one))
+    }
 
 
 def _read_version(folder: Path) -> str:

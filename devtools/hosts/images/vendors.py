@@ -141,7 +141,6 @@ RECIPES = {
         ),
         (
             "/usr/sbin/apache2",
-            "/lib/x86_64-linux-gnu/libgcc_s.so.1",
             *_SHELL,
             *_APACHE_MODULES,
             *_PHP_MODULES,

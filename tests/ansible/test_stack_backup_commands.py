@@ -1,0 +1,83 @@
+"""``swarmctl stack backup`` and ``restore``, and the modules' option ``stack``, in a simulated swarm."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from swarm_agent import cli
+from swarm_agent.cli.client import Failed
+from swarm_agent.cli.stacks import backups
+from swarm_agent.cli.volumes import operations, restarts
+from tests.ansible.test_volume_operations import swarm  # noqa: F401
+from tests.lib.sim_host import ApiError
+from tests.sim.test_sim_stack_backups import EXPORTS, FILES, Site, service
+
+SERVICES = {"web": service("files:/u", "cache:/c", f"{EXPORTS}:/e")}
+BOTH = ["shop_cache", FILES]
+
+
+@pytest.fixture
+def site(swarm, tmp_path):  # noqa: F811
+    async def start():
+        site = Site(swarm.cluster, tmp_path)
+        await site.start(1)
+        await site.deploy(SERVICES)
+        await site.until("the records", lambda: all((one := site.record(n)) and one.epoch for n in BOTH))
+        return site
+
+    return swarm.sim.run(start())
+
+
+@pytest.fixture
+def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
+    def call(_socket, method, path, body=None):
+        try:
+            return swarm.sim.run(swarm.cluster.api(method, path, body))
+        except ApiError as error:
+            raise Failed(str(error)) from error
+
+    def run(*words):
+        code = 0
+        try:
+            cli.main(["--socket", "unused", "stack", *words, "shop"])
+        except SystemExit as error:
+            code = error.code
+        return code, "".join(capsys.readouterr())
+
+    for module in (backups, operations):
+        monkeypatch.setattr(module, "call", call)
+    monkeypatch.setattr(operations, "time", SimpleNamespace(monotonic=swarm.sim.loop.time, sleep=swarm.sleep))
+    monkeypatch.setattr(restarts, "wait_for_services", lambda *_: None)
+    return run
+
+
+def list_done(site, verb):
+    return [name for name in BOTH if (result := site.record(name).results.get(verb)) and not result.error]
+
+
+def test_commands_do_what_they_can_and_name_the_rest(site, swarmctl):
+    site.storages["w1"].errors["backup", "shop_cache"] = "connection refused"
+    code, output = swarmctl("backup", "--partial")
+    assert (code, list_done(site, "backup")) == (2, [FILES])
+    assert "connection refused" in output
+
+    code, output = swarmctl("restore")
+    assert (code, list_done(site, "restore")) == (2, [])
+    assert "shop_cache: it has no backup yet" in output
+    assert f"leaves out {EXPORTS}" in output
+
+    site.storages["w1"].errors.clear()
+    assert (swarmctl("backup")[0], list_done(site, "backup")) == (2, BOTH)
+    assert (swarmctl("restore", "--partial", "--dry-run")[0], list_done(site, "restore")) == (0, [])
+    code, output = swarmctl("restore", "--partial")
+    assert (code, list_done(site, "restore"), site.violations) == (0, BOTH, [])
+    assert f"stack shop: restored shop_cache, {FILES}" in output
+
+
+def test_modules_act_on_a_whole_stack(swarm, site):  # noqa: F811
+    assert "set partial=true" in swarm.run("swarm_volume_backup", stack="shop")["msg"]
+    assert "not found" in swarm.run("swarm_volume_backup", stack="blog")["msg"]
+    assert swarm.run("swarm_volume_backup", stack="shop", partial=True)["volumes"] == BOTH
+    assert not swarm.run("swarm_volume_restore", stack="shop", partial=True)["changed"]
+    assert swarm.run("swarm_volume_restore", stack="shop", partial=True, replace=True)["volumes"] == BOTH
+    assert list_done(site, "restore") == BOTH

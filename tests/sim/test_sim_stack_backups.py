@@ -346,6 +346,40 @@ def test_writers_wait_for_lost_data_and_continue_together(play, is_restored):
 
 
 @slow
+def test_volumes_that_a_shared_one_connects_are_restored_on_one_node(play):
+    async def story(site):
+        names = ("shop_cache", "slot-1", FILES)
+        await site.deploy({"web": service("files:/u", "cache:/c"), "worker": service("files:/u", "slots:/s")})
+        lost = await site.wait_for_writers(2)
+        for name in names:
+            await site.run("backup", name)
+        await site.cluster[lost].power_cut()
+        await site.until("the loss", lambda: site.record().lost_at)
+        for name in names:
+            await site.run("restore", name, Force=True)
+        assert len({site.record(name).owner for name in names}) == 1
+
+    play(story, workers=3)
+
+
+@slow
+def test_volume_of_a_slot_is_restored_although_its_service_has_separate_copies_of_another(play):
+    async def story(site):
+        services = {
+            "web": service(
+                "slots:/s", "cache:/c", replicas=2, placement=ON_WORKER | {"max_replicas_per_node": 1}
+            )
+        }
+        await site.deploy(services, {"target": "offsite", "volumes": {"cache": False}})
+        assert sorted(site.list_writers()["shop_cache"]) == ["w1", "w2"]
+        await site.run("backup", "slot-1")
+        await site.run("restore", "slot-1")
+        await site.cluster.until_running("shop_web", 2)
+
+    play(story)
+
+
+@slow
 def test_redeployed_writers_wait_when_the_repository_has_backups(play):
     async def story(site):
         await site.deploy(SITE)

@@ -20,7 +20,7 @@ from swarm_agent.objects.labels.options import Options, options
 from swarm_agent.objects.spec import defaults, engine_needs
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.stored.records import Generic, HeldPort, Node, Revision, Service
-from swarm_agent.objects.volumes import classify_mount, list_mounts
+from swarm_agent.objects.volumes import classify_mount, list_mounts, needs_several_nodes
 from swarm_agent.policy.isolation import has_source_guard
 from swarm_agent.policy.lookup import find_policy
 from swarm_agent.store import View
@@ -181,7 +181,9 @@ def preferences_of(
     volumes: tuple[str, ...] = ()
     if not preset and wanted.volume_affinity != "ignore":
         volumes = tuple(name for name in local_volumes(revision) if name in usage.volumes)
-    required = wanted.volume_affinity == "require"
+    # Backup labels imply "require", which must not keep replicas from the nodes that they have to spread to.
+    is_spread = volumes and wanted.volume and service is not None and needs_several_nodes(service.spec)
+    required = wanted.volume_affinity == "require" and not is_spread
     return Preferences(
         service_id=revision.service_id,
         revision_id=revision.id,

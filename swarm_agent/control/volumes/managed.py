@@ -91,6 +91,15 @@ def list_siblings(view: View, name: str) -> list[str]:
     return sorted({other for user in list_writers(view, name) for other in user.written} - {name})
 
 
+def list_connected(view: View, name: str) -> list[str]:
+    """The other volumes that must be on this one's node, also through the writers of a shared volume."""
+    found = [name]
+    for member in found:
+        others = (other for other in list_siblings(view, member) if other not in found)
+        found += [other for other in others if not sharing.find_split(view, other, list_writers(view, other))]
+    return found[1:]
+
+
 def list_unit(view: View, volume: ManagedVolume) -> list[ManagedVolume]:
     """The volume and its siblings that have data, by name. Below feature level 7, each is on its own."""
     siblings = list_siblings(view, volume.id) if has_level_7(view) else ()

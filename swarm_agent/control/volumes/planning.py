@@ -480,14 +480,9 @@ class VolumePlanner:
         return not known and has_copy(node, name)
 
     def _list_sibling_nodes(self, name: str, ignored: Container[str] = ()) -> list[Node]:
-        """The reachable nodes that have, or are restoring, the other volumes of this one's writer."""
+        """The reachable nodes that have, or are restoring, the other volumes of this one's writers."""
         view, ids = self._view, []
-        for other in (
-            n
-            for user in managed.list_writers(view, name)
-            for n in user.written
-            if n != name and n not in ignored
-        ):
+        for other in (n for n in managed.list_connected(view, name) if n not in ignored):
             if (volume := view.volumes.get(other)) and not managed.is_unplaced(view, volume):
                 ids.append(volume.operation.target if volume.operation else volume.owner)
             else:

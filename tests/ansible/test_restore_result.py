@@ -1,4 +1,4 @@
-"""The end of restore.yml waits for the services and names what is not back, against a fake agent."""
+"""The end of restore.yml waits for the site and names what is not back, against a fake agent."""
 
 import http.server
 import json
@@ -13,48 +13,76 @@ from devtools.hosts.swarm import play
 
 pytestmark = pytest.mark.part("cluster-services")
 
-TASKS = Path(__file__).parents[2] / "playbooks/tasks/restored.yml"
+TASKS = Path(__file__).parents[2] / "playbooks/tasks"
 MODES = {"slow": {"Replicated": {}}, "broken": {"Replicated": {}}, "job": {"ReplicatedJob": {}}}
+ITEM = {"Kind": "volume", "Services": ["broken"], "Backup": "", "SavedAt": None, "AgeSeconds": None}
+UPLOADS = ITEM | {"Name": "uploads", "State": "missing"}
+SAVED = {"Backup": "5cbcea09", "SavedAt": "2026-11-02T03:00:00.1Z", "AgeSeconds": 7500}
 
 
 class Agent(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        found = []
+        server, found = self.server, []
         if self.path == "/info":
             found = {"Swarm": {"LocalNodeState": "active", "ControlAvailable": True}}
         elif self.path.startswith("/services"):
-            self.server.polls += 1
-            found = [{"ID": name, "Spec": {"Name": name, "Mode": MODES[name]}} for name in self.server.names]
-        elif "slow" in self.path and self.server.polls > 1:
-            found = [{"Slot": 1, "DesiredState": "running", "Status": {"State": "running"}}]
+            found = [{"ID": name, "Spec": {"Name": name, "Mode": MODES[name]}} for name in server.names]
+        elif "restored-data" in self.path:
+            found = {"Rehearsal": "", "Items": server.items, "Migrations": [], "Excluded": {}}
+        elif self.path.endswith("/routes"):
+            found = server.routes
+        elif "progress" in self.path:
+            server.polls += 1
+            found = [self._describe(name) for name in server.names if name in self.path]
         self.send_response(200)
         self.end_headers()
         self.wfile.write(json.dumps(found).encode())
+
+    def do_POST(self):
+        names = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["Names"]
+        self.server.items = [
+            one | {"State": "empty"} if one["Name"] in names else one for one in self.server.items
+        ]
+        self.send_response(204)
+        self.end_headers()
+
+    def _describe(self, name):
+        serving = name == "slow" and self.server.polls > 1
+        counts = {"Running": int(serving), "Wanted": 1, "Outdated": 0, "Job": None}
+        texts = {"Reason": "", "Message": "update completed", "WaitsFor": ""}
+        return {"Name": name, "Serving": serving, "Tasks": [{"Why": "no such image"}], **counts, **texts}
 
     def log_message(self, *_arguments):
         pass
 
 
-def list_problems(folder, names, **variables):
+def run_tasks(folder, tasks, variables):
     inventory, book = folder / "inventory", folder / "book.yml"
-    inventory.write_text(f"localhost ansible_connection=local ansible_python_interpreter={sys.executable}")
-    report = {"content": "{{ cluster_problems | to_json }}", "dest": str(folder / "result")}
+    inventory.write_text(
+        f"[managers]\nlocalhost ansible_connection=local ansible_python_interpreter={sys.executable}"
+    )
     content = {
         "hosts": "all",
         "gather_facts": False,
         "become": False,
-        "module_defaults": {"swarm.cluster.swarm_service_info": {"socket": str(folder / "socket")}},
-        "vars": {"cluster_volumes_restored": {}, **variables},
-        "tasks": [{"ansible.builtin.import_tasks": str(TASKS)}, {"ansible.builtin.copy": report}],
+        "module_defaults": {"swarm.cluster.swarm_restore_report": {"socket": str(folder / "socket")}},
+        "vars": variables,
+        "tasks": tasks,
     }
     book.write_text(json.dumps([content]))
+    return play(inventory, playbook=str(book))
+
+
+def list_problems(folder, names, items=(), routes=(), **variables):
+    report = {"content": "{{ cluster_problems | to_json }}", "dest": str(folder / "result")}
+    tasks = [{"ansible.builtin.import_tasks": str(TASKS / "restored.yml")}, {"ansible.builtin.copy": report}]
     with socketserver.ThreadingUnixStreamServer(str(folder / "socket"), Agent) as server:
-        server.names, server.polls = names, 0
+        server.names, server.items, server.routes, server.polls = names, items, routes, 0
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        done = play(inventory, playbook=str(book))
+        done = run_tasks(folder, tasks, {"cluster_volumes_restored": {}, **variables})
         server.shutdown()
     assert done.code == 0, done.said
-    return json.loads((folder / "result").read_text()), server.polls, done.said
+    return json.loads((folder / "result").read_text()), server.polls, " ".join(done.said.split())
 
 
 def test_slow_service_is_awaited_and_a_job_is_not(tmp_path):
@@ -65,6 +93,7 @@ def test_each_problem_is_named_beside_the_running_services(tmp_path):
     problems, _, output = list_problems(
         tmp_path,
         ["broken", "slow"],
+        routes=[{"Service": "slow", "Hosts": ["shop.test"], "Path": "/", "Certificates": []}],
         cluster_timeout=3,
         cluster_images_restored={"missing": ["swarm.internal/web@d"]},
         cluster_images_fetched={"stderr": "it is damaged"},
@@ -72,24 +101,49 @@ def test_each_problem_is_named_beside_the_running_services(tmp_path):
     )
     assert "swarm.internal/web@d" in problems[0]
     assert problems[0].endswith("it is damaged")
-    assert problems[1:] == ["no such volume", "Service broken is not ready: 0 of 1 tasks run"]
-    assert "Services that run: slow" in output
+    assert problems[1:3] == [
+        "no such volume",
+        "The service broken is not ready: 0 of 1 tasks run; no such image",
+    ]
+    assert problems[3].startswith("The route https://shop.test/ is not ready: no proxy host is up")
+    assert "service slow 1 of 1 tasks run" in output
 
 
-def test_report_names_the_volumes_and_the_nodes_that_were_not_replaced(tmp_path):
+def test_report_has_the_age_of_backups_and_the_nodes_that_were_not_replaced(tmp_path):
     states = [("lost", "down"), ("reused", "down"), ("reused", "ready")]
     nodes = [{"Description": {"Hostname": name}, "Status": {"State": state}} for name, state in states]
-    restored = {"volumes": ["shop_data"]}
-    output = list_problems(tmp_path, [], cluster_found={"nodes": nodes}, cluster_volumes_restored=restored)[2]
-    assert "Volumes restored: shop_data. The backups of this swarm take precedence" in " ".join(
-        output.split()
+    items = [ITEM | SAVED | {"Name": "shop_data", "State": "restored"}]
+    output = list_problems(tmp_path, [], items, cluster_found={"nodes": nodes})[2]
+    assert "volume shop_data restored 5cbcea09 2026-11-02T03:00:00Z 2h 5m" in output
+    assert "Former nodes that are down: lost. Remove" in output
+
+
+def test_missing_data_is_named_without_waiting(tmp_path):
+    problems, polls, _ = list_problems(tmp_path, ["broken"], [UPLOADS])
+    assert (problems[0], polls) == ("The volume uploads of broken has no backup", 1)
+    assert "cluster_skip_missing=true" in problems[1]
+
+
+def test_one_option_continues_without_missing_data(tmp_path):
+    never_saved = ITEM | {"Name": "new", "State": "restorable"}
+    items = [UPLOADS, never_saved, UPLOADS | {"Kind": "image", "Name": "web"}]
+    failure = {"failed": True, "msg": "new has no backup"}
+    problems, _, output = list_problems(
+        tmp_path, ["broken"], items, cluster_skip_missing=True, cluster_volumes_restored=failure
     )
-    assert "Former nodes that are down: lost. Remove" in " ".join(output.split())
+    assert (problems, output.count("STARTED EMPTY")) == ([], 2)
+    assert "broken NOT STARTED: the image web is missing" in output
+
+
+def test_volume_with_a_backup_is_never_given_up(tmp_path):
+    items = [ITEM | SAVED | {"Name": "data", "State": "restorable"}]
+    problems = list_problems(tmp_path, [], items, cluster_skip_missing=True)[0]
+    assert problems == ["The volume data of broken was not restored"]
 
 
 def test_services_are_not_awaited_without_their_volumes(tmp_path):
     problems, polls, output = list_problems(tmp_path, ["broken"], cluster_volumes=False)
-    assert (problems, polls, "Service broken is not ready" in output) == ([], 1, True)
+    assert (problems, polls, "service broken NOT READY" in output) == ([], 1, True)
 
 
 @pytest.mark.parametrize("failed", [False, True])
@@ -103,3 +157,22 @@ def test_state_of_a_restored_swarm_is_reported(tmp_path, failed):
     assert "7432ddd0" in output
     assert problems[:2] == (["choose", "Before it: 7432ddd0"] if failed else [])
     assert ("cluster_backup_id=ID" in str(problems)) == failed
+
+
+@pytest.mark.parametrize(
+    ("mode", "address", "is_refused"),
+    [("", "192.0.2.1", True), ("isolated", "", True), ("isolated", "192.0.2.1", False)],
+)
+def test_rehearsal_refuses_a_host_of_production(tmp_path, mode, address, is_refused):
+    before = {
+        "member": True,
+        "rehearsal": mode,
+        "node_id": "a",
+        "nodes": [{"ID": "a", "Status": {"Addr": address}}],
+    }
+    tasks = [
+        {"ansible.builtin.set_fact": {"cluster_before": before}},
+        {"ansible.builtin.import_tasks": str(TASKS / "rehearsal.yml")},
+    ]
+    done = run_tasks(tmp_path, tasks, {"cluster_rehearsal": True})
+    assert (done.code, "Nothing was changed" in done.said) == (2 * is_refused, is_refused), done.said

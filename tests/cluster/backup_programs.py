@@ -30,13 +30,13 @@ def require(suite, package):
 
 
 @contextlib.contextmanager
-def serve_repositories(directory, address):
+def serve_repositories(directory, address, *options):
     """Serve a new directory to USER, and yield its location for restic."""
     program = require("trixie", "restic-rest-server") / "restic-rest-server"
     directory.mkdir()
     digest = base64.b64encode(hashlib.sha1(PASSWORD.encode()).digest()).decode()
     (directory / ".htpasswd").write_text(f"{USER}:{{SHA}}{digest}\n")
-    argv = [program, "--path", directory, "--listen", f"{address}:0"]
+    argv = [program, "--path", directory, "--listen", f"{address}:0", *options]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as server:
         try:
             bound = next(filter(None, (re.search(r"start server on (\S+)", line) for line in server.stdout)))

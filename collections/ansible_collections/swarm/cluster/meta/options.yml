@@ -107,8 +107,20 @@ restore:
   cluster_force:
     description: >-
       Confirm that former hosts whose names are not in the inventory are switched off. By default true with
-      cluster_backup_target, and otherwise false.
+      cluster_backup_target or cluster_rehearsal, and otherwise false.
     type: bool
+  cluster_skip_missing:
+    description: Continue without the volumes, data folders, host paths and images that have no backup.
+    type: bool
+    default: false
+  cluster_rehearsal:
+    description: Restore a rehearsal, which runs no backups, schedules, notifications or ACME orders, and whose tasks cannot call outside.
+    type: bool
+    default: false
+  cluster_allow_calls:
+    description: Let the tasks of a rehearsal call outside services.
+    type: bool
+    default: false
   cluster_timeout:
     description: Timeout for each volume, in seconds. If set, also for the services to start, instead of 300.
     type: int

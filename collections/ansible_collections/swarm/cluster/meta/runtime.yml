@@ -21,6 +21,7 @@ action_groups:
     - swarm_prune
     - swarm_recover
     - swarm_registry_login
+    - swarm_restore_report
     - swarm_route_info
     - swarm_secret
     - swarm_secret_info

@@ -2,6 +2,7 @@
 # Restores a swarm from cluster_backup and cluster_backup_key, two files on the controller, on the hosts of the inventory, whatever their
 # addresses. None of them may be in a swarm, and no manager of the former swarm may still run, because the swarm would exist twice.
 # With cluster_backup_target, the two files and the uploaded images come from that backup target instead.
+# With cluster_rehearsal, the restored swarm does not act as production, which may then keep running.
 - name: Check the run
   ansible.builtin.import_playbook: internal/check.yml
   vars:
@@ -59,6 +60,9 @@
     - name: Get the swarm membership
       swarm.cluster.swarm_info:
       register: cluster_before
+
+    - name: Keep a rehearsal apart from other swarms
+      ansible.builtin.import_tasks: tasks/rehearsal.yml
 
     - name: Fail if another host is still in a swarm
       ansible.builtin.fail:
@@ -150,6 +154,8 @@
             key_file: "{{ cluster_scratch }}/swarm.key"
             advertise_addr: "{{ swarm_advertise_addr | default(ansible_facts.cluster_host.address) }}"
             data_path_addr: "{{ swarm_data_path_addr | default(omit) }}"
+            rehearsal: "{{ cluster_rehearsal | default(false) | bool }}"
+            allow_calls: "{{ cluster_allow_calls | default(false) | bool }}"
 
         - name: Silence notifications
           ansible.builtin.include_role:
@@ -203,11 +209,20 @@
   tasks:
     # A restored manager first gives the former nodes time to report.
     - name: Wait for the status of all nodes
+      swarm.cluster.swarm_restore_report:
+        wait_for: nodes
+        wait_timeout: 600  # a backup may have the long heartbeat period of an unfinished upgrade
+      register: cluster_lost_data
+      failed_when: cluster_lost_data.problems | default(['failed']) | length > 0
+
+    - name: List what has no backup
+      ansible.builtin.debug:
+        msg: "{{ cluster_lost_data.missing }}"
+      when: cluster_lost_data.missing | length > 0
+
+    - name: Get the nodes
       swarm.cluster.swarm_info:
       register: cluster_found
-      until: cluster_found.nodes | default([]) | selectattr('Status.State', 'equalto', 'unknown') | length == 0
-      retries: 300  # a backup may have the long heartbeat period of an unfinished upgrade
-      delay: 1
 
     - name: Restore the labels of rejoined nodes
       swarm.cluster.swarm_node:
@@ -248,9 +263,10 @@
         swarm_agent_silence_nodes: []
 
     # A backup target is for the loss of all hosts, so a former node that is not in the inventory counts as off.
+    # A rehearsal shares no data with the former nodes.
     - name: Restore lost volumes from their latest backups
       swarm.cluster.swarm_volume_restore:
-        force: "{{ cluster_force | default(cluster_backup_target is defined) | bool }}"
+        force: "{{ cluster_force | default(cluster_backup_target is defined or cluster_rehearsal | default(false)) | bool }}"
         wait_timeout: "{{ cluster_timeout | default(omit) }}"
       register: cluster_volumes_restored
       ignore_errors: true  # reported with the services

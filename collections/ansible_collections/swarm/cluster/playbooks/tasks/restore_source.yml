@@ -10,6 +10,10 @@
     cluster_source_host: >-
       {{ cluster_fetched.stdout | default('') | regex_findall('made on (host .+)')
          | map('regex_replace', '^', ' from ') | join }}
+    cluster_source_time: "{{ cluster_source | regex_findall(' of ([0-9-]+T[0-9:]+)') | first | default('') }}"
+    cluster_source_age: >-
+      {{ '. It is ' ~ ((now(utc=true).replace(tzinfo=none) - cluster_source_time | to_datetime('%Y-%m-%dT%H:%M:%S')).total_seconds()
+                          // 60) | int ~ ' minutes old' if cluster_source_time else '' }}
     cluster_source_file: "{{ cluster_scratch | ansible.builtin.dirname }}/restored-from"
     cluster_was_running: "{{ cluster_before.state not in ['absent', 'inactive'] }}"
     cluster_former_source: "{{ cluster_recorded.content | default('') | ansible.builtin.b64decode }}"
@@ -45,7 +49,7 @@
     - name: Describe the origin of the state
       ansible.builtin.set_fact:
         cluster_source_report: >-
-          {{ 'The state was restored from ' ~ cluster_source ~ cluster_source_host ~ '; later changes are missing'
+          {{ 'The state was restored from ' ~ cluster_source ~ cluster_source_host ~ '; later changes are missing' ~ cluster_source_age
              if not cluster_was_running
              else 'The swarm was already running, and has kept its state'
                   ~ ('; it was restored earlier from ' ~ cluster_former_source if cluster_former_source else '') }}

@@ -62,6 +62,10 @@ cluster_id:
   description: The swarm's id; empty on workers.
   returned: success
   type: str
+rehearsal:
+  description: On a manager of a rehearsal, V(isolated) or V(connected); otherwise empty.
+  returned: success
+  type: str
 managers:
   description: Addresses of the swarm's managers.
   returned: success
@@ -95,7 +99,7 @@ def look(client, with_tokens):
     try:
         info = client.get("/info")
     except Unreachable as error:
-        return {"state": "absent", "reason": str(error), "manager": False, "node_id": "", "cluster_id": "", "managers": [], "nodes": []}
+        return {"state": "absent", "reason": str(error), "manager": False, "node_id": "", "cluster_id": "", "rehearsal": "", "managers": [], "nodes": []}
     swarm = info.get("Swarm") or {}
     manager = _client.is_manager(info)
     result = {
@@ -103,6 +107,7 @@ def look(client, with_tokens):
         "manager": manager,
         "node_id": swarm.get("NodeID") or "",
         "cluster_id": (swarm.get("Cluster") or {}).get("ID") or "",
+        "rehearsal": swarm.get("Rehearsal") or "",
         "managers": [m["Addr"] for m in swarm.get("RemoteManagers") or ()],
         "nodes": client.get("/nodes") if manager else [],
     }

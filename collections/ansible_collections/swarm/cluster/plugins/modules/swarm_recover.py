@@ -11,7 +11,7 @@ version_added: 0.1.0
 description:
   - The host becomes the only manager of the swarm that was backed up, whatever its address. Let others join it afterwards, for example with
     C(swarm.cluster.site).
-  - Never restore a backup while former managers still run, because the swarm would exist twice.
+  - Never restore a backup while former managers still run, except with O(rehearsal), because the swarm would exist twice.
   - A host that is in a swarm already is left as it is.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -48,6 +48,18 @@ options:
     description:
       - Address for overlay traffic. Defaults to O(advertise_addr).
     type: str
+  rehearsal:
+    description:
+      - Restore a rehearsal, which may run beside the original swarm. It runs no backups, schedules, notifications or ACME orders.
+    type: bool
+    default: false
+    version_added: 0.9.0
+  allow_calls:
+    description:
+      - Let the tasks of a rehearsal call outside services.
+    type: bool
+    default: false
+    version_added: 0.9.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -106,7 +118,10 @@ def run(module):
             raise
         swarm = {}  # a run would have installed the agent before
     state = swarm.get("LocalNodeState") or "inactive"
+    mode = "connected" if module.params["allow_calls"] else "isolated"
     if state == "active":
+        if (swarm.get("Rehearsal") or "") != (mode if module.params["rehearsal"] else ""):
+            raise ApiError("the host's swarm differs from the options rehearsal and allow_calls, and cannot change: use a blank host")
         must_be_of_the_backup(module, swarm)
         return {"changed": False, "node_id": swarm["NodeID"]}
     if state != "inactive":
@@ -117,6 +132,7 @@ def run(module):
     for option in ("advertise_addr", "listen_addr", "data_path_addr"):
         if module.params[option]:
             words += ["--" + option.replace("_", "-"), module.params[option]]
+    words += ["--" + option.replace("_", "-") for option in ("rehearsal", "allow_calls") if module.params[option]]
     _swarmctl.must_run(module, [*words, module.params["path"]])
     return {"changed": True, "node_id": client.get("/info")["Swarm"]["NodeID"]}
 
@@ -129,6 +145,8 @@ def main():
         advertise_addr={"type": "str"},
         listen_addr={"type": "str"},
         data_path_addr={"type": "str"},
+        rehearsal={"type": "bool", "default": False},
+        allow_calls={"type": "bool", "default": False},
     )
     module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_recover", lambda: run(module))

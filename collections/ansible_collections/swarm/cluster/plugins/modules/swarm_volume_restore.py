@@ -112,6 +112,12 @@ backups:
   type: list
   elements: dict
   sample: [{volume: shop_data, id: 5cbcea09, time: "2026-11-02T03:00:00Z", host: host-1}]
+migrations:
+  description: The migrations that completed after the restored data was saved. Each also causes a warning.
+  returned: success
+  type: list
+  elements: dict
+  sample: [{volume: shop_data, service: shop_migrate, command: swarmctl run shop_migrate}]
 """
 
 from ansible.module_utils.basic import AnsibleModule
@@ -187,6 +193,15 @@ def check_companions(volumes: _volumes.VolumeClient, name: str, body: _volumes.J
             )
 
 
+def note_migrations(volumes: _volumes.VolumeClient, names: list[str]) -> None:
+    for name in () if volumes.module.check_mode else names:
+        for one in volumes.find(name).get("UndoneMigrations", ()):
+            volumes.module.warn(one["Message"])
+            volumes.details["migrations"].append(
+                {"volume": name, "service": one["Service"], "command": one["Command"]}
+            )
+
+
 def restore(volumes: _volumes.VolumeClient, name: str) -> None:
     params = volumes.module.params
     volume = volumes.wait_until_idle(name)
@@ -198,7 +213,7 @@ def restore(volumes: _volumes.VolumeClient, name: str) -> None:
             body["Alone"] = True
         elif not params["replace"]:
             check_companions(volumes, name, body)
-        volumes.operate(name, "restore", body)
+        note_migrations(volumes, volumes.operate(name, "restore", body)["Volumes"])
         volumes.details["backups"] = [
             {"volume": member, "id": backup["ID"], "time": f"{backup['At'][:19]}Z", "host": backup["Host"]}
             for member, result in volumes.results.items()
@@ -230,7 +245,7 @@ def main() -> None:
 
     def run() -> _volumes.Json:
         volumes = _volumes.VolumeClient(module)
-        volumes.details["backups"] = []
+        volumes.details.update(backups=[], migrations=[])
         return volumes.apply("swarm_volume_restore", lambda name: restore(volumes, name), may_have_backups)
 
     _outcome.finish(module, "swarm_volume_restore", run)

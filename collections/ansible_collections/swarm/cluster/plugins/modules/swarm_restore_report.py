@@ -1,0 +1,239 @@
+#!/usr/bin/python
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: EXE001 - Ansible requires this shebang, and a file that is not executable
+"""Check a restored swarm."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_restore_report
+short_description: Check what is back after a restore, and continue without the rest
+version_added: 0.9.0
+description:
+  - Lists the volumes, data folders, host paths and uploaded images that services need,
+    with the age of each backup.
+  - Checks that the services run, and requests each HTTPS route at each proxy host.
+    A status below 500 is a response.
+  - It does not fail for what it finds, so check RV(problems).
+  - Must run on a manager.
+extends_documentation_fragment:
+  - swarm.cluster.connection
+  - swarm.cluster.attributes
+attributes:
+  check_mode:
+    support: full
+    details:
+      - It does not wait.
+  diff_mode:
+    support: none
+  idempotent:
+    support: full
+options:
+  wait_for:
+    description:
+      - With V(nodes), wait until each node is ready or down, and check no service or route.
+      - With V(services), wait until the services run and their routes respond, unless data is missing.
+    type: str
+    choices: [nodes, services]
+    default: services
+  skip_missing:
+    description:
+      - Start tasks on empty volumes and directories in place of the lost ones that have no backup.
+      - Services that lack an image or a device are then no problem.
+    type: bool
+    default: false
+  wait_timeout:
+    description: Seconds to wait.
+    type: int
+    default: 300
+author:
+  - The swarm-agent authors (@swarm-agent)
+"""
+
+EXAMPLES = r"""
+- name: Check the restored site
+  swarm.cluster.swarm_restore_report:
+  register: report
+  failed_when: report.problems | length > 0
+"""
+
+RETURN = r"""
+table:
+  description: The lines of a table with the data, services and routes.
+  returned: success
+  type: list
+  elements: str
+missing:
+  description: A sentence for each thing that is lost and has no backup.
+  returned: success
+  type: list
+  elements: str
+unrestored:
+  description: The names of the lost volumes that have backup labels.
+  returned: success
+  type: list
+  elements: str
+migrations:
+  description: A sentence for each migration that is newer than the restored data, with its command.
+  returned: success
+  type: list
+  elements: str
+problems:
+  description: A sentence for each reason why the site is not completely back.
+  returned: success
+  type: list
+  elements: str
+rehearsal:
+  description: V(isolated) or V(connected) in a rehearsal, and otherwise empty.
+  returned: success
+  type: str
+"""
+
+import time
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _change,
+    _client,
+    _last_proxy,
+    _outcome,
+    _restore_report,
+    _volumes,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+
+Json = dict[str, Any]
+Check = tuple[str, str, bool, str]  # kind, name, whether it passed, details
+PATH = "/swarm-agent/restored-data"
+POLL_S = 2.0
+BATCH = 50
+LOST = ("missing", "restorable")
+SYSTEM_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # the swarm creates nothing there
+
+
+def has_no_backup(client: Client, item: Json) -> bool:
+    """Backup labels prove no backup. An error of the storage proves no absence."""
+    if item["State"] != "restorable" or item["Backup"]:
+        return bool(item["State"] == "missing")
+    try:
+        return not client.get(f"{_volumes.build_path(item['Name'])}/backups")
+    except ApiError as error:
+        return "repository" in str(error) and str(error).endswith("does not exist")
+
+
+def can_replace(item: Json) -> bool:
+    return item["Kind"] != "image" and not item["Name"].startswith(SYSTEM_FOLDERS)
+
+
+def check_services(client: Client, excluded: Json) -> list[Check]:
+    """Jobs are left out, and so is an update that was paused before the backup."""
+    services = [
+        one for one in client.get("/services") or () if not any("Job" in key for key in one["Spec"]["Mode"])
+    ]
+    checks = []
+    for start in range(0, len(services), BATCH):
+        ids = ",".join(one["ID"] for one in services[start : start + BATCH])
+        for progress in client.get("/swarm-agent/progress", {"services": ids}):
+            name, text = progress["Name"], _change.format_count(progress)
+            if name in excluded:
+                text = f"NOT STARTED: {excluded[name]}"
+            elif not progress["Serving"]:
+                errors = (task["Why"] for task in progress["Tasks"] if task.get("Why"))
+                cause = next(errors, "") or progress["WaitsFor"] or progress["Message"]
+                text += f"; {cause or progress['Reason'].replace('_', ' ') or 'a task has only just started'}"
+            checks.append(("service", name, progress["Serving"] or name in excluded, text))
+    return sorted(checks)
+
+
+def check_routes(client: Client, excluded: Json, deadline: float) -> list[Check]:
+    addresses = [node["Status"]["Addr"] for node in _last_proxy.list_serving(client.get("/nodes"))]
+    stopped = {
+        one["Spec"]["Name"]
+        for one in client.get("/services") or ()
+        if one["Spec"]["Mode"].get("Replicated", {}).get("Replicas") == 0
+    }
+    checks = []
+    for route in client.get("/swarm-agent/routes"):
+        if route["Service"] not in stopped and route["Service"] not in excluded:
+            timeout_s = min(max(deadline - time.monotonic(), 1.0), _restore_report.REQUEST_TIMEOUT_S)
+            checks.append(
+                ("route", *_restore_report.check_route(route, list(filter(None, addresses)), timeout_s))
+            )
+    return checks
+
+
+def wait_for_nodes(client: Client, deadline: float) -> list[str]:
+    """Return the problem if a node has neither reported nor been marked as down."""
+    while True:
+        nodes = client.get("/nodes")
+        unknown = [node["Description"]["Hostname"] for node in nodes if node["Status"]["State"] == "unknown"]
+        if not unknown or time.monotonic() >= deadline:
+            return [f"Node {name} is neither ready nor down" for name in unknown]
+        time.sleep(POLL_S / 2)
+
+
+def wait_for_site(
+    client: Client, deadline: float, given_up: set[str], *, skips: bool
+) -> tuple[Json, list[Check], list[Json]]:
+    """Return the data, the checks, and the lost data that is a problem. Waiting cannot bring that back."""
+    while True:
+        data = client.get(PATH)
+        lost, excluded = [item for item in data["Items"] if item["State"] in LOST], dict(data["Excluded"])
+        for item in [one for one in lost if skips and not can_replace(one)]:
+            lost.remove(item)
+            excluded.update(dict.fromkeys(item["Services"], f"the {item['Kind']} {item['Name']} is missing"))
+        checks = check_services(client, excluded) + check_routes(client, excluded, deadline)
+        is_hopeless = any(item["Name"] not in given_up for item in lost)
+        if is_hopeless or (not lost and all(check[2] for check in checks)) or time.monotonic() >= deadline:
+            return data, checks, lost
+        time.sleep(min(POLL_S, max(deadline - time.monotonic(), 0)))
+
+
+def report(module: AnsibleModule) -> Json:
+    client, skips = Client.of(module), module.params["skip_missing"]
+    _client.require_manager(client)
+    deadline = time.monotonic() + (0 if module.check_mode else module.params["wait_timeout"])
+    problems = wait_for_nodes(client, deadline)
+    data, checks = client.get(PATH), list[Check]()
+    missing = [dict(item, State="missing") for item in data["Items"] if has_no_backup(client, item)]
+    names = [item["Name"] for item in missing if skips and can_replace(item)]
+    if names and not module.check_mode:
+        client.call("POST", f"{PATH}/give-up", body={"Names": names})
+    if module.params["wait_for"] == "services":
+        data, checks, lost = wait_for_site(client, deadline, set(names), skips=skips)
+        known = {item["Name"]: item for item in missing}
+        problems += [_restore_report.describe_loss(known.get(item["Name"], item)) for item in lost]
+        failed = [
+            f"The {kind} {name} is not ready: {text}" for kind, name, works, text in checks if not works
+        ]
+        problems += [] if lost else failed  # without that data, the services were not awaited
+    rows = [_restore_report.build_row(item) for item in data["Items"]]
+    rows += [
+        (kind, name, text.partition(";")[0] if works else "NOT READY", "-", "-", "-")
+        for kind, name, works, text in checks
+    ]
+    return {
+        "changed": bool(names),
+        "table": _restore_report.format_table(rows),
+        "missing": [_restore_report.describe_loss(item) for item in missing],
+        "unrestored": [item["Name"] for item in data["Items"] if item["State"] == "restorable"],
+        "migrations": [one["Message"] for one in data["Migrations"]],
+        "problems": problems,
+        "rehearsal": data["Rehearsal"],
+    }
+
+
+def main() -> None:
+    spec = dict(
+        _client.ARGUMENTS,
+        wait_for={"type": "str", "choices": ["nodes", "services"], "default": "services"},
+        skip_missing={"type": "bool", "default": False},
+        wait_timeout={"type": "int", "default": 300},
+    )
+    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    _outcome.finish(module, "swarm_restore_report", lambda: report(module))
+
+
+if __name__ == "__main__":
+    main()

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.part("cluster-services")
 TASKS = Path(__file__).parents[2] / "playbooks/tasks"
 MODES = {"slow": {"Replicated": {}}, "broken": {"Replicated": {}}, "job": {"ReplicatedJob": {}}}
 ITEM = {"Kind": "volume", "Services": ["broken"], "Backup": "", "SavedAt": None, "AgeSeconds": None}
+ITEM |= {"Volume": "any", "OptedOut": False}
 UPLOADS = ITEM | {"Name": "uploads", "State": "missing"}
 SAVED = {"Backup": "5cbcea09", "SavedAt": "2026-11-02T03:00:00.1Z", "AgeSeconds": 7500}
 
@@ -133,6 +134,15 @@ def test_one_option_continues_without_missing_data(tmp_path):
     )
     assert (problems, output.count("STARTED EMPTY")) == ([], 2)
     assert "broken NOT STARTED: the image web is missing" in output
+
+
+def test_only_data_that_has_opted_out_starts_empty_without_the_option(tmp_path):
+    items = [UPLOADS, UPLOADS | {"Name": "cache", "OptedOut": True}]
+    problems, _, output = list_problems(tmp_path, [], items, cluster_hosts_are_off=True)
+    assert (problems[:-1], "cache STARTED EMPTY" in output) == (
+        ["The volume uploads of broken has no backup"],
+        True,
+    )
 
 
 def test_volume_with_a_backup_is_never_given_up(tmp_path):

@@ -51,10 +51,10 @@ def serve_outside(address):
 
 def build_variables(location, outside):
     def call(name):
-        return f"busybox wget -qO- -T2 http://{outside}:{OUTSIDE_PORT}/{name}"
+        return f"echo GET /{name} | busybox nc -w 2 {outside} {OUTSIDE_PORT}"
 
     def keep_calling(name):
-        return ["sh", "-c", f"while :; do {call(name)}; nslookup pay.example.com; sleep 5; done"]
+        return ["sh", "-c", f"while :; do {call(name)}; nslookup -timeout=1 pay.example.com; sleep 5; done"]
 
     def service(script, **more):
         return {

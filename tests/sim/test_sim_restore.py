@@ -7,20 +7,24 @@ import pytest
 
 from swarm_agent.control.restore import migrations
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels.backup_scope import name_path_volume
 from swarm_agent.objects.spec.specs import RecoverOptions
 from tests.lib.sim_acme import SimAcme
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
 from tests.lib.sim_receivers import PATH, SimReceivers
 from tests.lib.sim_volumes import SimVolumes
+from tests.sim import test_sim_stack_backups as lines
 from tests.sim import test_sim_stack_rollback as stacks
 from tests.sim.test_sim_backups import LABELS, record_steps
+from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 from tests.sim.test_sim_life import KEY
 from tests.sim.test_sim_state_backups import Target
 from tests.sim.test_sim_volume_safety import back_up_swarm
 from tests.sim.test_sim_volumes import PREFIX
 
 slow = pytest.mark.slow
+play_site = lines.play  # a fixture
 DATA = "/swarm-agent/restored-data"
 DEPENDS, FIRST = "swarm-agent.depends-on", {"swarm-agent.backup-first": "true"}
 REQUIRE = {"swarm-agent.volume-affinity": "require"}
@@ -302,3 +306,33 @@ def test_rehearsal_does_not_act_as_production(mode):
         )
 
     play(story)
+
+
+@slow
+@pytest.mark.parametrize("is_backed_up", [True, False])
+def test_stack_with_one_line_returns_on_blank_hosts(play_site, is_backed_up):
+    async def story(site):
+        cluster, path = site.cluster, name_path_volume(lines.EXPORTS)
+        cluster["w1"].paths.add(lines.EXPORTS)
+        services = lines.SITE | {"export": lines.service(f"{lines.EXPORTS}:/e", "cache:/c")}
+        await site.deploy(
+            services, {"target": "offsite", "host_paths": [lines.EXPORTS], "volumes": {"cache": False}}
+        )
+        for name in (lines.FILES, path) if is_backed_up else ():
+            await site.run("backup", name)
+        await lose_all_hosts(cluster, site)
+        items = (await cluster.api("GET", DATA))["Items"]
+        assert {(one["Name"], one["Volume"], one["State"], one["OptedOut"]) for one in items} == {
+            (lines.EXPORTS, path, "restorable", False),
+            (lines.FILES, lines.FILES, "restorable", False),
+            ("shop_cache", "shop_cache", "missing", True),
+        }
+        for name in (lines.FILES, path) if is_backed_up else ():
+            await site.run("restore", name, Force=True)
+        await cluster.api("POST", f"{DATA}/give-up", {"Names": [one["Name"] for one in items]})
+        for name, replicas in (("web", 2), ("worker", 1), ("export", 1)):
+            await cluster.until_running(f"shop_{name}", replicas, 90)
+        state = "restored" if is_backed_up else "empty"
+        assert await list_states(cluster) == {lines.EXPORTS: state, lines.FILES: state, "shop_cache": "empty"}
+
+    play_site(story)

@@ -31,7 +31,10 @@ class GiveUpRequest(Spec, frozen=True, kw_only=True):
 
 
 class RestoredItemView(ApiAnswer, frozen=True, kw_only=True):
-    """``Backup`` is the one that was restored or, while the item is restorable, the last known one."""
+    """``Backup`` is the one that was restored or, while the item is restorable, the last known one.
+
+    ``Volume``: the name that volume operations take. ``OptedOut``: it is declared to need no backup.
+    """
 
     kind: str
     name: str
@@ -40,6 +43,8 @@ class RestoredItemView(ApiAnswer, frozen=True, kw_only=True):
     backup: str
     saved_at: str | None
     age_seconds: int | None
+    volume: str
+    opted_out: bool
 
 
 class RestoredDataView(ApiAnswer, frozen=True, kw_only=True):
@@ -71,6 +76,8 @@ def _show_item(item: inventory.DataItem, now: int) -> RestoredItemView:
         state=item.state,
         services=item.services,
         backup=item.backup,
+        volume=item.volume,
+        opted_out=item.is_excluded,
         saved_at=time_text(item.saved_at) if item.saved_at else None,
         age_seconds=max(0, now - item.saved_at) // SECOND if item.saved_at else None,
     )

@@ -6,7 +6,7 @@ For each volume with backup labels, the first rule that applies decides:
 2. The volume is busy: the task waits.
 3. A backup that began after the run's first task was created is complete: nothing more is needed.
 4. A backup that began after this task was created has failed: the task is rejected.
-5. The volume's writer is starting: the task waits.
+5. The volume is dumped, and its database is starting: the task waits.
 6. A backup is due, which ``volumes.policies`` begins.
 
 A task without any such volume is rejected. A rehearsal makes no backups, so its tasks start at once.
@@ -79,7 +79,8 @@ def _judge_volume(view: View, name: str, since: int, created: int) -> BackupGate
         return BackupGate()
     if last and last.started_at >= created:
         return BackupGate(error=f'not started, because the backup of volume "{name}" failed: {last.error}')
-    return waiting._replace(due=name if all(task.ready for task in _list_writing(view, name)) else "")
+    is_starting = _list_writing(view, name) and not managed.find_container(view, volume)
+    return waiting if is_starting and managed.is_dumped(view, name) else waiting._replace(due=name)
 
 
 def _list_writing(view: View, name: str) -> list[Task]:

@@ -42,8 +42,8 @@ def give_up(store: Store, names: Sequence[str]) -> list[ManagedVolume | VolumeCl
         node = _choose_node(store, services, load, group[0].name)
         load[node.id] += len(services)
         for item in group:
-            is_path = item.name.startswith("/")
-            rows += _create_path(store, item.name, node) if is_path else _empty_volume(store, item.name, node)
+            rows += _empty_volume(store, item.volume, node) if item.volume else []
+            rows += _create_path(store, item.name, node) if item.kind == "host path" else []
     return rows
 
 

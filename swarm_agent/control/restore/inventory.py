@@ -21,11 +21,11 @@ from typing import Literal, NamedTuple
 
 from swarm_agent.control.scheduler import host_paths
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import claims, lookups, managed
+from swarm_agent.control.volumes import backups, claims, lookups, managed
 from swarm_agent.objects.spec.project_files import DATA_INFIX
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import VolumeClaim
-from swarm_agent.objects.volumes import has_copy
+from swarm_agent.objects.volumes import has_copy, is_within
 from swarm_agent.store import View
 
 DataState = Literal["restorable", "missing", "restored", "empty", "present"]
@@ -38,10 +38,14 @@ class DataItem(NamedTuple):
     services: tuple[str, ...]
     saved_at: int = 0  # of the restored backup or, while it is restorable, of the last known one
     backup: str = ""
+    volume: str = ""  # the name that operations take; a host path has one only if it is backed up
+    is_excluded: bool = False  # a service declares that it needs no backup
 
 
 def list_data(view: View) -> list[DataItem]:
-    return [*_list_volumes(view), *_list_paths(view)]
+    volumes = list(_list_volumes(view))
+    covered = [item.name for item in volumes if item.kind == "host path"]
+    return [*volumes, *(one for one in _list_paths(view) if not any(is_within(one.name, c) for c in covered))]
 
 
 def list_lost_claims(view: View, name: str) -> list[VolumeClaim]:
@@ -59,8 +63,11 @@ def _list_volumes(view: View) -> Iterator[DataItem]:
             result = volume and volume.results.get("restore")
             backup = result.restored if result and state == "restored" else None
             backup = volume.last_backup if volume and state == "restorable" else backup
-            kind = "data folder" if DATA_INFIX in name else "volume"
-            yield DataItem(kind, name, state, services, *((backup.at, backup.id) if backup else ()))
+            path = managed.find_host_path(view, name)
+            kind = "host path" if path else "data folder" if DATA_INFIX in name else "volume"
+            item = DataItem(kind, path or name, state, services, *((backup.at, backup.id) if backup else ()))
+            is_excluded = any(backups.is_excluded(user.service, name, user.mounts[name]) for user in users)
+            yield item._replace(volume=name, is_excluded=is_excluded and not managed.find_backup(view, name))
 
 
 def _judge_volume(view: View, name: str) -> DataState | None:
@@ -76,7 +83,7 @@ def _judge_volume(view: View, name: str) -> DataState | None:
     holders = [node for node in view.nodes.all() if has_copy(node, name)]
     if any(claim.given_up or (claim.restored and claim.previous) for claim in own):
         return "empty"
-    if not own and any(map(lost_node, holders)):  # such as that of a global service
+    if not own and volume is None and any(map(lost_node, holders)):  # such as that of a global service
         return "empty"
     return "present" if holders else None
 

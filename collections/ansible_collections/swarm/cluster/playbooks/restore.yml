@@ -253,6 +253,10 @@
 - name: Restore volumes and wait for the services
   hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
+  vars:
+    # A backup target is for the loss of all hosts, so a former node that is not in the inventory counts as off.
+    # A rehearsal shares no data with the former nodes.
+    cluster_hosts_are_off: "{{ cluster_force | default(cluster_backup_target is defined or cluster_rehearsal | default(false)) | bool }}"
   tasks:
     - name: Renew the silence of notifications
       ansible.builtin.include_role:
@@ -262,11 +266,9 @@
         swarm_agent_silence_reason: restore.yml
         swarm_agent_silence_nodes: []
 
-    # A backup target is for the loss of all hosts, so a former node that is not in the inventory counts as off.
-    # A rehearsal shares no data with the former nodes.
     - name: Restore lost volumes from their latest backups
       swarm.cluster.swarm_volume_restore:
-        force: "{{ cluster_force | default(cluster_backup_target is defined or cluster_rehearsal | default(false)) | bool }}"
+        force: "{{ cluster_hosts_are_off }}"
         wait_timeout: "{{ cluster_timeout | default(omit) }}"
       register: cluster_volumes_restored
       ignore_errors: true  # reported with the services

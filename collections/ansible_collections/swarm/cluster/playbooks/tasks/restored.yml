@@ -9,6 +9,7 @@
     - name: Wait until the services run and their routes respond
       swarm.cluster.swarm_restore_report:
         skip_missing: "{{ cluster_skip_missing | default(false) | bool }}"
+        skip_excluded: "{{ cluster_hosts_are_off | default(false) | bool and cluster_waits | bool }}"
         wait_timeout: "{{ cluster_timeout | default(300) if cluster_waits | bool else 0 }}"
       register: cluster_report
 

@@ -47,6 +47,7 @@ def build_row(item: Json) -> tuple[str, ...]:
 
 def describe_loss(item: Json) -> str:
     what = "has no backup" if item["State"] == "missing" else "was not restored"
+    what += ", as its service declares" if item["OptedOut"] else ""
     return f"The {item['Kind']} {item['Name']} of {', '.join(item['Services'])} {what}"
 
 

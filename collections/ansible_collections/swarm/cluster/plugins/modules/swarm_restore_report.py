@@ -42,6 +42,10 @@ options:
       - Services that lack an image or a device are then no problem.
     type: bool
     default: false
+  skip_excluded:
+    description: Do that only for the lost volumes whose services declare that they need no backup.
+    type: bool
+    default: false
   wait_timeout:
     description: Seconds to wait.
     type: int
@@ -117,7 +121,7 @@ def has_no_backup(client: Client, item: Json) -> bool:
     if item["State"] != "restorable" or item["Backup"]:
         return bool(item["State"] == "missing")
     try:
-        return not client.get(f"{_volumes.build_path(item['Name'])}/backups")
+        return not client.get(f"{_volumes.build_path(item['Volume'])}/backups")
     except ApiError as error:
         return "repository" in str(error) and str(error).endswith("does not exist")
 
@@ -197,7 +201,8 @@ def report(module: AnsibleModule) -> Json:
     problems = wait_for_nodes(client, deadline)
     data, checks = client.get(PATH), list[Check]()
     missing = [dict(item, State="missing") for item in data["Items"] if has_no_backup(client, item)]
-    names = [item["Name"] for item in missing if skips and can_replace(item)]
+    excluded = [item["Name"] for item in missing if item["OptedOut"] and module.params["skip_excluded"]]
+    names = [item["Name"] for item in missing if can_replace(item)] if skips else excluded
     if names and not module.check_mode:
         client.call("POST", f"{PATH}/give-up", body={"Names": names})
     if module.params["wait_for"] == "services":
@@ -216,7 +221,7 @@ def report(module: AnsibleModule) -> Json:
     return {
         "changed": bool(names),
         "table": _restore_report.format_table(rows),
-        "missing": [_restore_report.describe_loss(item) for item in missing],
+        "missing": [_restore_report.describe_loss(item) for item in missing if item["Name"] not in names],
         "unrestored": [item["Name"] for item in data["Items"] if item["State"] == "restorable"],
         "migrations": [one["Message"] for one in data["Migrations"]],
         "problems": problems,
@@ -229,6 +234,7 @@ def main() -> None:
         _client.ARGUMENTS,
         wait_for={"type": "str", "choices": ["nodes", "services"], "default": "services"},
         skip_missing={"type": "bool", "default": False},
+        skip_excluded={"type": "bool", "default": False},
         wait_timeout={"type": "int", "default": 300},
     )
     module = AnsibleModule(argument_spec=spec, supports_check_mode=True)

@@ -115,7 +115,7 @@ def test_report_has_the_age_of_backups_and_the_nodes_that_were_not_replaced(tmp_
     nodes = [{"Description": {"Hostname": name}, "Status": {"State": state}} for name, state in states]
     items = [ITEM | SAVED | {"Name": "shop_data", "State": "restored"}]
     output = list_problems(tmp_path, [], items, cluster_found={"nodes": nodes})[2]
-    assert "volume shop_data restored 5cbcea09 2026-11-02T03:00:00Z 2h 5m" in output
+    assert "volume shop_data restored 5cbcea09 2026-11-02T03:00:00Z 2h5m" in output
     assert "Former nodes that are down: lost. Remove" in output
 
 
@@ -133,7 +133,7 @@ def test_one_option_continues_without_missing_data(tmp_path):
         tmp_path, ["broken"], items, cluster_skip_missing=True, cluster_volumes_restored=failure
     )
     assert (problems, output.count("STARTED EMPTY")) == ([], 2)
-    assert "broken NOT STARTED: the image web is missing" in output
+    assert "broken is not started: the image web is missing" in output
 
 
 def test_only_data_that_has_opted_out_starts_empty_without_the_option(tmp_path):

@@ -28,15 +28,17 @@ def format_age(seconds: int | None) -> str:
         return "-"
     days, hours, minutes = seconds // 86400, seconds // 3600 % 24, seconds // 60 % 60
     if days:
-        return f"{days}d {hours}h"
-    return f"{hours}h {minutes}m" if hours else f"{minutes}m {seconds % 60}s"
+        return f"{days}d{hours}h"
+    return f"{hours}h{minutes}m" if hours else f"{minutes}m{seconds % 60}s"
 
 
 def format_table(rows: Iterable[tuple[str, ...]]) -> list[str]:
-    """Pad every column, so that the lines align in Ansible's quoted list."""
+    """The last columns have no single spaces, at which Ansible's YAML output would fold a line."""
     table = [("KIND", "NAME", "RESULT", "BACKUP", "SAVED", "AGE"), *rows]
     widths = [max(map(len, column)) for column in zip(*table)]  # noqa: B905 - Python 3.9
-    return ["  ".join(cell.ljust(widths[number]) for number, cell in enumerate(row)) for row in table]
+    return [
+        "  ".join(cell.ljust(widths[number]) for number, cell in enumerate(row)).rstrip() for row in table
+    ]
 
 
 def build_row(item: Json) -> tuple[str, ...]:

@@ -82,6 +82,11 @@ migrations:
   returned: success
   type: list
   elements: str
+not_started:
+  description: A sentence for each service that a rehearsal or O(skip_missing) leaves out.
+  returned: success
+  type: list
+  elements: str
 problems:
   description: A sentence for each reason why the site is not completely back.
   returned: success
@@ -111,6 +116,7 @@ Json = dict[str, Any]
 Check = tuple[str, str, bool, str]  # kind, name, whether it passed, details
 PATH = "/swarm-agent/restored-data"
 POLL_S = 2.0
+NOT_STARTED = "NOT STARTED"
 BATCH = 50
 LOST = ("missing", "restorable")
 SYSTEM_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # the swarm creates nothing there
@@ -141,7 +147,7 @@ def check_services(client: Client, excluded: Json) -> list[Check]:
         for progress in client.get("/swarm-agent/progress", {"services": ids}):
             name, text = progress["Name"], _change.format_count(progress)
             if name in excluded:
-                text = f"NOT STARTED: {excluded[name]}"
+                text = f"{NOT_STARTED}; {excluded[name]}"
             elif not progress["Serving"]:
                 errors = (task["Why"] for task in progress["Tasks"] if task.get("Why"))
                 cause = next(errors, "") or progress["WaitsFor"] or progress["Message"]
@@ -224,6 +230,11 @@ def report(module: AnsibleModule) -> Json:
         "missing": [_restore_report.describe_loss(item) for item in missing if item["Name"] not in names],
         "unrestored": [item["Name"] for item in data["Items"] if item["State"] == "restorable"],
         "migrations": [one["Message"] for one in data["Migrations"]],
+        "not_started": [
+            f"The service {name} is not started:{text.partition(';')[2]}"
+            for kind, name, works, text in checks
+            if text.startswith(NOT_STARTED)
+        ],
         "problems": problems,
         "rehearsal": data["Rehearsal"],
     }

@@ -254,7 +254,7 @@ def check_backup_restores(swarm):
         swarm.hosts.ssh(number, "rm -rf /var/lib/swarm-agent/images/*")
     swarm.hosts.write_inventory([1], [2])
     output = run_playbook(swarm, "restore.yml", "-e", "cluster_backup=old.backup cluster_backup_key=old.key")
-    assert all(name in output.partition("Services that run:")[2] for name in SERVICES)
+    assert all(re.search(rf"service +{name} +\d+ of", output) for name in SERVICES)
     wait_for("a new row", lambda: any(map(str.isdigit, read_writer_log(swarm))), timeout=300, every=2)
     assert set(rows) < set(query(swarm, "select id from orders").split())
     assert list(find_losses(objects, read_objects(swarm))) == []

@@ -163,7 +163,7 @@ def _split_script(script: str) -> list[list[str]]:
 
 def find_option(arguments: Sequence[str], names: str) -> str:
     """Return the last value of an option. PostgreSQL's ``-c name=value`` counts as ``--name=value``."""
-    text = re.sub(r"\0-c\0?", "\0--", "\0" + "\0".join(arguments))
+    text = re.sub(r"\0-c\0?(?=[\w.-]+=)", "\0--", "\0" + "\0".join(arguments))
     values = re.findall(rf"\0(?:{names})(?:[=\0 ]|(?<=\0-\w))([^\0]*)", text)
     return values[-1] if values else ""
 

@@ -16,6 +16,7 @@ from typing import IO, NamedTuple
 from swarm_agent.agent.engine.engine_client import EngineClient, EngineError
 from swarm_agent.backup_methods import recipes
 from swarm_agent.backup_methods.exclusions import PathExclusion
+from swarm_agent.backup_methods.methods import STOP
 from swarm_agent.config import IMAGE_FOLDER
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
@@ -244,7 +245,10 @@ class _Runner:
                 return
             with (tree.folder / DUMP).open("x+b", buffering=0) as dump:
                 command = recipes.build_command(recipes.RECIPES[database.recipe].dump)
-                await self._write_dump(dump, database.container, command, database.variables)
+                try:
+                    await self._write_dump(dump, database.container, command, database.variables)
+                except VolumeError as error:
+                    raise VolumeError(f"recipe {database.recipe}: {error}; correct that, or {STOP}") from None
                 total = size + os.fstat(dump.fileno()).st_size
             yield _Source(tree._replace(names=(*tree.names, DUMP)), total, database.build_tags())
 

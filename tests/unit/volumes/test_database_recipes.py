@@ -153,6 +153,12 @@ def test_mariadb_and_mysql_return_with_their_accounts(node, product, root):
         if product == "mariadb":
             assert query("SELECT 1", "healthcheck", 'a"b') == "1"
             assert (node.data / ".my-healthcheck.cnf").exists()
+            (node.root / "password").write_text(PASSWORD)
+            node.back_up()  # with the files that the restore has left
+    if product == "mariadb":
+        node.restore()
+        with serving(node, image, command, lambda: query("SELECT 1", check=False)):
+            assert query("SELECT n FROM difference") == "0"
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,73 @@
+"""How a node finds the database among a volume's tasks, and where a restore may put it."""
+
+import asyncio
+from pathlib import PurePosixPath
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.specs import ContainerSpec, Mount
+from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.volumes.engine_volumes import MountingContainer
+from swarm_agent.volumes.live import databases
+from swarm_agent.volumes.processes import VolumeError
+
+
+def find(root, commands, target="/var/lib/mysql", database="", **mount):
+    mount = {"Type": "volume", "Name": "db", "Destination": target, "RW": True} | mount
+    responses = {"/images/i/json": {"Config": {}}}
+    for name, command in commands.items():
+        container = {"Image": "i", "Config": {"Cmd": command.split()}, "HostConfig": {}, "Mounts": [mount]}
+        responses[f"/containers/{name}/json"] = container
+    users = [MountingContainer(name, name, is_task=True, running=True, writable=True) for name in commands]
+    storage = SimpleNamespace(
+        get=AsyncMock(),
+        volumes=SimpleNamespace(list_users=AsyncMock(return_value=users)),
+        engine=SimpleNamespace(call=AsyncMock(side_effect=lambda _, path: responses[path])),
+    )
+    step = VolumeStep(id="1", action="backup", volume="db", container=next(iter(commands)))
+    policy = BackupPolicy(repository="", secret="", consistency="auto", database=database)
+    return asyncio.run(databases.find_database(step, policy, storage, root))
+
+
+@pytest.mark.parametrize("label", ["", "mariadb"])
+def test_server_is_preferred_to_another_writer(tmp_path, label):
+    (tmp_path / "ibdata1").touch()
+    assert find(tmp_path, {"sidecar": "sleep 9", "server": "mariadbd"}, database=label).container == "server"
+
+
+def test_files_reveal_the_directory_of_a_labelled_server(tmp_path):
+    (tmp_path / "a/data").mkdir(parents=True)
+    (tmp_path / "a/data/ibdata1").touch()
+    found = find(tmp_path, {"server": "run.sh"}, "/srv", "mariadb")
+    assert (str(found.place), found.variables["RECIPE_DIRECTORY"]) == ("a/data", "/srv/a/data")
+
+
+def test_database_in_a_host_path_is_found(tmp_path):
+    (tmp_path / "db").mkdir()
+    (tmp_path / "db/ibdata1").touch()
+    found = find(tmp_path, {"server": "mariadbd"}, Type="bind", Name=None, Source=str(tmp_path / "db"))
+    assert str(found.place) == "db"
+
+
+def test_server_without_data_is_not_dumped(tmp_path):
+    with pytest.raises(VolumeError, match="/var/lib/mysql has no ibdata1"):
+        find(tmp_path, {"server": "mariadbd"})
+
+
+@pytest.mark.parametrize("place", ["link", "..", "/", "missing"])
+def test_dump_is_loaded_only_into_a_directory_of_the_volume(tmp_path, place):
+    (tmp_path / "link").symlink_to(tmp_path)
+    with pytest.raises(VolumeError, match="is missing, or is a symbolic link"):
+        databases.open_place(tmp_path, PurePosixPath(place))
+
+
+def test_restore_is_refused_if_the_server_would_start_empty():
+    mounts = (Mount(type="volume", source="db", target="/srv"),)
+    writer = ContainerSpec(args=("mysqld", "--datadir=/srv/new"), mounts=mounts)
+    step = VolumeStep(id="1", action="fetch", volume="db", writer=writer)
+    databases.check_place(step, {}, PurePosixPath("new"))
+    with pytest.raises(VolumeError, match="in 'old' of the volume, but the service now expects it in 'new'"):
+        databases.check_place(step, {}, PurePosixPath("old"))

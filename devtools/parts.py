@@ -179,7 +179,7 @@ _FEATURES = (
         18,
         f"{HOSTS} rsync btrfs restic",
         "volume-backups",
-        setup=f"{UNPACK}, {_RESTIC}",
+        setup=f"{UNPACK}, {_RESTIC}, devtools.hosts.images.vendors",
         timeout=1500,
         covers=_VOLUMES + _BACKUPS,
     ),

@@ -32,7 +32,7 @@ from swarm_agent.system.threads import run_detached
 TIMEOUT_S = 15.0  # for all sources of an image together
 CERTIFICATES = Path("/etc/docker/certs.d")
 _HUB_SERVER = "registry-1.docker.io"
-_FAILURES = (OSError, ValueError, http.client.HTTPException, SwarmError, *UNDECODABLE)
+_FAILURES = (OSError, ValueError, IndexError, http.client.HTTPException, SwarmError, *UNDECODABLE)
 
 ReadFacts = Callable[[str, Sequence[str], selection.Platforms, Mapping[str, Any]], Awaitable[ImageFacts]]
 
@@ -40,6 +40,19 @@ ReadFacts = Callable[[str, Sequence[str], selection.Platforms, Mapping[str, Any]
 class _Token(msgspec.Struct, frozen=True):
     token: str = ""
     access_token: str = ""
+
+
+class _Redirects(urllib.request.HTTPRedirectHandler):
+    """The base class would read a redirect's body without any limit, and follow it to HTTP or FTP."""
+
+    def __init__(self, check_url: Callable[[str], None]) -> None:
+        self._check_url = check_url
+
+    def redirect_request(self, *args: Any) -> urllib.request.Request | None:  # type: ignore[override]
+        _request, response, *_, url = args
+        response.close()
+        self._check_url(url)
+        return super().redirect_request(*args)
 
 
 async def read_facts(
@@ -140,16 +153,22 @@ class _Repository:
         found = msgspec.json.decode(data, type=_Token)
         return f"Bearer {found.token or found.access_token}"
 
-    def _send(self, url: str, authorization: str, body: bytes | None = None) -> bytes:
+    def _check_url(self, url: str) -> None:
+        self._measure_time_left()
         if urlsplit(url).scheme not in ("https", self._scheme):
-            raise Unavailable("the registry's token server does not use HTTPS")
+            raise Unavailable("the registry refers to a server that does not use HTTPS")
+
+    def _send(self, url: str, authorization: str, body: bytes | None = None) -> bytes:
+        self._check_url(url)
         if not authorization.isprintable():  # the library's error would quote it
             raise Unavailable("the login or token has control characters")
         request = urllib.request.Request(url, body, {"Accept": ", ".join(manifests.MEDIA_TYPES)})  # noqa: S310
         if authorization:  # a redirect leads to a storage service, which must not get it
             request.add_unredirected_header("Authorization", authorization)
         opener = urllib.request.build_opener(
-            urllib.request.HTTPSHandler(context=self._context), self._choose_proxies(url)
+            urllib.request.HTTPSHandler(context=self._context),
+            self._choose_proxies(url),
+            _Redirects(self._check_url),
         )
         try:
             response = opener.open(request, timeout=self._measure_time_left())

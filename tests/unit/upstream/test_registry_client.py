@@ -31,6 +31,12 @@ class Handler(BaseHTTPRequestHandler):
         name = self.path.rpartition("/")[2]
         if self.path.startswith("/token?service=test&scope=repository%3Aapp%3Apull"):
             self.respond(200 if given == BASIC else 401, b'{"token": "t"}')
+        elif name == "moved":  # with a body that never arrives
+            self.send_response(307)
+            self.send_header("Location", server.location)
+            self.send_header("Content-Length", str(1 << 40))
+            self.end_headers()
+            self.rfile.read(1)
         elif self.path.startswith("/storage/"):
             self.respond(400 if given else 200, server.documents[name])
         elif server.challenge and given != ("Bearer t" if "Bearer" in server.challenge else BASIC):
@@ -129,3 +135,23 @@ def test_hung_registry_times_out(monkeypatch):
     monkeypatch.setattr(registry_client, "TIMEOUT_S", 0.2)
     with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(Unavailable, match="in time"):
         read(f"127.0.0.1:{silent.getsockname()[1]}/app:1")
+
+
+def test_body_of_a_redirect_is_not_read(registry, monkeypatch):
+    monkeypatch.setattr(registry_client, "TIMEOUT_S", 3)
+    registry.add_image(CONFIG, "1")
+    registry.location = "/v2/app/manifests/1"
+    assert read(f"{registry.host}/app:moved") == FACTS
+
+
+def test_redirect_to_another_protocol_is_rejected(registry, monkeypatch):
+    monkeypatch.setattr(registry_client, "TIMEOUT_S", 3)
+    registry.location = f"ftp://{registry.host}/file"
+    with pytest.raises(Unavailable, match="does not use HTTPS"):
+        read(f"{registry.host}/app:moved")
+
+
+def test_invalid_challenge_is_rejected(registry):
+    registry.challenge = "Bearer realm="
+    with pytest.raises(Unavailable):
+        read(f"{registry.host}/app:1")

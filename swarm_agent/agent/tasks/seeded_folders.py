@@ -1,6 +1,7 @@
 """Writes a project's files into the volume that stands for their folder, where the service may change them.
 
-1. An entry is written only if the project has changed it since it was last written.
+1. An entry is written only if the project has changed it since it was last written. A new mode alone, as from
+   a checkout with another umask, does not undo the service's changes.
 2. Whatever the service has put in its place first moves to ``REPLACED``.
 3. An entry that has left the project is deleted, unless the service has changed it.
 
@@ -39,8 +40,9 @@ def seed_folder(folder: Path, entries: Sequence[ArchiveEntry], mount_points: Seq
         for path in sorted(before.keys() - wanted.keys(), reverse=True):
             _remove(root, path, before[path][0])
         for entry in entries:
-            if before.get(entry.path) != wanted[entry.path]:
-                _write(root, entry, before.get(entry.path, ("", 0))[0])
+            written, mode = before.get(entry.path, ("", 0))
+            if written != wanted[entry.path][0] or (mode != entry.mode and _holds(root, entry.path, written)):
+                _write(root, entry, written)
         for point in mount_points:
             with _enter(root, posixpath.dirname(point.path), create=True) as parent:
                 is_missing = not _read_digest(parent, posixpath.basename(point.path))
@@ -105,6 +107,13 @@ def _read_record(root: int) -> _Record:
         return {}
     is_valid = len(record) <= MAX_ENTRIES and all(is_valid_path(path) for path in record if path)
     return record if is_valid else {}
+
+
+def _holds(root: int, path: str, written: str) -> bool:
+    """Return whether a path still has what was written there."""
+    with contextlib.suppress(OSError), _enter(root, posixpath.dirname(path), create=False) as parent:
+        return _read_digest(parent, posixpath.basename(path) or ".") == written
+    return False
 
 
 def _remove(root: int, path: str, written: str) -> None:

@@ -16,12 +16,12 @@ def volume(tmp_path):
     return tmp_path / "volume"
 
 
-def seed(volume, files, points=()):
+def seed(volume, files, points=(), mode=0o640):
     """``files``: the text of each file, or None for a folder."""
     entries = [
         ArchiveEntry(path, "folder", 0o750, **OWNER)
         if text is None
-        else ArchiveEntry(path, "file", 0o640, text.encode(), **OWNER)
+        else ArchiveEntry(path, "file", mode, text.encode(), **OWNER)
         for path, text in {"": None, **files}.items()
     ]
     seed_folder(volume, entries, [ArchiveEntry(path, "folder", 0o755, **OWNER) for path in points])
@@ -84,3 +84,12 @@ def test_damaged_record_is_ignored(volume, damage):
     seed(volume, {"b": "2"})
     assert read(volume) == {"a": "1", "b": "2"}
     assert volume.with_name("a").exists()
+
+
+def test_checkout_with_another_umask_keeps_the_changes_of_the_service(volume):
+    seed(volume, {"changed": "1", "deleted": "1", "same": "1"})
+    (volume / "changed").write_text("mine")
+    (volume / "deleted").unlink()
+    seed(volume, {"changed": "1", "deleted": "1", "same": "1"}, mode=0o660)
+    assert read(volume) == {"changed": "mine", "same": "1"}
+    assert (volume / "same").stat().st_mode & 0o777 == 0o660

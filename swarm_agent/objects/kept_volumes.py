@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from swarm_agent.objects.labels.options import DEFAULTS, PREFIX, options
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.project_files import parse_part
 from swarm_agent.objects.spec.specs import Labels, Mount, ServiceSpec, TaskTemplate
 from swarm_agent.objects.volumes import TEMPLATED, classify_mount, list_mounts
 
@@ -68,9 +69,10 @@ def list_unkept(labels: Labels, template: TaskTemplate, image_volumes: Iterable[
 
 def list_covered(template: TaskTemplate) -> set[str]:
     """Return the paths at which a task has something other than an anonymous volume."""
-    return {
-        normalize(one.target) for one in defaults.container(template).mounts or () if not is_anonymous(one)
-    }
+    container = defaults.container(template)
+    files = (normalize(f"/{one.file.name}") for one in container.configs or () if one.file)
+    covered = {part[1] if (part := parse_part(path)) else path for path in files}  # a project's mounts
+    return covered | {normalize(one.target) for one in container.mounts or () if not is_anonymous(one)}
 
 
 def _may_have_data(path: str) -> bool:

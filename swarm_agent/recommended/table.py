@@ -16,7 +16,10 @@ from swarm_agent.objects.labels.options import (
     DEFAULTS,
     LOGS,
     NAMES,
+    PID,
     PREFIX,
+    PRIVILEGED,
+    PROJECT_FILES,
     ROUTE_ERRORS,
     START_TIMEOUT,
     options,
@@ -32,6 +35,8 @@ _AFFINITY = f"{PREFIX}volume-affinity"
 _START_FIRST = "start-first"
 LABELS = (DEFAULTS, _AFFINITY, NAMES, START_TIMEOUT, LOGS, readiness.LABEL, ROUTE_ERRORS)
 """The labels that switching the defaults may change."""
+UNCHANGED = frozenset({(PRIVILEGED, "false"), (PID, "private"), (PROJECT_FILES, "read-only")})
+"""The labels and values with which a switch records that a service goes on as before."""
 
 
 def fill(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:

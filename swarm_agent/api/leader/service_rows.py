@@ -216,8 +216,8 @@ def _runs_again(now: Service, spec: ServiceSpec) -> bool:
 
 def _changes_only_implied_labels(old: ServiceSpec, new: ServiceSpec) -> bool:
     """An unchanged Compose file gains these after an upgrade or with other defaults, and its jobs stay done."""
-    changed = {label for label, _ in old.labels.items() ^ new.labels.items()}
-    if not changed or changed - {host_paths.CREATE, host_paths.REQUIRE, *table.LABELS}:
+    changed = {label for label, _ in (old.labels.items() ^ new.labels.items()) - table.UNCHANGED}
+    if old.labels == new.labels or changed - {host_paths.CREATE, host_paths.REQUIRE, *table.LABELS}:
         return False
     return not service_diff(old, msgspec.structs.replace(new, labels=old.labels))
 

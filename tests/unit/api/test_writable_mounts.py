@@ -9,12 +9,13 @@ from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.tmpfs_files import TmpfsFiles
 from swarm_agent.dispatcher.assignments import pieces
 from swarm_agent.objects import features
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.spec.contents import content_ids
 from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.policy.admission import list_revision_violations
 from tests.unit.api import test_relative_mounts
 from tests.unit.api.backend_double import replace
-from tests.unit.api.test_stack_defaults import set_label
+from tests.unit.api.test_stack_defaults import RECOMMENDED, set_label
 
 run = test_relative_mounts.run
 VOLUME = "shop_dir.conf.Files"
@@ -127,5 +128,30 @@ def test_script_in_a_config_is_executable(run):
         modes = {target: path.stat().st_mode & 0o777 for target, path in (await shop.provide()).items()}
         assert modes == {"/run": 0o555, "/plain": 0o444}
         assert await shop.deploy() == ["nothing has changed"]
+
+    run(story)
+
+
+@pytest.mark.parametrize("mount", ["./conf:/conf:ro", "./conf/app.conf:/conf:ro"])
+def test_project_files_take_the_place_of_a_volume_of_the_image(run, mount):
+    async def story(shop):
+        await set_label(shop)
+        shop.home.backend.registry["web:1"] = ImageFacts(volumes=("/conf",))
+        shop.put("conf/app.conf")
+        await shop.mount(mount)
+        assert (shop.sources, list(await shop.provide())) == ([], ["/conf"])
+
+    run(story)
+
+
+def test_switch_does_not_run_a_job_with_files_or_privileges_again(run):
+    async def story(shop):
+        shop.put("conf/app.conf")
+        more = "privileged: true, pid: host, deploy: {mode: replicated-job}"
+        await shop.mount("./conf:/conf", more=more)
+        before = shop.service.job
+        shop.write("compose.yaml", RECOMMENDED + (shop.folder / "compose.yaml").read_text())
+        await shop.deploy()
+        assert (shop.service.spec.labels["swarm-agent.defaults"], shop.service.job) == ("recommended", before)
 
     run(story)

@@ -10,6 +10,7 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.service_images.facts import read_image_facts
 from swarm_agent.compose.sources import Sources
+from swarm_agent.control.deployments import restoration
 from swarm_agent.control.tasks import live
 from swarm_agent.images import catalog
 from swarm_agent.objects import features, kept_volumes
@@ -70,10 +71,12 @@ async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
         s for s in stack.services if s.name in backed_up or _needs_image(s, find_stored(backend.store, s))
     ]
     facts = await gather_facts(backend, specs, command.registry_auth, command.name, is_plan=command.dry_run)
-    services = []
+    awaited, services = restoration.list_awaited(command.name, stack.services), []
     for spec in stack.services:
         with name_errors("service", spec):
             own = facts.get(spec.name) or ServiceFacts(find_stored(backend.store, spec))
+            if _is_migration(spec, own.stored, awaited):
+                own = own._replace(image_volumes=())
             needs_defaults = DEFAULTS in spec.labels or spec.name in facts
             filled = fill_service(backend.store, spec, own) if needs_defaults else spec
             if spec.name in backed_up and not choice.is_recommended(spec):
@@ -83,9 +86,18 @@ async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
     return replace(stack, services=tuple(services))
 
 
+def _is_migration(spec: ServiceSpec, stored: ServiceSpec | None, awaited: set[str]) -> bool:
+    """Like a job, it keeps no volume of its image, which would tie every deployment to one node."""
+    ends = restoration.runs_once(spec, awaited) and defaults.restart(spec.task_template).condition != "any"
+    return ends and not _keeps_volumes(stored)
+
+
+def _keeps_volumes(stored: ServiceSpec | None) -> bool:
+    return stored is not None and bool(kept_volumes.list_kept(stored.name, stored.task_template))
+
+
 def _needs_image(spec: ServiceSpec, stored: ServiceSpec | None) -> bool:
-    keeps_volumes = stored is not None and bool(kept_volumes.list_kept(stored.name, stored.task_template))
-    return not defaults.is_job(spec) and (choice.is_recommended(spec) or keeps_volumes)
+    return not defaults.is_job(spec) and (choice.is_recommended(spec) or _keeps_volumes(stored))
 
 
 async def gather_service_facts(backend: Reader, spec: ServiceSpec, login: str) -> ServiceFacts:

@@ -9,7 +9,7 @@ import msgspec
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
 from swarm_agent.control.service_logins import get_service_login
-from swarm_agent.control.volumes import managed
+from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import readiness
 from swarm_agent.objects.labels.backup_scope import is_path_volume
@@ -118,7 +118,17 @@ def assignment(store: Store, task: Task) -> Assignment:
         _list_required_volumes(store, task),
         store.cluster is not None and swarm_label(store.cluster.spec.labels, KEEP_IMAGES),
         build_ready_check(store, task),
+        _name_donor(store, task),
     )
+
+
+def _name_donor(store: Store, task: Task) -> str:
+    revision = store.revisions.get(task.revision_id)
+    if revision is None or not defaults.container(revision.template).mounts:
+        return ""
+    slot = store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key))
+    donor = claims.find_donor(store, revision.template, slot)
+    return donor.name if donor is not None else ""
 
 
 def build_ready_check(store: Store, task: Task) -> readiness.ReadyCheck | None:
@@ -139,6 +149,8 @@ def build_ready_check(store: Store, task: Task) -> readiness.ReadyCheck | None:
         and other.status.started_at
         and (not other.status.state.terminal or other.status.finished_at >= task.created_at)
     ]
+    if service.update_status is not None and service.update_status.state.startswith("rollback"):
+        old = [other for other in old if other.ready]  # nothing follows a rollback that keeps the site down
     return readiness.ReadyCheck(
         tuple(one for one in requests if (one.port, one.protocol) in revision.listeners),
         is_stated=chosen.ready_path != readiness.AUTO,

@@ -37,6 +37,7 @@ class Assignment(msgspec.Struct, frozen=True):
     volumes: tuple[str, ...] = ()  # managed ones whose data must be here (feature level 5)
     copies: bool = False  # whether managers keep copies of upstream images (feature level 8)
     ready_check: ReadyCheck | None = None  # until the task runs (feature level 11)
+    donor: str = ""  # the name of the task whose anonymous volumes it inherits (feature level 11)
 
 
 class Piece(msgspec.Struct, frozen=True):

@@ -8,7 +8,7 @@ import pytest
 from tests.lib.fake_engine import Program
 from tests.sim import test_sim_defaults
 from tests.sim.test_sim_defaults import RECOMMENDED
-from tests.sim.test_sim_outcomes import STACK, deploy, release, service
+from tests.sim.test_sim_outcomes import NO_RESTART, STACK, deploy, release, service
 from tests.sim.test_sim_volumes import BACKED_UP, REPLICATED, simulate
 
 slow = pytest.mark.slow
@@ -16,6 +16,8 @@ CONFIG = {"Volumes": {"/data": {}}}
 IMAGES = {
     "db:1": Program(config=CONFIG),
     "db:2": Program(config=CONFIG, pull_s=20),
+    "db:crashes": Program(config=CONFIG, healthy_after_s=1e9, runs_s=1, exit_code=1),
+    "db:once": Program(config=CONFIG, runs_s=1),
     "db:bad": Program(config=CONFIG, start_error="no such program"),
 }
 WORKERS = {"Placement": {"Constraints": ["node.role == worker"]}}
@@ -264,3 +266,74 @@ def test_switch_with_volume_labels_begins_on_the_nodes_of_the_data(labels):
         )
 
     simulate(story)
+
+
+@slow
+@pytest.mark.parametrize("order", ["stop-first", "start-first"])
+def test_switch_after_a_failed_release_moves_the_data_of_the_task_that_serves(order):
+    async def story(c):
+        check = {"Healthcheck": {"Test": ["CMD", "true"]}}
+        policy = {"Order": "start-first", "FailureAction": "rollback"}
+        await release(c, database(labels={}, Container=check, UpdateConfig=policy))
+        write(c)
+        await c.set_node("w2" if get_host(c) is c["w1"] else "w1", Availability="drain")
+        await release(c, database("db:crashes", {}, Container=check, UpdateConfig=policy))
+        await asyncio.sleep(20)
+        assert read(c) == [1]
+        await release(c, database(Container=check, UpdateConfig={"Order": order}))
+        assert read(c) == [1]
+
+    play(story)
+
+
+@slow
+def test_unread_image_starts_once_its_volumes_are_declared_ephemeral():
+    async def story(c):
+        del c["m1"].engine.registry["db:1"]
+        await deploy(c, database())
+        await asyncio.sleep(10)
+        labels = RECOMMENDED | {"swarm-agent.ephemeral-volumes": "all"}
+        assert (await release(c, database(labels=labels)))["State"] == "succeeded"
+
+    play(story)
+
+
+@slow
+def test_migration_keeps_no_volume_and_is_not_repeated_by_a_switch():
+    async def story(c):
+        def build(labels):
+            migration = service("migrate", "db:once", labels, TaskTemplate=NO_RESTART)
+            return migration, service(
+                "web", "web:1", labels | {"swarm-agent.depends-on": "migrate:completed"}
+            )
+
+        await release(c, *build({}))
+        before = [task.id for task in c.tasks("shop_migrate")]
+        assert (await release(c, *build(RECOMMENDED)))["State"] == "succeeded"
+        assert [task.id for task in c.tasks("shop_migrate")] == before
+        assert "swarm-agent.volume-affinity" not in c.service("shop_migrate").spec.labels
+
+    play(story)
+
+
+@slow
+def test_anonymous_volume_from_before_a_move_does_not_replace_the_data():
+    async def story(c):
+        await release(c, database(labels={}))
+        first = get_host(c)
+        folders, path = locate(c, c.running("shop_db")[0])
+        folders[path], name = "stale", "w1" if first is c["w1"] else "w2"
+        await c.set_node(name, Availability="drain")
+        await asyncio.sleep(20)
+        await c.set_node(name, Availability="active")
+        write(c)
+        await release(c, database())
+        volume = locate(c, c.running("shop_db")[0])[1].name
+        copy = await first.engine.client().call("POST", "/volumes/create", body={"Name": volume})
+        folders[Path(copy["Mountpoint"])] = 1  # as by a move or a restore
+        await asyncio.sleep(20)
+        await c.api("POST", f"/swarm-agent/volumes/{volume}/use", {"Node": name})
+        await asyncio.sleep(30)
+        assert (get_host(c), read(c)) == (first, [1])
+
+    play(story)

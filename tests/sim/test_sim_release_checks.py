@@ -252,3 +252,15 @@ def test_warning_ends_when_the_release_has_recovered():
         assert not stack["Services"][0]["Warnings"]
 
     play_with_traffic("web:1", story)
+
+
+@pytest.mark.parametrize(("order", "ready"), [("start-first", "web:1"), ("stop-first", "errors:1")])
+def test_rollback_to_a_release_whose_path_always_fails_keeps_no_site_down(order, ready):
+    async def story(c):
+        await deploy(c, "errors:1", CHECKED, order=order)
+        await deploy(c, "web:1", CHECKED, order=order)
+        await c.api("POST", "/swarm-agent/stacks/shop/rollback", {})
+        await asyncio.sleep(60)
+        assert list_ready(c) == [ready]
+
+    play(story)

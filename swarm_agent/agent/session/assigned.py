@@ -22,6 +22,7 @@ class Assigned(msgspec.Struct, frozen=True):
     volumes: tuple[str, ...] = ()
     copies: bool = False
     ready_check: ReadyCheck | None = None
+    donor: str = ""
 
 
 class AssignedTasks:
@@ -62,4 +63,5 @@ class AssignedTasks:
                 given.volumes,
                 given.copies,
                 given.ready_check,
+                given.donor,
             )

@@ -65,6 +65,8 @@ class ContainerController:
         revision: Revision,
         logins: Mapping[str, tuple[str, ...]],
         volumes: tuple[str, ...] = (),
+        *,
+        donor: str = "",
     ) -> None:
         spec = defaults.container(revision.template)
         self._shared = shared
@@ -80,6 +82,7 @@ class ContainerController:
         self.report_detail: ReportDetail = lambda _detail, _code="": None  # for the status message
         self.report_not_listening: Callable[[str], None] = lambda _message: None
         self._image = spec.image or ""
+        self._donor = donor
         self._news = asyncio.Event()
         self._started = task.status.state >= TaskState.STARTING  # a process may exist
         self._lease = shared.lease if revision.singleton else None
@@ -147,7 +150,7 @@ class ContainerController:
         self.ports = self._shared.ports.pick(self.task.id, self.revision, self.ports)
         if (await self._inspect()).phase is not ContainerPhase.MISSING:
             return
-        await self._setup.inherit_volumes()
+        await self._setup.inherit_volumes(self._donor)
         if held := await self._setup.describe_held_ports():
             raise TaskFailed(held)
         if self._step is not None and self._step.image:

@@ -101,12 +101,12 @@ class ContainerSetup:
             raise Unavailable(self._unkept)
         return image
 
-    async def inherit_volumes(self) -> None:
-        if kept := kept_volumes.list_kept(self._task.service_name, self._revision.template):
+    async def inherit_volumes(self, donor: str) -> None:
+        if donor and (kept := kept_volumes.list_kept(self._task.service_name, self._revision.template)):
             template = self._shared.contents.expanded(self._task, self._revision).template
             mounts = {one.target: one for one in defaults.container(template).mounts or ()}
             named = {path: mounts[one.target] for path, one in kept.items()}
-            await inherit_volumes(self._engine, self._shared.contents.files, self._task, named)
+            await inherit_volumes(self._engine, self._shared.contents.files, self._task, donor, named)
 
     def _set_detail(self, subject: str, detail: str, code: str = "") -> None:
         self._details[subject] = detail

@@ -26,13 +26,15 @@ log = logging.getLogger(__name__)
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 
 
-async def inherit_volumes(engine: Engine, files: Files, task: Task, kept: Mapping[str, Mount]) -> None:
-    """``kept``: by path, with expanded names. Safe to repeat.
+async def inherit_volumes(
+    engine: Engine, files: Files, task: Task, donor: str, kept: Mapping[str, Mount]
+) -> None:
+    """``donor``: a task's name. ``kept``: by path, with expanded names. Safe to repeat.
 
     Raises Unavailable, so that the task waits: failing tasks would push the data out of the task history.
     """
     try:
-        for old in await _list_previous_mounts(engine, task):
+        for old in await _list_previous_mounts(engine, task, donor):
             mount = kept.get(kept_volumes.normalize(old.get("Destination")))
             if mount is not None and _ANONYMOUS.fullmatch(old.get("Name") or ""):
                 await _move(engine, files, old["Name"], mount)
@@ -40,19 +42,11 @@ async def inherit_volumes(engine: Engine, files: Files, task: Task, kept: Mappin
         raise Unavailable(f"cannot take over the previous task's anonymous volumes: {err}") from err
 
 
-async def _list_previous_mounts(engine: Engine, task: Task) -> list[Json]:
-    """Return the mounts of the slot's last container that was started."""
+async def _list_previous_mounts(engine: Engine, task: Task, donor: str) -> list[Json]:
+    """The leader names the donor, because a node's newest container may have failed, or be outdated."""
     filters = json.dumps({"label": [f"com.docker.swarm.service.id={task.service_id}"]})
     listed = await engine.call("GET", "/containers/json", query={"all": "1", "filters": filters})
-    slot = task.name.rpartition(".")[0]
-    started = [
-        one
-        for one in listed
-        if (name := one["Labels"].get("com.docker.swarm.task.name", "")).rpartition(".")[0] == slot
-        and f"/{name}" in one["Names"]  # not its pre-start container
-        and one["State"] != "created"
-    ]
-    return (max(started, key=lambda one: one["Created"])["Mounts"] or []) if started else []
+    return next((one["Mounts"] or [] for one in listed if f"/{donor}" in one["Names"]), [])
 
 
 async def _move(engine: Engine, files: Files, anonymous: str, mount: Mount) -> None:

@@ -182,7 +182,12 @@ class Worker:
         if task.desired_state <= TaskState.COMPLETE:
             self._shared.images.has_copies = assignment.copies
         controller = ContainerController(
-            self._shared, task, assignment.revision, assignment.logins, assignment.volumes
+            self._shared,
+            task,
+            assignment.revision,
+            assignment.logins,
+            assignment.volumes,
+            donor=assignment.donor,
         )
         controller.set_ready_check(assignment.ready_check)
         self.runners[task.id] = Runner(

@@ -34,6 +34,7 @@ from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.restore import migrations
 from swarm_agent.objects import features, kept_volumes
 from swarm_agent.objects.commands import ApplyStack
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import (
     AlreadyExists,
     FailedPrecondition,
@@ -330,7 +331,7 @@ class StackDraft:
             retries = after_rollback or (there.spec.name or "").lower() in awaited
             once = restoration.runs_once(there.spec, awaited)
             rerun = retries and once and dependencies.has_failed_for_good(self.view, there)
-            rerun = rerun or self._repeats_migration(there)
+            rerun = rerun or self._repeats_migration(there) or self._ends_wait_for_image(there, given)
         # A rollback has set newer versions of contents aside.
         if there is not None and (after_rollback or has_rolled_itself_back(there)):
             versions = dict(self._list_declared_versions(with_ids(self.view, given), command.spec))
@@ -343,6 +344,14 @@ class StackDraft:
         undone = [one for one in migrations.list_undone(stored, service) if one.is_dependent]
         self.warnings += [f"{one.text}, so this deployment repeats it" for one in undone]
         return bool(undone)
+
+    def _ends_wait_for_image(self, service: Service, given: ServiceSpec) -> bool:
+        """A task keeps the label that holds it back, so it has to be replaced if only labels change."""
+        label = kept_volumes.UNREAD_IMAGE
+        if label in given.labels or label not in service.spec.labels:
+            return False
+        tasks = [t for t in self.view.tasks.by("service", service.id) if t.revision_id == service.revision_id]
+        return bool(tasks) and all(task.status.state < TaskState.READY for task in tasks)
 
     def _list_declared_versions(self, service: ServiceSpec, stack: StackSpec) -> Iterator[tuple[str, int]]:
         declared = {"secret": {s.name for s in stack.secrets}, "config": {c.name for c in stack.configs}}

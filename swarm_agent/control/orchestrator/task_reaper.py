@@ -6,7 +6,7 @@ from swarm_agent.control.orchestrator.dependencies import record_run
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.tasks import live
 from swarm_agent.control.transaction import Transaction
-from swarm_agent.objects import kept_volumes
+from swarm_agent.control.volumes.claims import find_donor
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service, Task
@@ -29,22 +29,12 @@ def reap_slot(p: Transaction, service: Service | None, tasks: list[Task]) -> Non
     iteration = service.job.iteration if service is not None and service.job is not None else 0
     present = [t for t in tasks if t.iteration == iteration]
     last = newest(present) if present and not any(live(t) for t in present) else None
-    donor = _find_donor(p, service, tasks)
+    donor = find_donor(p.view, service.spec.task_template, tasks) if service else None
     history = [t for t in kept if t is not last and t is not donor and _is_history(service, t)]
     history.sort(key=lambda t: (t.status.timestamp, t.created_at))
     for task in history[: len(kept) - limit]:
         record_run(p, task)
         p.delete(task)
-
-
-def _find_donor(p: Transaction, service: Service | None, tasks: list[Task]) -> Task | None:
-    """Return the task whose anonymous volumes the next one has yet to inherit. They would go with it."""
-    started = [task for task in tasks if task.status.started_at]
-    if service is None or not started:
-        return None
-    last = newest(started)
-    own, name = p.view.revisions.get(last.revision_id), service.spec.name or ""
-    return last if own and kept_volumes.may_inherit(name, service.spec.task_template, own.template) else None
 
 
 def _has_ended(task: Task) -> bool:

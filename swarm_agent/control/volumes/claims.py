@@ -17,7 +17,7 @@ from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels.options import DEFAULTS
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
-from swarm_agent.objects.spec.specs import Mount
+from swarm_agent.objects.spec.specs import Mount, TaskTemplate
 from swarm_agent.objects.stored.records import Node, Reason, Service, Task, VolumeClaim, VolumeCopy
 from swarm_agent.objects.volumes import VOLUME_MOVED, has_copy, is_shared
 from swarm_agent.store import View, slot_index_key
@@ -118,14 +118,27 @@ def make_copy(view: View, node_id: str) -> VolumeCopy:
 def derive_claims(view: View, task: Task) -> list[VolumeClaim]:
     """The up-to-date claims of a task's slot on the volumes that the task writes to."""
     slot = view.tasks.by("slot", slot_index_key(task.service_id, task.slot))
-    ran = [t for t in slot if t.ready or t.status.started_at or t.status.state == TaskState.COMPLETE]
-    ran.sort(key=lambda t: (t.ready, t.created_at, t.version))
-    found = []
+    ran, found = _list_ran(slot), []
     for name in list_owned(view, task):
         users = [t for t in ran if name in get_mounts(view, t) or _bequeaths(view, t, task, name, ran)]
         if claim := _derive_claim(view, task, name, users):
             found.append(claim)
     return found
+
+
+def _list_ran(tasks: Iterable[Task]) -> list[Task]:
+    """Return the tasks of a slot that have run. The last one has its present data."""
+    ran = [t for t in tasks if t.ready or t.status.started_at or t.status.state == TaskState.COMPLETE]
+    return sorted(ran, key=lambda t: (t.ready, t.created_at, t.version))
+
+
+def find_donor(view: View, template: TaskTemplate, slot: Iterable[Task]) -> Task | None:
+    """Return the slot's task whose anonymous volumes a task of ``template`` has yet to inherit."""
+    for last in _list_ran(slot)[-1:]:
+        own = view.revisions.get(last.revision_id)
+        if own and kept_volumes.may_inherit(last.service_name, template, own.template):
+            return last
+    return None
 
 
 def _bequeaths(view: View, earlier: Task, task: Task, name: str, ran: list[Task]) -> bool:

@@ -102,8 +102,8 @@ def test_stack_returns_from_one_line_and_one_command(shop, capsys):
     assert f"host path {shop.exports}: NONE" in plan
     assert "volume shop_notes: files, while they are in use" in plan
     shop.deploy(backup)
-    assert f"leaves out {shop.exports}" in shop.ctl("stack", "backup", "shop", code=1)
-    assert "nothing was restored" in shop.ctl("stack", "restore", "shop", code=1)
+    assert f"leaves out {shop.exports}" in shop.ctl("stack", "backup", "shop", code=2)
+    assert "nothing was restored" in shop.ctl("stack", "restore", "shop", code=2)
     shop.deploy(backup | {"host_paths": [str(shop.exports)]})
     names = run_module(capsys, lab[1].socket, "swarm_volume_backup", stack="shop")["volumes"]
     assert len(names) == 3
@@ -139,5 +139,7 @@ def test_stack_returns_from_one_line_and_one_command(shop, capsys):
     lab[1].swarm("node", "update", "--label-add", "shop=yes", lab.node_id(1))
     result = run_module(capsys, lab[1].socket, "swarm_volume_restore", stack="shop", force=True)
     assert sorted(result["volumes"]) == sorted(names), result
+    assert "shop_cache" in lab[1].run_ctl("why", "shop_worker").stdout  # it has no backup, by choice
+    shop.ctl("volume", "use", "shop_cache", lab.node_id(1), "--allow-empty")
     assert shop.run(1, read) == expected
     assert not run_module(capsys, lab[1].socket, "swarm_volume_restore", stack="shop")["changed"]

@@ -380,6 +380,29 @@ def test_volume_of_a_slot_is_restored_although_its_service_has_separate_copies_o
 
 
 @slow
+def test_task_waits_for_a_lost_volume_without_backups_until_it_may_start_empty(play):
+    async def story(site):
+        await site.deploy(
+            {"web": service("files:/u", "cache:/c")}, {"target": "offsite", "volumes": {"cache": False}}
+        )
+        lost = await site.wait_for_writers(1)
+        await site.run("backup")
+        await site.cluster[lost].power_cut()
+        await site.until("the loss", lambda: site.record().lost_at)
+        await site.run("restore", Force=True)
+        await site.until(
+            "the wait", lambda: any("shop_cache" in t.status.err for t in site.cluster.tasks("shop_web"))
+        )
+        blank = site.record().hostname
+        await site.cluster.api(
+            "POST", "/swarm-agent/volumes/shop_cache/use", {"Node": blank, "AllowEmpty": True}
+        )
+        await site.until("the start", lambda: blank in site.list_writers()[FILES])
+
+    play(story)
+
+
+@slow
 def test_redeployed_writers_wait_when_the_repository_has_backups(play):
     async def story(site):
         await site.deploy(SITE)

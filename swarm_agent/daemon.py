@@ -24,7 +24,6 @@ import uvloop
 from swarm_agent.agent.attached.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.agent.tasks.task_socket import TaskSocket
-from swarm_agent.agent.tasks.tmpfs_files import COPIES, TmpfsFiles
 from swarm_agent.api.access import TcpAccess
 from swarm_agent.api.api_socket import ApiSocket
 from swarm_agent.api.backend import RemoteManager
@@ -108,9 +107,7 @@ class Daemon:
         self.config = config
         self.engine = engine
         self.rng = rng
-        self._environment = environment or Environment(
-            rpc=Grpc(Path(f"{config.socket}.rpc")), files=TmpfsFiles(copies=Path(config.state_dir, COPIES))
-        )
+        self._environment = environment or Environment(rpc=Grpc(Path(f"{config.socket}.rpc")))
         self._events: ClusterEvents | None = None
         self._events_of: Store | None = None
         self.api = Api(self)

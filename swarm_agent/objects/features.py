@@ -22,7 +22,12 @@ from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS
 from swarm_agent.objects.labels.options import SOCKET, find_label
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import get_sysctls
-from swarm_agent.objects.spec.project_files import has_archive, list_data_volumes, list_writable_archives
+from swarm_agent.objects.spec.project_files import (
+    has_archive,
+    list_data_volumes,
+    list_file_volumes,
+    list_writable_archives,
+)
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.records import Revision
 
@@ -167,7 +172,9 @@ LEVELS: dict[int, Level] = {
         ),
         in_spec=lambda spec: "a name with a dot" if "." in (spec.name or "") else "",
         in_task=lambda revision: (
-            revision.privileged or revision.host_pid or bool(list_writable_archives(revision.template))
+            revision.privileged
+            or revision.host_pid
+            or bool(list_writable_archives(revision.template) or list_file_volumes(revision.template))
         ),
     ),
 }

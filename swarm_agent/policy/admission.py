@@ -23,7 +23,7 @@ from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import PermissionDenied, UserError
 from swarm_agent.objects.labels.http_routes import is_wildcard, list_claims, to_wildcard
 from swarm_agent.objects.labels.options import SOCKET_LABEL, wants_discovery
-from swarm_agent.objects.spec.project_files import list_writable_archives
+from swarm_agent.objects.spec.project_files import list_file_volumes
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec, TaskTemplate
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.policy_records import StackPolicy
@@ -97,7 +97,7 @@ def list_spec_violations(view: View, policy: StackPolicy, spec: ServiceSpec) -> 
     return [
         *walk(field_rules.RULES, scope, spec),
         *quota.list_missing_limits(policy.spec, spec.task_template),
-        *_list_writable_copies(spec.task_template),
+        *_list_single_files(spec.task_template),
     ]
 
 
@@ -109,7 +109,7 @@ def list_revision_violations(
     reasons = [*walk(field_rules.RULES, scope, revision.template, "TaskTemplate.")]
     reasons += walk(field_rules.RULES, scope, revision.endpoint, "EndpointSpec.")
     reasons += quota.list_missing_limits(policy.spec, revision.template)
-    reasons += _list_writable_copies(revision.template)
+    reasons += _list_single_files(revision.template)
     if revision.pre_start is not None and revision.pre_start.image:
         reasons += check_image(scope, revision.pre_start.image)
     if revision.privileged or revision.host_pid or revision.devices:
@@ -119,10 +119,12 @@ def list_revision_violations(
     return reasons
 
 
-def _list_writable_copies(template: TaskTemplate) -> list[str]:
-    """A task could fill the disk that has the agent's state."""
-    copies = [target for target, volume in list_writable_archives(template).items() if not volume]
-    return [f"{target} is a writable copy of a file: mount its folder instead" for target in copies]
+def _list_single_files(template: TaskTemplate) -> list[str]:
+    """Another task could mount the whole volume, and put a link to a host path there just before a start."""
+    return [
+        f"volume {name} is mounted as a single file: mount a folder instead"
+        for name in list_file_volumes(template)
+    ]
 
 
 def may_start(view: View, service: Service, revision_id: str) -> bool:

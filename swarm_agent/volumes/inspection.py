@@ -10,6 +10,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from swarm_agent.agent.engine.engine_client import missing_is_fine
+from swarm_agent.objects.spec.project_files import FILE_SUFFIX
 from swarm_agent.objects.stored.volume_records import OutsideData
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes.storage import VolumeStorage
@@ -28,8 +29,21 @@ async def inspect(step: VolumeStep, storage: VolumeStorage) -> tuple[OutsideData
             container = await storage.engine.call("GET", f"/containers/{step.container}/json")
     if container is None:
         return None
-    root = await storage.locate(step.volume)
-    return await asyncio.to_thread(lambda: tuple(_list_places(step.volume, root, container["Mounts"] or ())))
+    root, mounts = await storage.locate(step.volume), _name_files(container["Mounts"] or ())
+    return await asyncio.to_thread(lambda: tuple(_list_places(step.volume, root, mounts)))
+
+
+def _name_files(mounts: Sequence[_Mount]) -> list[_Mount]:
+    """Return the mounts with each project's file as its volume, although the node binds it."""
+    names = {name for mount in mounts if (name := mount.get("Name") or "").endswith(FILE_SUFFIX)}
+    named = []
+    for mount in mounts:
+        name = PurePosixPath(
+            mount.get("Source") or ""
+        ).parent.parent.name  # in the engine's folder or the pool
+        is_file = mount["Type"] == "bind" and name in names
+        named.append({**mount, "Type": "volume", "Name": name} if is_file else mount)
+    return named
 
 
 def _list_places(name: str, root: Path, mounts: Sequence[_Mount]) -> Iterator[OutsideData]:

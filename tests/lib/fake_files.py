@@ -39,6 +39,9 @@ class FakeFiles:
     async def seed(self, folder, entries, mount_points) -> None:
         self.seeded[folder] = entries
 
+    async def ensure_file(self, folder) -> None:
+        self.seeded.setdefault(folder, ())
+
     async def wipe(self, task_id: str) -> None:
         self.held.pop(task_id, None)
 

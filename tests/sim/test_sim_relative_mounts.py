@@ -15,11 +15,14 @@ from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 SERVICE = {"image": "web:1", "user": "1000:100", "volumes": ["./conf:/conf:ro", "./data:/data"]}
 
 
-async def deploy(c, folder, name="shop", **services):
+async def deploy(c, folder, name="shop", top=(), **services):
     (folder / "conf").mkdir(parents=True, exist_ok=True)
     (folder / "conf/a").write_text("text")
     services = services or {"a": SERVICE, "b": SERVICE}
-    file, text = str(folder / "compose.yaml"), json.dumps({"services": services, "volumes": {"cache": {}}})
+    file, text = (
+        str(folder / "compose.yaml"),
+        json.dumps({"services": services, "volumes": {"cache": {}}, **dict(top)}),
+    )
     contents = {file: base64.b64encode(text.encode()).decode()}
     body = {"Files": [file], "Contents": contents, "Name": name, "Digests": False}
     while "NeededMounts" in (found := await c.api("POST", "/swarm-agent/compose", body, "mounts=1")):
@@ -61,6 +64,32 @@ def test_services_share_files_and_data(tmp_path, policies):
         assert list(host.files.writable.values()) == [(1000, 100)]
 
     play(story)
+
+
+@pytest.mark.parametrize("policies", [{}, {"shop": {"images": ["web"]}}])
+def test_services_share_a_writable_file_unless_they_are_restricted(tmp_path, policies):
+    async def story(c):
+        await c.api("POST", "/swarm-agent/policies", {"Policies": policies, "Replace": True})
+        a, b = ({"image": "web:1", "volumes": [f"./conf/a:/a:{mode}"]} for mode in ("rw", "ro"))
+        found = await deploy(c, tmp_path, top={"x-swarm-defaults": "recommended"}, a=a, b=b)
+        assert ("is deployed as a read-only copy" in str(found)) == bool(policies)
+        if policies:
+            return
+        host = await find_host(c)
+        ((folder, entries),) = host.files.seeded.items()
+        assert entries[1].data == b"text"
+        for name, is_read_only in (("shop_a", False), ("shop_b", True)):
+            container = host.engine.containers[c.running(name)[0].name]
+            volume, file = container.body["HostConfig"]["Mounts"][:2]
+            assert (volume["Type"], volume["ReadOnly"]) == ("volume", True)
+            assert file == {
+                "Type": "bind",
+                "Source": f"{folder}/file",
+                "Target": "/a",
+                "ReadOnly": is_read_only,
+            }
+
+    play(story, level=11)
 
 
 def test_host_folder_guides_placement_and_outlives_the_stack(tmp_path):

@@ -69,13 +69,7 @@ def create_body(
     # A recursive read-only mount, the default since Engine 25, would keep the noexec flag of /run.
     options = {"ReadOnly": True, "BindOptions": {"ReadOnlyNonRecursive": True}}
     body["HostConfig"]["Mounts"] += [
-        {
-            "Type": "bind",
-            "Source": f.source,
-            "Target": f.target,
-            **({"ReadOnly": False} if f.is_writable else options),
-        }
-        for f in files
+        {"Type": "bind", "Source": f.source, "Target": f.target, **options} for f in files
     ]
     for target, source in ((resolvconf.TARGET, network.resolv_conf), (hosts_file.TARGET, network.hosts_file)):
         if source and target not in {posixpath.normpath(m["Target"]) for m in body["HostConfig"]["Mounts"]}:

@@ -21,6 +21,7 @@ from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import HostPorts
 from swarm_agent.agent.tasks.inherited_volumes import describe_unkept, inherit_volumes
 from swarm_agent.agent.tasks.lease import Lease
+from swarm_agent.agent.tasks.project_mounts import bind_files
 from swarm_agent.agent.tasks.route_port import PortAccess
 from swarm_agent.agent.tasks.task_networks import attach_request
 from swarm_agent.agent.tasks.task_socket import TaskSocket
@@ -136,6 +137,12 @@ class ContainerSetup:
             connect = add_endpoint_sysctls(dict(wiring.connect), get_sysctls(revision.template))
             body, connect = adapt_container(shape(body), connect, version)
             await self._prepare_volumes(mounts)
+            body["HostConfig"]["Mounts"] = await bind_files(
+                self._engine,
+                body["HostConfig"]["Mounts"],
+                self._revision.template,
+                self._shared.contents.files,
+            )
             await container.begin(self._call_create(container.name, body))
             for network, endpoint in connect.items():
                 await self._engine.call(

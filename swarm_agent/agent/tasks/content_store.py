@@ -19,11 +19,10 @@ from swarm_agent.rpc.messages import Piece
 
 
 class FileMount(msgspec.Struct, frozen=True):
-    """A file of the host that is mounted into a container."""
+    """A file of the host that is mounted read-only into a container."""
 
     source: str
     target: str
-    is_writable: bool = False
 
 
 CheckPaths = Callable[[Task, Revision], Awaitable[None]]
@@ -81,10 +80,7 @@ class ContentStore:
 
     async def _write(self, task: Task, files: dict[str, File]) -> tuple[FileMount, ...]:
         paths = await self.files.write(task.id, tuple(files.values())) if files else ()
-        return tuple(
-            FileMount(path, target, files[target].is_writable)
-            for path, target in zip(paths, files, strict=True)
-        )
+        return tuple(FileMount(path, target) for path, target in zip(paths, files, strict=True))
 
     async def _gather(self, task: Task, revision: Revision) -> TaskFiles:
         wanted = list(targets(defaults.container(revision.template)))
@@ -105,7 +101,7 @@ class ContentStore:
             await self._check_paths(task, revision)
         files = await self._gather(task, revision)
         await self._write(task, files.mounted)
-        await seed_volumes(engine, files.seeds, self.files)
+        await seed_volumes(engine, files.seeds, revision.template, self.files)
         await open_data_volumes(engine, container, revision.template, self.files)
 
     async def wipe(self, task_id: str) -> None:

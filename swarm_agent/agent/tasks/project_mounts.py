@@ -6,7 +6,7 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -16,6 +16,8 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec import defaults, project_files
 from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.objects.spec.specs import TaskTemplate
+
+_FILE_VOLUMES = "/.swarm-agent-volumes"  # in a container
 
 
 class VolumeSeed(NamedTuple):
@@ -38,12 +40,15 @@ async def join_archives(files: dict[str, File], template: TaskTemplate, host: Fi
             parts[part[1]][part[0]] = file
         else:
             joined[target] = file
-    inner = []
+    inner, file_volumes = [], project_files.list_file_volumes(template)
     for mount in defaults.container(template).mounts or ():
         target = posixpath.normpath(mount.target or "")
         if any(target.startswith(root + "/") for root in parts):
             is_bind = (mount.type or "bind") == "bind"
-            inner.append((target, not is_bind or await host.is_folder(Path(mount.source or ""))))
+            source = mount.source or ""
+            inner.append(
+                (target, await host.is_folder(Path(source)) if is_bind else source not in file_volumes)
+            )
     try:
         count = 0
         for root, numbered in parts.items():
@@ -65,13 +70,17 @@ async def join_archives(files: dict[str, File], template: TaskTemplate, host: Fi
 def _place(files: TaskFiles, root: str, entries: list[ArchiveEntry], writable: Mapping[str, str]) -> None:
     """``entries``: those of the archive, followed by its mount points."""
     archive, volume = files.mounted[root], writable.get(root)
-    if volume is not None and bool(volume) != (entries[0].kind == "folder"):
-        raise InvalidSpec("a writable archive is either a folder with a data volume, or a file without one")
-    if volume:
-        del files.mounted[root]
-        files.seeds.append(VolumeSeed(volume, archive.entries, entries[len(archive.entries) :]))
-    else:
-        files.mounted[root] = archive._replace(entries=tuple(entries), is_writable=volume is not None)
+    if volume is None:
+        files.mounted[root] = archive._replace(entries=tuple(entries))
+        return
+    first, content = entries[0], archive.entries
+    if not volume or volume.endswith(project_files.FILE_SUFFIX) != (first.kind == "file"):
+        raise InvalidSpec(f"the task lacks the volume for this writable {first.kind}")
+    if first.kind == "file":
+        folder = replace(first, kind="folder", mode=0o755, data=b"")
+        content = (folder, replace(first, path=project_files.FILE_NAME))
+    del files.mounted[root]
+    files.seeds.append(VolumeSeed(volume, content, entries[len(archive.entries) :]))
 
 
 def _unpack(parts: Sequence[File]) -> File:
@@ -93,13 +102,48 @@ async def open_data_volumes(engine: Engine, container: str, template: TaskTempla
             await host.make_writable(folder, owner)
 
 
-async def seed_volumes(engine: Engine, seeds: Sequence[VolumeSeed], host: Files) -> None:
+async def seed_volumes(
+    engine: Engine, seeds: Sequence[VolumeSeed], template: TaskTemplate, host: Files
+) -> None:
     """Write the project's files into the volumes of a created container."""
+    for name in project_files.list_file_volumes(template):  # a restore may have followed the creation
+        await host.ensure_file(await _require_folder(engine, name))
     for seed in seeds:
-        folder = await _locate(engine, seed.volume)
-        if folder is None:
-            raise InvalidSpec(f"volume {seed.volume} is not local, so it cannot receive the project's files")
-        await host.seed(folder, seed.entries, seed.mount_points)
+        await host.seed(await _require_folder(engine, seed.volume), seed.entries, seed.mount_points)
+
+
+async def bind_files(
+    engine: Engine, mounts: Sequence[dict[str, Any]], template: TaskTemplate, host: Files
+) -> list[dict[str, Any]]:
+    """Return the mounts of a create call with a bind mount of the file in each single file's volume.
+
+    The volume stays mounted elsewhere, so that the engine counts it as used. That mount is read-only, so that
+    the container cannot replace the file with a link. ``template`` is not expanded, as policies have seen it.
+    """
+    names, result = project_files.list_file_volumes(template), []
+    for number, mount in enumerate(mounts):
+        name = mount.get("Source", "")
+        if mount["Type"] != "volume" or name not in names:
+            result.append(mount)
+            continue
+        # The engine needs the source of a bind mount before it creates a container's volumes.
+        body = {"Name": name, "Labels": mount["VolumeOptions"]["Labels"]}
+        await engine.call("POST", "/volumes/create", body=body)
+        folder = await _require_folder(engine, name)
+        await host.ensure_file(folder)
+        source = str(folder / project_files.FILE_NAME)
+        result += [
+            {**mount, "Target": f"{_FILE_VOLUMES}/{number}", "ReadOnly": True},
+            {"Type": "bind", "Source": source, "Target": mount["Target"], "ReadOnly": mount["ReadOnly"]},
+        ]
+    return result
+
+
+async def _require_folder(engine: Engine, name: str) -> Path:
+    folder = await _locate(engine, name)
+    if folder is None:
+        raise InvalidSpec(f"volume {name} is not local, so it cannot receive the project's files")
+    return folder
 
 
 async def _locate(engine: Engine, name: str) -> Path | None:

@@ -23,7 +23,13 @@ from pathlib import Path
 import msgspec
 
 from swarm_agent.objects.errors import UNDECODABLE
-from swarm_agent.objects.spec.project_files import MAX_BYTES, MAX_ENTRIES, ArchiveEntry, is_valid_path
+from swarm_agent.objects.spec.project_files import (
+    FILE_NAME,
+    MAX_BYTES,
+    MAX_ENTRIES,
+    ArchiveEntry,
+    is_valid_path,
+)
 
 RECORD = ".swarm-agent-files"
 REPLACED = ".swarm-agent-replaced"
@@ -52,6 +58,17 @@ def seed_folder(folder: Path, entries: Sequence[ArchiveEntry], mount_points: Seq
             data = msgspec.json.encode(wanted)
             _write_partial(root, ArchiveEntry(RECORD, "file", 0o600, data, entries[0].uid, entries[0].gid))
             os.rename(_PARTIAL, RECORD, src_dir_fd=root, dst_dir_fd=root)
+
+
+def ensure_file(folder: Path) -> None:
+    """Replace anything but a regular file with an empty one, because the engine would follow a link."""
+    with _open(os.open(folder, os.O_RDONLY | os.O_DIRECTORY)) as root:
+        with contextlib.suppress(FileNotFoundError):
+            if stat.S_ISREG(os.lstat(FILE_NAME, dir_fd=root).st_mode):
+                return
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(RECORD, dir_fd=root)  # so the project's file is written again
+        _write(root, ArchiveEntry(FILE_NAME, "file", 0o666, b"", os.geteuid(), os.getegid()), "")
 
 
 @contextlib.contextmanager
@@ -129,7 +146,10 @@ def _write(root: int, entry: ArchiveEntry, written: str) -> None:
     name = posixpath.basename(entry.path)
     with _enter(root, posixpath.dirname(entry.path), create=True) as parent:
         found = _read_digest(parent, name) if name else "folder"
-        is_expected = found in ("", _digest(entry.kind, entry.data)) or found == written != "folder"
+        is_expected = (
+            found in ("", _digest("file", b""), _digest(entry.kind, entry.data))
+            or found == written != "folder"
+        )
         if not is_expected:
             _set_aside(root, parent, name)
         elif entry.kind == "folder" and found not in ("", "folder"):

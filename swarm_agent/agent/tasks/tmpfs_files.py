@@ -3,8 +3,6 @@
 ``TmpfsFiles`` is the real implementation, ``tests.lib.fake_files.FakeFiles`` its double. The engine opens the files in its own mount namespace,
 where a tmpfs mounted by us might be missing. So the directory is below ``/run``, which is in memory on any host with systemd; only if it is not, a
 tmpfs is mounted.
-
-The writable copies of a project's files are on disk, because they can grow, and ``/run`` allows no programs in a writable mount.
 """
 
 from __future__ import annotations
@@ -20,13 +18,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from swarm_agent.agent.tasks.seeded_folders import seed_folder
+from swarm_agent.agent.tasks.seeded_folders import ensure_file, seed_folder
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.system.selinux import label_for_containers
 
 FOLDER = Path("/run/swarm-agent/contents")
-COPIES = "task-files"  # in the state directory
 _SAFE = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _IN_MEMORY = ("tmpfs", "ramfs")
 _NOSUID, _NODEV, _NOEXEC = 2, 4, 8  # of mount(2)
@@ -41,7 +38,6 @@ class File(NamedTuple):
     gid: int
     mode: int
     entries: tuple[ArchiveEntry, ...] = ()  # of a checked archive, instead of the data
-    is_writable: bool = False
 
     def __repr__(self) -> str:
         return f"File(name={self.name})"
@@ -80,11 +76,13 @@ class Files(Protocol):
     ) -> None:
         """Bring a project's files in a volume up to date (``seeded_folders``)."""
 
+    async def ensure_file(self, folder: Path) -> None:
+        """Make sure that the volume of a single file has a regular file to bind."""
+
 
 class TmpfsFiles:
-    def __init__(self, folder: Path = FOLDER, copies: Path | None = None) -> None:
+    def __init__(self, folder: Path = FOLDER) -> None:
         self._folder = folder
-        self._copies = copies or folder.with_name(COPIES)
         self._accesses: dict[Path, asyncio.Future[Any]] = {}
 
     async def write(self, task_id: str, files: tuple[File, ...]) -> tuple[str, ...]:
@@ -94,11 +92,12 @@ class TmpfsFiles:
         await asyncio.to_thread(self._wipe, task_id)
 
     async def tasks(self) -> list[str]:
-        names: set[str] = set()
-        for folder in (self._folder, self._copies):
-            with contextlib.suppress(FileNotFoundError):
-                names.update(entry.name for entry in folder.iterdir())
-        return sorted(names)
+        with contextlib.suppress(FileNotFoundError):
+            return sorted(entry.name for entry in self._folder.iterdir())
+        return []
+
+    async def ensure_file(self, folder: Path) -> None:
+        await self._access(folder, lambda: ensure_file(folder))
 
     async def seed(
         self, folder: Path, entries: Sequence[ArchiveEntry], mount_points: Sequence[ArchiveEntry]
@@ -136,25 +135,11 @@ class TmpfsFiles:
             for entry in folder.iterdir():
                 if entry.name not in wanted:
                     _remove(entry)
-            return tuple(
-                self._copy(task_id, file) if file.is_writable else self._one(folder, file) for file in files
-            )
+            return tuple(self._one(folder, file) for file in files)
         except OSError as err:
             raise FilesError(
                 f"cannot write secrets and configs to {self._folder}: {err.strerror or err}. They are kept in memory: check the free space there"
             ) from err
-
-    def _copy(self, task_id: str, file: File) -> str:
-        folder = self._copies / _safe(task_id)
-        try:
-            for one in (self._copies, folder):
-                one.mkdir(mode=0o700, exist_ok=True)
-            path = self._one(folder, file)
-            with open(path, "rb") as written:
-                os.fsync(written.fileno())  # it is not written again after a reboot
-        except OSError as err:
-            raise FilesError(f"cannot write a project's file to {folder}: {err.strerror or err}") from err
-        return path
 
     def _one(self, folder: Path, file: File) -> str:
         path = folder / _safe(file.name)
@@ -176,9 +161,9 @@ class TmpfsFiles:
 
     def _wipe(self, task_id: str) -> None:
         try:
-            for folder in (self._of(task_id), self._copies / _safe(task_id)):
-                with contextlib.suppress(FileNotFoundError):
-                    shutil.rmtree(folder)
+            shutil.rmtree(self._of(task_id))
+        except FileNotFoundError:
+            pass
         except OSError as err:
             raise FilesError(
                 f"cannot remove secrets and configs from {self._folder}: {err.strerror or err}"

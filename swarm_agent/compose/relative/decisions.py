@@ -3,7 +3,8 @@
 1. A path that the stack's policy lists, or that has ``create_host_path``, is a path of the nodes.
 2. What the stack has as a volume or as configs is not looked up on the nodes, unless a service binds it.
 3. A path that a node has stays a bind mount.
-4. A folder that is a volume stays one while a service may write to it, whatever the client has there.
+4. A folder that is a volume stays one while a service may write to it, whatever the client has there. A
+   file's volume stays as it is if the client has no such file, or a database.
 5. The client's files travel as configs. ``writable`` decides whether a service may change them.
 6. A folder with no files, only logs or a database becomes a volume, unless its data may be on a node.
 
@@ -35,13 +36,14 @@ _MAX_NAMES = 5
 _REFUSALS = {
     "too large": f"takes the project's mounted files past {MAX_BYTES >> 20} MiB or {MAX_ENTRIES} entries: "
     "COPY it into the image, or use a named volume for data",
-    "database file": "is a database, and would be read-only: keep it in a named volume, "
+    "database file": "is a database, which is not sent as a writable file: keep it in a named volume, "
     "or add :ro to deploy this copy",
 }
 _STATES = {
     "missing": "does not exist",
     "logs": "has only logs",
     "database": "has local data",
+    "database file": "has local data",
     "data": "was deployed as data before",
 }
 
@@ -133,6 +135,7 @@ class MountResolver:
         self._errors: list[Remark] = []
         self._warnings: list[Remark] = []
         self._data: list[MountedPath] = []
+        self._seeded: list[MountedPath] = []
         self._notes: list[Remark] = []
         self._bound = {
             posixpath.normpath(mount.source or "")
@@ -165,7 +168,7 @@ class MountResolver:
             found = local[path.absolute]
             if found.kind == "error":
                 self._errors.append(path.remark(f"cannot be read: {found.error}"))
-            elif found.kind in _REFUSALS:
+            elif found.kind in _REFUSALS and not (path.is_file and found.kind == "database file"):
                 self._errors.append(path.remark(_REFUSALS[found.kind]))
             elif found.kind == "files":
                 self._ship(path, found)
@@ -174,6 +177,7 @@ class MountResolver:
         if self._errors:
             raise BadProject(tuple(self._errors))
         self._warn_of_nesting()
+        self._advise_read_only()
         project = self._rewriter.finish()
         notes, warnings = (*project.notes, *sorted(self._notes)), (*project.warnings, *self._warnings)
         return replace(project, notes=notes, warnings=warnings)
@@ -218,7 +222,7 @@ class MountResolver:
         if path.is_writable and self._refuse_lost(path):
             return
         try:
-            is_in_volume = self._send(path, found.entries)
+            volume = self._send(path, found.entries)
         except InvalidSpec as error:
             self._errors.append(path.remark(f"cannot be deployed: {error}"))
             return
@@ -228,7 +232,7 @@ class MountResolver:
         links = {one.path: one.data.decode(errors="replace") for one in found.entries if one.kind == "link"}
         if outside := [name for name, destination in links.items() if _leads_outside(name, destination)]:
             self._notes.append(path.remark(f"has links to files that are not sent with it: {_join(outside)}"))
-        if path.volume in self._deployed.mounted and not is_in_volume:
+        if path.volume in self._deployed.mounted and path.volume != volume:
             self._warn(path, f"is sent from here, and replaces volume {path.volume}, which keeps its data")
         if not path.is_writable:
             return
@@ -236,28 +240,31 @@ class MountResolver:
             self._warn(path, f"is sent from here, but may also exist on {_join(unknown)} (no response)")
         self._warn_of_replaced(path)
 
-    def _send(self, path: MountedPath, entries: Sequence[ArchiveEntry]) -> bool:
-        """Return whether the files go into a volume. Raises InvalidSpec."""
-        is_folder = bool(entries) and entries[0].kind == "folder"
-        is_writable = writable.may_seed(path) if is_folder else writable.may_copy(path)
-        text = "is deployed as a read-only copy: add :ro, or use a named volume if the service writes to it"
-        if is_writable and is_folder:
-            path = path._replace(is_seeded=True)
-            text = (
-                f"is copied into volume {path.volume}, which keeps what the service writes and ties it "
-                "to one node: add :ro if it only reads"
-            )
-        elif is_writable:
-            advice = "to keep its changes, mount its folder; add :ro if the service only reads it"
-            if entries and not entries[0].data:
-                raise InvalidSpec(f"it is empty, and what a task writes to it would be lost: {advice}")
-            text = f"is a copy that each new task gets afresh: {advice}"
-        self._rewriter.ship(path, entries, is_writable=is_writable)
-        if is_writable and is_folder:
-            self._rewriter.use_volume(path)
-        if path.is_writable:
+    def _send(self, path: MountedPath, entries: Sequence[ArchiveEntry]) -> str:
+        """Return the volume that receives the files; "" if they are read-only. Raises InvalidSpec."""
+        seeded = writable.choose_seeded(path, is_folder=bool(entries) and entries[0].kind == "folder")
+        self._rewriter.ship(path, entries, is_writable=seeded is not None)
+        if seeded is not None:
+            self._rewriter.use_volume(seeded)
+            self._seeded.append(seeded)
+            text = f"is copied into volume {seeded.volume}, which keeps what the service writes"
             self._notes.append(path.remark(text))
-        return is_writable and is_folder
+            return seeded.volume
+        if path.is_writable:
+            text = (
+                "is deployed as a read-only copy: add :ro, or use a named volume if the service writes to it"
+            )
+            self._notes.append(path.remark(text))
+        return ""
+
+    def _advise_read_only(self) -> None:
+        if not self._seeded:
+            return
+        first, *others = self._seeded
+        subject = f"and {len(others)} more such mounts tie their" if others else "ties its"
+        subject = "and one more such mount tie their" if len(others) == 1 else subject
+        advice = "add :ro where a service only reads, which frees it from that node and allows start-first"
+        self._notes.append(first.remark(f"{subject} services to one node: {advice}"))
 
     def _list_former(self, path: MountedPath) -> list[str]:
         """Return the host paths that had this path's data, unless a volume or a config has replaced them."""
@@ -297,6 +304,10 @@ class MountResolver:
         if found.kind == "data":
             text += "; its local files are sent only if all its mounts have :ro"
         self._notes.append(path.remark(text))
+        if not path.is_file:
+            self._warn_of_folder(path, found, is_new=is_new)
+
+    def _warn_of_folder(self, path: MountedPath, found: LocalPath, *, is_new: bool) -> None:
         names = map(posixpath.basename, (path.relative, path.uses[0].target))
         if found.kind == "missing" and any(map(_FILE_NAME.fullmatch, names)):
             self._warn(path, "looks like a file, but is mounted as a folder: correct its name, or create it")

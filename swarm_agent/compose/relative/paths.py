@@ -15,7 +15,7 @@ from swarm_agent.compose.short_forms import RELATIVE
 from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import Project
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.project_files import DATA_INFIX, ArchiveEntry
+from swarm_agent.objects.spec.project_files import DATA_INFIX, FILE_SUFFIX, ArchiveEntry
 from swarm_agent.objects.spec.specs import Mount, ServiceSpec
 
 
@@ -76,10 +76,18 @@ class MountedPath(NamedTuple):
     absolute: str
     relative: str
     uses: list[PathUse]
-    is_seeded: bool = False  # its volume also receives the client's files
+    suffix: str = ""  # of its volume, if that also receives the client's files
 
     def __str__(self) -> str:
         return self.relative if self.relative.split("/")[0] in (".", "..") else f"./{self.relative}"
+
+    @property
+    def is_seeded(self) -> bool:
+        return bool(self.suffix)
+
+    @property
+    def is_file(self) -> bool:
+        return self.suffix == FILE_SUFFIX
 
     @property
     def is_writable(self) -> bool:
@@ -89,7 +97,7 @@ class MountedPath(NamedTuple):
     def volume(self) -> str:
         is_plain = re.fullmatch(r"[a-z0-9_/-]{1,60}", self.relative)
         name = self.relative.replace("/", ".") if is_plain else self._shorten(40)
-        return self.stack + DATA_INFIX + name + (".Files" if self.is_seeded else "")  # no other ends so
+        return self.stack + DATA_INFIX + name + self.suffix
 
     @property
     def config(self) -> str:

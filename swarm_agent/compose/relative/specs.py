@@ -70,18 +70,16 @@ class MountRewriter:
             self._fields[f"config {name}"] = path.uses[0].fields
         owner = (root.uid, root.gid) if is_plain else (0, 0)
         owner = _choose_owner(path, given[0]) if is_writable else owner
-        is_shared = is_writable and root.kind == "folder"
         for use in path.uses:
             self._replace(use, None)
             if not use.mount.read_only and (value := writable.choose_label(use)):
                 self._choices[use.service.name] = value
-            uid, gid = owner if is_shared else _get_user(use) or owner
-            is_marked = is_shared or (is_writable and not use.mount.read_only)
+            uid, gid = owner if is_writable else _get_user(use) or owner
             for number, name in enumerate(contents, 1):
                 target = (
                     use.target
                     if is_plain
-                    else project_files.format_part(number, use.target, is_writable=is_marked)
+                    else project_files.format_part(number, use.target, is_writable=is_writable)
                 )
                 file = FileTarget(name=target, uid=str(uid), gid=str(gid), mode=root.mode)
                 self._references[use.service.name].append(ConfigReference(file=file, config_name=name))

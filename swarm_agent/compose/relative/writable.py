@@ -1,10 +1,10 @@
 """Decides whether the client's files at a relative path without ``:ro`` are writable.
 
-1. A folder that the stack mounts as a seeded volume stays one.
+1. A path that the stack mounts as a seeded volume stays one.
 2. Every service that may write to the path must have writable files. Its label decides, then the label that
    it was deployed with, then the recommended defaults, unless it is being switched to them.
-3. A folder becomes a seeded volume if none of its services has several tasks, which it would tie to one node.
-4. A file becomes a copy for each task, unless the stack is restricted.
+3. A path becomes a seeded volume if none of its services has several tasks, which it would tie to one node.
+4. A single file never does in a restricted stack, whose policy refuses such a mount.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from collections.abc import Container
 from swarm_agent.compose.relative.paths import MountedPath, PathUse
 from swarm_agent.objects.labels.options import PROJECT_FILES
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.project_files import FILE_SUFFIX, FOLDER_SUFFIX
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.recommended.choice import is_recommended
 
@@ -40,17 +41,22 @@ def _is_wanted(path: MountedPath) -> bool:
 
 def recognize_seeded(path: MountedPath, mounted: Container[str], existing: Container[str]) -> MountedPath:
     """Return the path as seeded if its volume is in use, or was left by ``stack rm``."""
-    seeded = path._replace(is_seeded=True)
-    is_left = seeded.volume in existing and path.volume not in mounted and _is_wanted(path)
-    return seeded if seeded.volume in mounted or is_left else path
+    forms = [path._replace(suffix=suffix) for suffix in (FOLDER_SUFFIX, FILE_SUFFIX)]
+    used = [one for one in (*forms, path) if one.volume in mounted]
+    left = [one for one in forms if one.volume in existing and _is_wanted(one) and _is_allowed(one)]
+    return (*used, *left, path)[0]
 
 
-def may_seed(path: MountedPath) -> bool:
-    if path.is_seeded:
-        return path.is_writable
-    services = [use.service for use in path.uses]
-    return _is_wanted(path) and not any(defaults.is_global(s) or defaults.replicas(s) > 1 for s in services)
+def choose_seeded(path: MountedPath, *, is_folder: bool) -> MountedPath | None:
+    """Return the path with the volume that receives its files; None if they are read-only."""
+    seeded = path._replace(suffix=FOLDER_SUFFIX if is_folder else FILE_SUFFIX)
+    if path.suffix == seeded.suffix:
+        return seeded if path.is_writable else None
+    is_single = not any(
+        defaults.is_global(use.service) or defaults.replicas(use.service) > 1 for use in path.uses
+    )
+    return seeded if is_single and _is_wanted(path) and _is_allowed(seeded) else None
 
 
-def may_copy(path: MountedPath) -> bool:
-    return _is_wanted(path) and path.stack not in path.uses[0].fields.reading.sources.policies
+def _is_allowed(path: MountedPath) -> bool:
+    return not path.is_file or path.stack not in path.uses[0].fields.reading.sources.policies

@@ -4,8 +4,8 @@ A folder, or a file that one config cannot hold, is an *archive*: a list of entr
 configs. The target ``/.swarm-agent-archive/NUMBER/PATH`` marks a config as one part of the archive for PATH.
 Each part begins with the digest of the whole, so all parts get a new version together.
 
-With a ``w`` after the number, the archive is writable. Its entries go into the data folder that is mounted at
-PATH. Without such a mount, it is a single file, of which each task gets its own copy.
+With a ``w`` after the number, the archive is writable. Its entries go into the volume that is mounted at
+PATH. A volume whose name ends in ``FILE_SUFFIX`` stands for a single file, and the node mounts only that.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ MAX_DEPTH = 64
 MAX_PATH_BYTES = 2048
 PART_BYTES = 1_000_000
 DATA_INFIX = "_dir."  # between the stack's name and the folder's, in the name of a volume
+FOLDER_SUFFIX, FILE_SUFFIX = ".Files", ".File"  # of volumes that receive archives; no other name ends so
+FILE_NAME = "file"  # of a single file in its volume
 _DIGEST_BYTES = 32
 _PART = re.compile(r"/\.swarm-agent-archive/([0-9]{1,2})(w?)(/.+)", re.DOTALL)
 _NUMERIC_USER = re.compile(r"([0-9]{1,9})(?::([0-9]{1,9})|:.*)?")
@@ -140,7 +142,7 @@ def has_archive(template: TaskTemplate) -> bool:
 
 
 def list_writable_archives(template: TaskTemplate) -> dict[str, str]:
-    """Return the volume of each writable archive by its target; "" for a file that each task copies."""
+    """Return the volume of each writable archive by its target; "" if the spec lacks it."""
     container = defaults.container(template)
     parts = (_PART.fullmatch(one.path) for one in contents.targets(container))
     volumes = {
@@ -153,6 +155,12 @@ def list_data_volumes(template: TaskTemplate) -> list[str]:
     """Return the writable volumes that stand for folders of a project."""
     mounts = defaults.container(template).mounts or ()
     return [mount.source or "" for mount in mounts if _is_data(mount) and not mount.read_only]
+
+
+def list_file_volumes(template: TaskTemplate) -> list[str]:
+    """Return the volumes that stand for single files of a project."""
+    names = (mount.source or "" for mount in defaults.container(template).mounts or () if _is_data(mount))
+    return [name for name in names if name.endswith(FILE_SUFFIX)]
 
 
 def _is_data(mount: Mount) -> bool:

@@ -1,7 +1,6 @@
 """Relative mounts without :ro under the recommended defaults, from the client's folder to the node's."""
 
 import os
-from pathlib import Path
 
 import pytest
 
@@ -32,10 +31,6 @@ class VolumeEngine:
 
 def get_revision(shop):
     return shop.home.backend.store.revisions.get(shop.service.revision_id)
-
-
-def read_source(mount):
-    return Path(mount.source).read_text()
 
 
 async def start(shop):
@@ -85,34 +80,75 @@ def test_volume_that_was_left_receives_the_files_again(run):
     run(story)
 
 
-def test_file_is_a_writable_copy(run):
+def test_file_keeps_what_the_service_writes(run):
     async def story(shop):
         await set_label(shop)
-        shop.put("a.conf", b"one")
-        assert "each new task gets afresh" in await shop.mount("./a.conf:/a", "./a.conf:/b:ro")
-        mounts, _ = await start(shop)
-        found = {one.target: (one.is_writable, read_source(one)) for one in mounts}
-        assert found == {"/a": (True, "one"), "/b": (False, "one")}
-        if not os.geteuid():  # a colleague's checkout
-            os.chown(shop.folder / "a.conf", 1234, 1234)
-        assert "nothing has changed" in await shop.mount("./a.conf:/a", "./a.conf:/b:ro")
-        policy = StackPolicy(id="shop", spec=PolicySpec(images=("docker.io",)))
-        reasons = list_revision_violations(
-            shop.home.backend.store, policy, shop.service.spec, get_revision(shop)
-        )
-        assert "/a is a writable copy of a file: mount its folder instead" in reasons
         shop.put("acme.json", b"")
-        assert "what a task writes to it would be lost" in await shop.mount("./acme.json:/acme.json")
+        assert "is copied into volume" in await shop.mount("./acme.json:/a")
+        (name,) = shop.sources
+        assert shop.service.spec.labels["swarm-agent.volume-affinity"] == "require"
+        mounts, volume = await start(shop)
+        file = volume / "file"
+        assert (mounts, file.read_text()) == ((), "")
+        file.write_text("keys")
+        if not os.geteuid():  # a colleague's checkout
+            os.chown(shop.folder / "acme.json", 1234, 1234)
+        assert "nothing has changed" in await shop.mount("./acme.json:/a")
+        for data in (b"", None, b"SQLite format 3\0", b""):
+            shop.put("acme.json", data or b"", mode=0o600)
+            if data is None:
+                (shop.folder / "acme.json").unlink()
+            assert "looks like a file" not in await shop.mount("./acme.json:/a")
+            await start(shop)
+            assert (shop.sources, file.read_text()) == ([name], "keys")
+            assert features.needed_by(get_revision(shop)) == features.LEVEL_11
+        shop.put("acme.json", b"edited")
+        await shop.mount("./acme.json:/a")
+        await start(shop)
+        assert file.read_text() == "edited"
+        assert [one.read_text() for one in (volume / ".swarm-agent-replaced").iterdir()] == ["keys"]
+        assert f"replaces volume {name}, which keeps its data" in await shop.mount("./acme.json:/a:ro")
 
     run(story)
 
 
+def test_link_in_the_place_of_a_file_is_never_mounted(run):
+    async def story(shop):
+        await set_label(shop)
+        shop.put("a.conf", b"one")
+        await shop.mount("./a.conf:/a")
+        file = (await start(shop))[1] / "file"
+        file.unlink()
+        file.symlink_to(shop.folder / "key.txt")
+        await start(shop)
+        assert (file.is_symlink(), file.read_text()) == (False, "one")
+        policy = StackPolicy(id="shop", spec=PolicySpec(images=("docker.io",)))
+        store = shop.home.backend.store
+        reasons = list_revision_violations(store, policy, shop.service.spec, get_revision(shop))
+        assert f"volume {shop.sources[0]} is mounted as a single file: mount a folder instead" in reasons
+
+    run(story)
+
+
+def test_file_in_a_read_only_folder_has_a_mount_point(run):
+    async def story(shop):
+        await set_label(shop)
+        for name in ("conf/app.conf", "a.json", "b.json"):
+            shop.put(name)
+        output = await shop.mount("./conf:/conf:ro", "./a.json:/conf/a.json", "./b.json:/b.json")
+        assert output.count("frees it from that node and allows start-first") == 1
+        assert ((await shop.provide())["/conf"] / "a.json").is_file()
+
+    run(story)
+
+
+@pytest.mark.parametrize("mount", ["./conf:/conf", "./conf/app.conf:/app.conf"])
 @pytest.mark.parametrize("more", ["scale: 2", "deploy: {labels: {swarm-agent.project-files: read-only}}"])
-def test_folder_stays_read_only(run, more):
+def test_mount_stays_read_only(run, mount, more):
     async def story(shop):
         await set_label(shop)
         shop.put("conf/app.conf")
-        assert "is deployed as a read-only copy" in await shop.mount("./conf:/conf", more=more)
+        assert "is deployed as a read-only copy" in await shop.mount(mount, more=more)
         assert shop.sources == []
 
     run(story)

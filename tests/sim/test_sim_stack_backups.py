@@ -193,6 +193,23 @@ def test_shared_volume_is_backed_up_in_use_and_restored_with_all_writers_stopped
 
 
 @slow
+def test_writable_file_is_backed_up_and_restored(play):
+    async def story(site):
+        (site.folder / "acme.json").touch()
+        web = service("./acme.json:/acme.json", labels={"swarm-agent.project-files": "writable"})
+        ((name, method),) = list_methods(await site.deploy({"web": web})).items()
+        assert name.endswith(".File")
+        assert method == LIVE
+        tasks = site.list_running()
+        await site.run("backup", name)
+        await site.run("restore", name)
+        await site.until("a new task", lambda: site.list_running() - tasks)
+        assert await site.list_findings() == []
+
+    play(story)
+
+
+@slow
 def test_line_replaces_no_task_and_starts_the_first_backups(play):
     async def story(site):
         services = {

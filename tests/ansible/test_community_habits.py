@@ -155,8 +155,9 @@ def test_service_gets_the_hosts_login_on_request(swarm, monkeypatch, tmp_path):
 
     monkeypatch.setattr(Client, "exchange", exchange)
     swarm.declare("registry.invalid/web:1", name="without", wait=False)
+    assert not sent
     result = swarm.declare("registry.invalid/web:1", with_registry_auth=True, wait=False)
-    assert [json.loads(base64.urlsafe_b64decode(one))["password"] for one in sent] == ["hunter2"]
+    assert {json.loads(base64.urlsafe_b64decode(one))["password"] for one in sent} == {"hunter2"}
     assert "hunter2" not in json.dumps(result)
 
 

@@ -28,6 +28,7 @@ from swarm_agent.objects.images import is_image_id, is_uploaded
 from swarm_agent.objects.registries import login_for
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.objects.stored.policy_records import StackPolicy
+from swarm_agent.objects.stored.records import Service
 from swarm_agent.policy.references import check_image
 from swarm_agent.policy.walk import Scope
 from swarm_agent.recommended.digests import get_image
@@ -59,12 +60,18 @@ async def read_image_facts(
         is_settled = "@" in image or (stored is not None and get_image(stored.spec) == image)
         if not (is_uploaded(image) or is_image_id(image) or (image in found and is_settled)):
             own = (logins or {}).get(spec.name or "", "")
-            if stored is not None and not own and backend.store.services.get(stored.id) is not None:
+            if stored is not None and not own and _is_own(backend, stack, stored):
                 own = get_service_login(stored, image)
             wanted.setdefault(image, []).extend((own, login_for(image, whole.store.logins.get)))
     asked = [*filter(is_uploaded, images), *wanted]
     read = await asyncio.gather(*(_read(whole, image, wanted.get(image, ())) for image in asked))
     return found | {image: facts for image, facts in zip(asked, read, strict=True) if facts is not None}
+
+
+def _is_own(backend: Reader, stack: str, service: Service) -> bool:
+    """The leader sees every service, also for a deployer whose spec has the name of another stack's."""
+    is_visible = backend.store.services.get(service.id) is not None
+    return is_visible and stack in ("", service.spec.labels.get(STACK_LABEL))
 
 
 def _is_allowed(backend: Reader, stack: str, spec: ServiceSpec) -> bool:

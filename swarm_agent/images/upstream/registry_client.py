@@ -48,7 +48,7 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
     def __init__(self, check_url: Callable[[str], None]) -> None:
         self._check_url = check_url
 
-    def redirect_request(self, *args: Any) -> urllib.request.Request | None:  # type: ignore[override]
+    def redirect_request(self, *args: Any) -> urllib.request.Request | None:
         _request, response, *_, url = args
         response.close()
         self._check_url(url)

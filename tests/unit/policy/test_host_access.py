@@ -5,7 +5,8 @@ import json
 
 import pytest
 
-from swarm_agent.objects.labels.options import PID, PRIVILEGED
+from swarm_agent.objects.image_facts import ImageFacts
+from swarm_agent.objects.labels.options import DEFAULTS, PID, PRIVILEGED
 from tests.unit.api.backend_double import replace
 from tests.unit.policy.test_writes import DEPLOY, POLICIES, build_service, build_stack, run
 
@@ -87,5 +88,25 @@ def test_deployer_learns_only_of_its_own_external_volumes(tmp_path):
         assert (await check("shop_data"), await check("media")) == (True, True)
         assert "no node has the external volume NAME" in await check("lost")
         assert await check("blog_data") == await check("blog_none") == await check("lost")
+
+    run(tmp_path, story)
+
+
+def test_deployer_keeps_volumes_and_gets_no_login_of_another_stack(tmp_path):
+    async def story(swarm):
+        async def read_registry_facts(_image, logins):
+            used.extend(logins)
+            return ImageFacts(volumes=("/data",))
+
+        used = []
+        await swarm.restrict()
+        await swarm.deploy("admin", build_service(stack="blog"), stack="blog")
+        swarm.home.backend.put(replace(swarm.get("blog_web"), registry_auth="private"))
+        swarm.home.backend.read_registry_facts = read_registry_facts
+        service = build_labelled(DEFAULTS, "recommended")
+        await swarm.deploy("deployer", service)
+        assert swarm.get().spec.task_template.container_spec.mounts[0].source.startswith("shop_web_data-")
+        status, _ = await swarm.call("deployer", "POST", DEPLOY, build_stack({**service, "Name": "blog_web"}))
+        assert (status >= 400, used) == (True, [])
 
     run(tmp_path, story)

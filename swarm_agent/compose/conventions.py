@@ -9,6 +9,7 @@ Switching the defaults replaces no task, so a service keeps what it was deployed
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -21,6 +22,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, RestartPolicy, ServiceSpec
 from swarm_agent.recommended.choice import is_recommended
 
+_NAME = re.compile(r"[\w.-]+")
 _ON_FAILURE = RestartPolicy(condition="on-failure")
 
 
@@ -44,7 +46,7 @@ def apply_conventions(
     services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]
 ) -> dict[str, ServiceSpec]:
     """Return the specs with the rules above applied. All mappings have the services' keys."""
-    needed = {name for given in services.values() for name in given.entries("depends_on")}
+    needed = _list_needed(services, specs)
     has_restarts = any(
         defaults.restart(spec.task_template).condition == "any" and spec.task_template.restart_policy
         for spec in specs.values()
@@ -57,6 +59,19 @@ def apply_conventions(
         if has_restarts and key not in needed and _may_be_one_shot(given, spec):
             applied[key] = _stop_after_success(given, applied[key])
     return applied
+
+
+def _list_needed(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> set[str]:
+    """Return the services that another one depends on, links to, or names in its environment or command."""
+    owners = {given.text("container_name"): key for key, given in services.items()} | {k: k for k in specs}
+    needed = set()
+    for key, given in services.items():
+        container = defaults.container(specs[key].task_template)
+        values = [line.partition("=")[2] for line in container.env or ()]
+        texts = (*values, *(container.command or ()), *(container.args or ()), *(given.texts("links") or ()))
+        words = {*given.entries("depends_on"), *(word for text in texts for word in _NAME.findall(text))}
+        needed |= {owners[word] for word in words if word in owners} - {key}
+    return needed
 
 
 def _check_name_servers(services: Mapping[str, ComposeFields]) -> None:

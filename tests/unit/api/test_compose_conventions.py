@@ -92,6 +92,9 @@ def test_variable_has_the_name_of_the_project(shop, head, words, expected):
         ("ports: ['80']", "restart: always", None),
         ("healthcheck: {test: x}", "restart: always", None),
         ("", "restart: always, depends_on: [a]", None),
+        ("", "restart: always, links: ['a:db']", None),
+        ("", "restart: always, environment: {URL: 'postgres://app@a:5432/app'}", None),
+        ("container_name: db", "restart: always, command: serve --database=db", None),
     ],
 )
 def test_only_a_likely_one_shot_stays_stopped(shop, own, other, condition):

@@ -116,10 +116,16 @@ def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
 
 
 def list_warnings(before: ServiceSpec | None, after: ServiceSpec) -> list[str]:
-    """Name the kept volumes that an update leaves behind."""
+    """Name the kept volumes that an update leaves behind, and new ones that two tasks would write at once."""
     old = list_kept(before.name, before.task_template) if before else {}
+    new = list_kept(after.name, after.task_template)
+    overlaps = after.update_config is not None and after.update_config.order == "start-first"
     return [
+        f"with the order start-first, the old and the new task write to {path} at once: "
+        f"use stop-first, or list the path in {PREFIX}ephemeral-volumes"
+        for path in sorted(new.keys() - old.keys() if overlaps else ())
+    ] + [
         f"the data of {path} is no longer mounted: it stays in volume "
         f"{(old[path].source or '').replace(_PER_SLOT, '_SLOT')}, which swarmctl volume ls shows"
-        for path in sorted(old.keys() - list_kept(after.name, after.task_template).keys())
+        for path in sorted(old.keys() - new.keys())
     ]

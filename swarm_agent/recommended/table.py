@@ -130,7 +130,9 @@ def _keep_waiting(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
     """Keep ``require`` through scaling and a switch back, or a waiting task would start without its data."""
     if stored is None or DEFAULTS not in stored.labels or DEFAULTS not in spec.labels:
         return spec
-    is_kept = stored.labels.get(_AFFINITY) == "require" and _list_local_data(spec)
+    is_kept = (
+        stored.labels.get(_AFFINITY) == "require" and not defaults.is_global(spec) and _list_local_data(spec)
+    )
     return _add_label(spec, _AFFINITY, "require") if is_kept else spec
 
 

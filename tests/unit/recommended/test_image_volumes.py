@@ -119,3 +119,15 @@ def test_folder_is_moved_once_and_never_over_data(tmp_path):
     assert [one.parent.name for one in sorted(tmp_path.glob("*/data"))] == ["new", "other"]
     with pytest.raises(FilesError):
         move("unmounted/_data", "empty")
+
+
+def test_global_successor_of_a_replicated_service_gets_no_affinity():
+    facts = ServiceFacts(None, ("/data",))
+    filled = fill(build(Mode={"Global": {}}), facts._replace(stored=fill(build(), facts)))
+    assert (list_kept(filled), "swarm-agent.volume-affinity" in filled.labels) == (["/data"], False)
+
+
+def test_new_volume_with_a_stated_start_first_gets_a_warning():
+    filled = fill(build(UpdateConfig={"Order": "start-first"}), ServiceFacts(None, ("/data",)))
+    (warning,) = kept_volumes.list_warnings(None, filled)
+    assert ("write to /data at once" in warning, kept_volumes.list_warnings(filled, filled)) == (True, [])

@@ -23,6 +23,7 @@ from swarm_agent.objects.labels.volume_options import DATABASES, PREFIX, BackupP
 from swarm_agent.objects.spec.specs import ContainerSpec
 
 STOP = f"set the label {PREFIX}backup.consistency to stop"
+_WITHOUT_DATA = ("/var/log", "/logs", "/data/configdb")  # only MongoDB's config servers use the last one
 _LABELLED = {
     "stop": "files, while the task is stopped",
     "snapshot": "files, from a snapshot",
@@ -57,7 +58,7 @@ def choose_method(
     settings, title = servers.combine_settings(spec, image or {}), PRODUCTS[server.product].title
     if server.product in DATABASES and server.is_standard:
         return _choose_for_recipe(server, settings, volume, is_labelled=bool(backup.database))
-    if _may_have_data(settings, volume, image or {}):
+    if _may_have_data(server, settings, volume, image or {}):
         layout = " in this image" if server.product in DATABASES else ""
         return _refuse(f"there is no recipe for {title}{layout}")
     return _copy_live(f"{title} keeps its data elsewhere")
@@ -71,12 +72,16 @@ def _refuse(reason: str) -> BackupMethod:
     return BackupMethod("unsafe", f"no live method is safe: {STOP}", reason)
 
 
-def _may_have_data(settings: ContainerSettings, volume: str, image: ImageConfig) -> bool:
+def _may_have_data(
+    server: DatabaseServer, settings: ContainerSettings, volume: str, image: ImageConfig
+) -> bool:
     """Whether the volume is at, above or below one that the image declares. Without those, any may be."""
     declared = [servers.normalize(path) for path in image.get("Volumes") or ()]
     targets = [target for target, mount in settings.mounts.items() if mount.source == volume]
+    others = () if "--configsvr" in server.arguments else _WITHOUT_DATA
+    targets = [target for target in targets if not any(map(target.is_relative_to, others))]
     if not declared:
-        return not all(target.is_relative_to("/var/log") for target in targets)
+        return bool(targets)
     return any(a.is_relative_to(b) or b.is_relative_to(a) for a in targets for b in declared)
 
 

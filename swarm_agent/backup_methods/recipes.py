@@ -211,10 +211,15 @@ reply=$(call ping)
 [ "$reply" = PONG ] || fail "cannot log in ($reply): give the service REDIS_PASSWORD or REDIS_PASSWORD_FILE"
 name() {
     value=$(call config get "$1" | sed -n 2p)
-    printf %s "${value:-$2}"
+    value=${value:-${2:-$(configured "$1")}}
+    printf %s "${value:-$3}"
 }
-snapshot=$(name dbfilename dump.rdb)
-log=$(name appendfilename appendonly.aof)
+directory=$(name dir "$RECIPE_DIR" "$RECIPE_DIRECTORY")
+[ "$directory" -ef "$RECIPE_DIRECTORY" ] ||
+    fail "the server would not find a restored dump in $RECIPE_DIRECTORY:" \
+        "add --dir $directory to its command, or mount the volume there"
+snapshot=$(name dbfilename "$RECIPE_DBFILENAME" dump.rdb)
+log=$(name appendfilename "$RECIPE_APPENDFILENAME" appendonly.aof)
 work=$RECIPE_DIRECTORY/.swarm-agent-dump
 rm -rf "$work"
 trap 'rm -rf "$work"' EXIT
@@ -233,6 +238,7 @@ done
 
 _SETTINGS = ("/*.cnf", "/*.pem", "/*_upgrade_info", "/*.sql", "/*.sql.*")
 _REDIS_FILES = ("*.rdb", "*.aof", "*.manifest", "/.swarm-agent-dump")
+_REDIS_NAMES = ("dir", "dbfilename", "appendfilename")  # for a server that refuses CONFIG GET
 _LOAD_SQL = _CHECK_VERSION + _TEMPORARY_SERVER
 RECIPES = {
     "postgresql": DatabaseRecipe(_POSTGRESQL, "tar -xf -", "PG_VERSION"),
@@ -277,6 +283,7 @@ def build_variables(server: DatabaseServer, env: Mapping[str, str], directory: s
         "RECIPE_CONFIG": arguments[0] if arguments and not arguments[0].startswith("-") else "",
         "RECIPE_PASSWORD": "" if file else expand(password),
         "RECIPE_PASSWORD_FILE": expand(file[1]) if file else "",
+        **{f"RECIPE_{name.upper()}": expand(find_option(arguments, f"--{name}")) for name in _REDIS_NAMES},
     }
 
 

@@ -33,7 +33,8 @@ IMAGES = {
     "mysql:8": describe("mysqld", MYSQL),
     "redis:7": describe("redis-server", "/data", WorkingDir="/data"),
     "valkey/valkey": describe("valkey-server", "/data", WorkingDir="/data", Entrypoint=["tini", "--"]),
-    "mongo": describe("mongod", "/data/db"),
+    "mongo": describe("mongod", "/data/db", Volumes={"/data/db": {}, "/data/configdb": {}}),
+    "neo4j": describe("neo4j", "/data", Volumes={"/data": {}, "/logs": {}}),
     "example/metrics": {"Entrypoint": ["/bin/prometheus"], "Volumes": {"/prometheus": {}}},
     "example/app": describe("node", "/data"),
 }
@@ -90,6 +91,9 @@ def test_database_gets_its_recipe(service, recipe, place):
         ("postgres:17", DATA, "sleep infinity"),
         ("redis:7", "/data", "redis-server /data/sentinel.conf --sentinel"),
         ("mongo", "/exports", "", "", "/data/db"),
+        ("mongo", "/data/configdb", "", "", "/data/db"),
+        ("mongo:8", "/data/configdb", "", "", "/data/db"),  # the image is unknown
+        ("neo4j", "/logs", "", "", "/data"),
     ],
 )
 def test_other_volume_is_copied_live(service):
@@ -100,6 +104,8 @@ def test_other_volume_is_copied_live(service):
     ("service", "reason"),
     [
         (("mongo", "/data/db", "--auth"), "MongoDB"),
+        (("mongo", "/data/configdb", "--configsvr"), "MongoDB"),
+        (("mongo", "/data"), "MongoDB"),
         (("example/metrics", "/prometheus", "--config.file=/a"), "Prometheus"),
         (("quay.io/coreos/etcd:v3", "/etcd"), "etcd"),
         (("bitnami/postgresql", "/bitnami/postgresql"), "PostgreSQL in this image"),

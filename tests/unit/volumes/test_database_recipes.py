@@ -1,5 +1,6 @@
 """Each recipe dumps its real server under writes, and a new server starts on the restored volume."""
 
+import asyncio
 import contextlib
 import socket
 import subprocess
@@ -8,8 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.volumes.processes import VolumeError
+from swarm_agent.volumes.restic import ResticRepository
 from tests.cluster import database_programs
 from tests.cluster.network.lab import until
+from tests.lib import local_backups
 from tests.lib.live_backups import AS_USER, USER, LiveNode, repeating
 
 pytestmark = [pytest.mark.part("backup-methods"), pytest.mark.host]
@@ -194,3 +197,31 @@ def test_redis_and_valkey_load_the_dump_with_and_without_a_log(node, product, sc
         with serving(node, image | variables, command, lambda: query("ping", check=False) == "PONG"):
             assert query("get", "order") == "paid"
             assert query("incr", "starts") == str(start + 1)
+
+
+@pytest.mark.parametrize("has_config_command", [True, False])
+def test_redis_is_restored_where_its_configuration_file_expects_it(node, has_config_command):
+    image, port, folder = database_programs.require("redis"), find_port(), node.data / "db"
+    call(image, "mkdir", folder)
+    lines = [f"port {port}", "bind 127.0.0.1", f"dir {folder}", "dbfilename data.bin", 'save ""']
+    lines += ["repl-diskless-sync-delay 0", *['rename-command CONFIG ""'] * (not has_config_command)]
+    (node.data / "redis.conf").write_text("\n".join(lines))
+    (node.data / "site.manifest").write_text("another task's file")
+    command = ["redis-server", str(node.data / "redis.conf")]
+    node.declare_task(command, {}, image)
+
+    def query(*words):
+        return call(image, "redis-cli", "-p", port, *words, check=False)
+
+    with serving(node, image, command, lambda: query("ping") == "PONG"):
+        query("set", "order", "paid")
+        check_failure(node, f"add --dir {folder} to its command")
+        node.declare_task([*command, "--dir", str(folder)], {}, image)
+        node.back_up()
+    node.restore()
+    repository = ResticRepository(node.policy.repository, "db", local_backups.PASSWORD, {}, node.folder)
+    tags = asyncio.run(repository.find_snapshot("latest")).tags
+    assert 0 < int(tags["dump-size"]) < int(tags["size"])
+    assert node.list_files() == ["db/appendonly.aof", "db/data.bin", "redis.conf", "site.manifest"]
+    with serving(node, image, command, lambda: query("ping") == "PONG"):
+        assert query("get", "order") == "paid"

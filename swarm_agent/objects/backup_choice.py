@@ -28,7 +28,7 @@ import msgspec
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
-from swarm_agent.objects.units import format_bytes
+from swarm_agent.objects.units import format_shrinking
 
 ORIGINAL = "0"
 BY_DEFAULT = "-default"
@@ -94,8 +94,7 @@ def describe(backup: VolumeBackup) -> str:
 
 def describe_shrinking(backup: VolumeBackup) -> str:
     """Compare a backup that has suddenly shrunk with the last one of normal size."""
-    size, former = format_bytes(backup.size), format_bytes(backup.former_size)
-    return f"backup {backup.id} has only {size}, after {former} in backup {backup.shrunk_from}"
+    return format_shrinking(backup.id, backup.size, backup.shrunk_from, backup.former_size)
 
 
 def check_default(name: str, backup: VolumeBackup) -> None:

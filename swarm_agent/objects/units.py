@@ -20,3 +20,12 @@ def format_rate(bytes_per_second: float | None) -> str:
 
 def format_cores(cores: float | None) -> str:
     return "-" if cores is None else f"{cores:.2f}"
+
+
+def format_shrinking(id_: str, size: int, former_id: str, former_size: int) -> str:
+    """Compare two backups. If the totals are similar, a dump has shrunk beside the volume's other files."""
+    if size * 10 >= former_size:
+        return f"the dump in backup {id_} has less than a tenth of its size in backup {former_id}"
+    return (
+        f"backup {id_} has only {format_bytes(size)}, after {format_bytes(former_size)} in backup {former_id}"
+    )

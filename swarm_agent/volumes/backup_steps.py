@@ -41,6 +41,7 @@ from swarm_agent.volumes.restic import (
     WrongPassword,
     list_earlier,
 )
+from swarm_agent.volumes.shrinking import DUMP_SIZE
 from swarm_agent.volumes.storage import VolumeStorage
 from swarm_agent.volumes.transfers import Progress
 
@@ -249,8 +250,9 @@ class _Runner:
                     await self._write_dump(dump, database.container, command, database.variables)
                 except VolumeError as error:
                     raise VolumeError(f"recipe {database.recipe}: {error}; correct that, or {STOP}") from None
-                total = size + os.fstat(dump.fileno()).st_size
-            yield _Source(tree._replace(names=(*tree.names, DUMP)), total, database.build_tags())
+                dumped = os.fstat(dump.fileno()).st_size
+            tags = {**database.build_tags(), DUMP_SIZE: str(dumped)}
+            yield _Source(tree._replace(names=(*tree.names, DUMP)), size + dumped, tags)
 
     def _open_view(
         self, root: Path, replaced: Sequence[PathExclusion], *, inspects: bool

@@ -2,10 +2,12 @@
 
 The result is stored in the backup's tags, so it outlasts leaders, nodes and the swarm itself.
 
-1. A backup whose size the user has accepted has not shrunk.
+1. A backup whose size the user has accepted has not shrunk. Neither has one of Redis or Valkey, because a
+   cache or a queue empties in ordinary use.
 2. It is compared with the previous backup or, if that has shrunk, with the last one that had not.
 3. It has shrunk if it has less than a tenth of that size. Below ``SMALL``, that size varies more, so the
-   limit is a hundredth, unless the new backup is ``EMPTY``.
+   limit is a hundredth, unless the new backup is ``EMPTY``. Files that were so small may shrink to nothing,
+   as a spool does. A recipe's dump is also compared on its own, because the volume's files could hide it.
 4. The sizes of files and of a dump are not comparable, nor are those of two histories. There, only an
    ``EMPTY`` backup has shrunk. But a new history does not end a series of shrunken backups.
 """
@@ -17,6 +19,8 @@ from collections.abc import Mapping
 
 ACCEPTED = "size-accepted"
 SHRUNK_FROM = "shrunk-from"  # the short id and the size of the last backup that had not shrunk
+DUMP_SIZE = "dump-size"  # of a recipe's dump, which ``size`` includes
+CACHES = ("redis", "valkey")
 SMALL = 1024 * 1024
 EMPTY = 64  # bytes; gzip, bzip2, xz and zstd write at most 32 for no input
 
@@ -35,10 +39,23 @@ def mark_shrunk(tags: Tags, earlier: Mapping[str, Tags]) -> Tags:
     is_comparable = _is_dump(previous) == _is_dump(tags) and bool(history or reference)
     if not reference:
         reference, former = last[:8], _read_size(previous)
-    factor = 10 if former >= SMALL or size <= EMPTY else 100
-    if size * factor < former and (is_comparable or size <= EMPTY):
+    if any(one.get("recipe") in CACHES for one in (tags, previous)) or (
+        former < SMALL and not _is_dump(tags)
+    ):
+        return tags
+    has_shrunk = _is_far_below(size, former) and (is_comparable or size <= EMPTY)
+    if has_shrunk or (is_comparable and _has_dump_shrunk(tags, earlier, reference)):
         return {**tags, SHRUNK_FROM: f"{reference}:{former}"}
     return tags
+
+
+def _is_far_below(size: int, former: int) -> bool:
+    return size * (10 if former >= SMALL or size <= EMPTY else 100) < former
+
+
+def _has_dump_shrunk(tags: Tags, earlier: Mapping[str, Tags], reference: str) -> bool:
+    normal = next((one for id_, one in earlier.items() if id_.startswith(reference)), {})
+    return DUMP_SIZE in tags and _is_far_below(_read_size(tags, DUMP_SIZE), _read_size(normal, DUMP_SIZE))
 
 
 def read_reference(tags: Tags) -> tuple[str, int]:
@@ -47,8 +64,8 @@ def read_reference(tags: Tags) -> tuple[str, int]:
     return (found[1], int(found[2])) if found else ("", 0)
 
 
-def _read_size(tags: Tags) -> int:
-    return int(tags["size"]) if re.fullmatch("[0-9]{1,18}", tags.get("size", "")) else 0
+def _read_size(tags: Tags, key: str = "size") -> int:
+    return int(tags[key]) if re.fullmatch("[0-9]{1,18}", tags.get(key, "")) else 0
 
 
 def _is_dump(tags: Tags) -> bool:

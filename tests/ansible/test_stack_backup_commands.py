@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent import cli
 from swarm_agent.cli.client import Failed
@@ -81,3 +82,14 @@ def test_modules_act_on_a_whole_stack(swarm, site):  # noqa: F811
     assert not swarm.run("swarm_volume_restore", stack="shop", partial=True)["changed"]
     assert swarm.run("swarm_volume_restore", stack="shop", partial=True, replace=True)["volumes"] == BOTH
     assert list_done(site, "restore") == BOTH
+
+
+def test_shrunken_backup_is_named_and_the_other_volumes_can_be_restored(swarm, site, swarmctl):  # noqa: F811
+    swarmctl("backup", "--partial")
+    backup, rows = site.backups["shop_cache"].pop()
+    site.backups["shop_cache"].append((replace(backup, shrunk_from="5cbcea09", former_size=5 << 20), rows))
+    text = "has suddenly shrunk since backup 5cbcea09"
+    assert text in swarm.run("swarm_volume_restore", name="shop_cache", replace=True, check=True)["msg"]
+    code, output = swarmctl("restore", "--partial")
+    assert (code, list_done(site, "restore")) == (0, [FILES])
+    assert text in output

@@ -87,12 +87,20 @@ def _plan_restores(path: str, names: list[str], body: Json) -> tuple[dict[str, J
         try:
             listed = call(path, "GET", f"{target}/backups")
             if not any(one["Latest"] for one in listed):
-                choose = f"several swarms have made backups: see swarmctl volume backups {name}"
-                raise Failed(choose if listed else "it has no backup yet")
+                raise Failed(_explain_no_default(name, listed))
             plans[name] = call(path, "POST", f"{target}/restore", {**body, "DryRun": True})
         except Failed as error:
             errors[name] = f"{name}: {error}"
     return plans, errors
+
+
+def _explain_no_default(name: str, listed: list[Json]) -> str:
+    if not listed:
+        return "it has no backup yet"
+    cause = "several swarms have made backups"
+    if normal := listed[-1].get("ShrunkFrom"):
+        cause = f"the latest backup has suddenly shrunk since backup {normal}"
+    return f"{cause}: choose one from swarmctl volume backups {name}, and restore it with --backup"
 
 
 def _run_restores(path: str, names: list[str], body: Json) -> list[str]:

@@ -14,7 +14,7 @@ from swarm_agent.cli import backups as state
 from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.volumes.operations import FinishedOperation, add_operation_arguments, run_operation
-from swarm_agent.objects.units import format_bytes
+from swarm_agent.objects.units import format_bytes, format_shrinking
 
 _NOTES = {"Latest": "default", "OtherSwarm": "other-swarm", "ShrunkFrom": "shrunk"}
 
@@ -55,10 +55,10 @@ def verify(path: str, arguments: argparse.Namespace) -> None:
 def _warn_of_shrinking(volume: dict[str, Any]) -> None:
     backup = volume.get("LastBackup") or {}
     if backup.get("ShrunkFrom"):  # feature level 11
+        change = format_shrinking(backup["ID"], backup["Size"], backup["ShrunkFrom"], backup["FormerSize"])
         print(
-            f"warning: {volume['Name']}: backup {backup['ID']} has only {format_bytes(backup['Size'])}, "
-            f"after {format_bytes(backup['FormerSize'])} in backup {backup['ShrunkFrom']}, so retention is "
-            f"suspended. If the size is right, run: swarmctl volume backup {volume['Name']} --accept-size",
+            f"warning: {volume['Name']}: {change}, so retention is suspended. If the size is right, "
+            f"run: swarmctl volume backup {volume['Name']} --accept-size",
             file=sys.stderr,
         )
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.volumes.restores import match_backups
-from swarm_agent.objects.backup_choice import AmbiguousBackup, BackupOwner
+from swarm_agent.objects.backup_choice import AmbiguousBackup, BackupOwner, check_default
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec.defaults import DAY
 from swarm_agent.volumes import shrinking
@@ -16,6 +16,7 @@ from tests.lib import local_backups
 
 MIB = 1024 * 1024
 POLICY = BackupPolicy(repository="/r", secret="s", keep=(("last", 2),), schedule="@daily")
+LIVE = {"consistency": "live"}
 release = local_backups.release
 
 
@@ -28,6 +29,10 @@ def store(*sizes):
         tags = shrinking.mark_shrunk(tags | more, {one.id: one.tags for one in backups})
         backups.append(ResticSnapshot(f"{day:08x}", day * DAY, tags))
     return backups
+
+
+def recipe(name, dump, files=0):
+    return dump + files, {"recipe": name, "dump-size": str(dump)}
 
 
 @pytest.mark.parametrize(
@@ -47,10 +52,21 @@ def store(*sizes):
         (((90 * MIB, {"consistency": "stop"}), (4096, {"consistency": "snapshot"})), ".0"),
         (((3 * MIB, {"swarm": "other"}), 20), ".."),
         ((900, (3 * MIB, {"history": "rehearsal"}), 900), "..."),
+        ([recipe("mysql", size * MIB, 900 * MIB) for size in (90, 4, 4, 50)], ".00."),
+        ([recipe("mysql", 4 * MIB, size * MIB) for size in (900, 0)], ".0"),
+        ((recipe("redis", 90 * MIB), recipe("redis", 9000), (0, LIVE)), "..."),
+        ((recipe("valkey", 90 * MIB), (0, LIVE)), ".."),
+        ([(size, LIVE) for size in (8192, 0, 3 * MIB, 0)], "...2"),
     ],
 )
 def test_only_a_sudden_loss_of_size_is_marked(sizes, expected):
     assert "".join(one.describe().shrunk_from[-1:] or "." for one in store(*sizes)) == expected
+
+
+def test_dump_that_shrinks_beside_large_files_is_named():
+    latest = store(recipe("mysql", 90 * MIB, 900 * MIB), recipe("mysql", MIB, 900 * MIB))[-1]
+    with pytest.raises(AmbiguousBackup, match="the dump in backup 00000001 has less than a tenth"):
+        check_default("db", latest.describe())
 
 
 def test_shrunken_backups_suspend_retention_for_their_group():

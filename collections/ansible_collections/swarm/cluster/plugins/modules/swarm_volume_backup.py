@@ -142,9 +142,8 @@ def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
         if last.get("ShrunkFrom"):
             volumes.details["shrunk"][member] = last["ShrunkFrom"]
             volumes.module.warn(
-                f"{member}: backup {last['ID']} has only {last['Size']} bytes, after {last['FormerSize']} "
-                f"in backup {last['ShrunkFrom']}, so retention is suspended. If the size is right, "
-                "back up with accept_size: true"
+                f"{member}: backup {last['ID']} has suddenly shrunk since backup {last['ShrunkFrom']}, so "
+                "retention is suspended. If the size is right, back up with accept_size: true"
             )
 
 

@@ -124,6 +124,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
+SEVERAL_SWARMS = "several swarms have made backups"
 FIELDS = {
     "node": "Node",
     "backup": "Backup",
@@ -180,7 +181,9 @@ def check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
     if not any(wanted == "latest" or backup["ID"].startswith(wanted[:8]) for backup in backups):
         raise ApiError(f"the repository has no backup {wanted!r}")
     if wanted == "latest" and not any(backup.get("Latest", True) for backup in backups):
-        raise ApiError("several swarms have made backups: set backup to an id from swarmctl volume backups")
+        normal = backups[-1].get("ShrunkFrom")
+        cause = f"the latest backup has suddenly shrunk since backup {normal}" if normal else SEVERAL_SWARMS
+        raise ApiError(f"{cause}: set backup to an id from swarmctl volume backups")
 
 
 def check_companions(volumes: _volumes.VolumeClient, name: str, body: _volumes.Json) -> None:

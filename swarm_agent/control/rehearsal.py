@@ -84,6 +84,8 @@ def find_obstacle(view: View, revision_id: str) -> str:
 
 
 def _list_ways_out(view: View, revision: Revision) -> Iterator[str]:
+    if revision.privileged and revision.host_pid:  # such a task is made to run programs on the host
+        yield "privileges and the host's process ids"
     for attached in revision.template.networks or ():
         network = view.networks.get(attached.target or "")
         if network is None and attached.target != "none":

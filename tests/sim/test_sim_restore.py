@@ -260,7 +260,8 @@ def test_rehearsal_does_not_act_as_production(mode):
             "web", "web:1", {"swarm-agent.http.hosts": "a.example.com", "swarm-agent.http.port": "80"}
         )
         db = database(LABELS | {f"{PREFIX}backup.schedule": "* * * * *"})
-        await stacks.deploy(cluster, db, invoices, on_host, web, guarded=False)
+        root = stacks.service("root", "web:1", {"swarm-agent.privileged": "true", "swarm-agent.pid": "host"})
+        await stacks.deploy(cluster, db, invoices, on_host, root, web, guarded=False)
         await asyncio.sleep(75)
         assert all((world.backups["data"], cluster.tasks("shop_invoices"), receivers.attempts["beat"]))
         addresses = {host.addr for host in cluster.hosts.values()}
@@ -297,7 +298,8 @@ def test_rehearsal_does_not_act_as_production(mode):
         assert not [one for one in addresses if f"{one}'" in repr(list(cluster.store.nodes.all()))]
         assert cluster.store.certificates.get("a.example.com").current.source == "private"
         assert bool(cluster.running("shop_probe")) == (mode == "connected")
-        assert list((await cluster.api("GET", DATA))["Excluded"]) == ["shop_probe"] * (mode == "isolated")
+        excluded = sorted((await cluster.api("GET", DATA))["Excluded"])
+        assert excluded == ["shop_probe", "shop_root"] * (mode == "isolated")
         (container,) = (c for h in ("w3", "w4") for c in cluster[h].engine.running() if "shop_db" in c.name)
         assert (container.body["HostConfig"]["NetworkMode"] == "none") == (mode == "isolated")
         assert await list_findings(cluster, "REHEARSAL")

@@ -7,16 +7,16 @@ from collections.abc import Mapping
 from swarm_agent.control.volumes import backups, managed, state_backups
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.objects.labels.backup_scope import PER_VOLUME, is_path_volume
+from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, is_path_volume
 from swarm_agent.objects.labels.host_paths import BACKUP
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.labels.volume_options import PREFIX, TARGET_LABEL, VolumePolicy
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import Mount, ServiceSpec
+from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.timetable import Timetable
 from swarm_agent.objects.volumes import classify_mount, is_within, list_binds, list_mounts
-from swarm_agent.policy.lookup import describe_outsider
+from swarm_agent.policy.lookup import describe_outsider, find_policy
 from swarm_agent.store import View
 
 
@@ -34,6 +34,8 @@ def check_service(view: View, service: Service) -> None:
     for other in view.services.all():
         if other.id == service.id or not list_mounts(other.spec.task_template):
             continue
+        if policy is not None:
+            _check_other_stack(view, service, slots, other)
         if not (
             sharing.demands_one_writer(view, service.spec) or sharing.demands_one_writer(view, other.spec)
         ):
@@ -44,6 +46,32 @@ def check_service(view: View, service: Service) -> None:
                 f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, "
                 f"but the labels {PREFIX}* allow only one: mount it read-only in the other service"
             )
+
+
+def _check_other_stack(view: View, service: Service, slots: list[managed.VolumeUser], other: Service) -> None:
+    """Only one writer's settings apply to a volume, so no stack may divert or reduce another's backups."""
+    labels = (service.spec.labels, other.spec.labels)
+    if labels[0].get(STACK_LABEL) == labels[1].get(STACK_LABEL) or options(labels[1]).volume is None:
+        return
+    own, theirs = _list_repositories(view, slots), _list_repositories(view, managed.list_slots(view, other))
+    is_restricted = any(find_policy(view, one) for one in labels)
+    for name in sorted(own.keys() & theirs.keys()):
+        if is_restricted or own[name] != theirs[name]:
+            writer = describe_outsider(view, service.spec.labels, other) or other.spec.name
+            raise InvalidSpec(
+                f"volume {name} is already backed up by {writer}: set it to false in x-swarm-backup, or "
+                f"list it in the label {NO_BACKUP}",
+                "Labels",
+            )
+
+
+def _list_repositories(view: View, slots: list[managed.VolumeUser]) -> dict[str, str]:
+    return {
+        name: backup.repository
+        for user in slots
+        for name in user.written
+        if (backup := backups.resolve_volume_policy(view, user.service, name, user.mounts[name]))
+    }
 
 
 def _check_scope(view: View, service: Service) -> None:

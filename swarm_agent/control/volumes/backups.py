@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import posixpath
 from collections.abc import Mapping
 
@@ -29,6 +30,7 @@ from swarm_agent.objects.labels.volume_options import (
 )
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE
+from swarm_agent.objects.spec.project_files import list_writable_archives
 from swarm_agent.objects.spec.specs import Mount
 from swarm_agent.objects.stored.records import Content, Service
 from swarm_agent.objects.stored.volume_records import (
@@ -111,11 +113,20 @@ def find_settings(service: Service, name: str, mount: Mount) -> Mapping[str, str
 
 
 def _is_incidental(service: Service, mount: Mount) -> bool:
-    """Whether a volume is only there because of the image, beside one that the service names itself."""
+    """Whether a service's dump is rather meant for another of its volumes.
+
+    A volume that the service names comes before one with project files, and that before one of the image.
+    """
     spec = service.spec
-    named = (one for one in list_mounts(spec.task_template) if not is_kept(spec.name or "", one))
-    is_listed = f"{PREFIX}backup.volumes" in spec.labels
-    return is_kept(spec.name or "", mount) and not is_listed and any(not one.read_only for one in named)
+    if f"{PREFIX}backup.volumes" in spec.labels:
+        return False
+    filled = list_writable_archives(spec.task_template).values()
+
+    def rank(one: Mount) -> tuple[bool, bool]:
+        return is_kept(spec.name or "", one), one.source in filled
+
+    written = (one for one in list_mounts(spec.task_template) if not one.read_only)
+    return any(rank(one) < rank(mount) for one in written)
 
 
 def is_excluded(service: Service, name: str, mount: Mount) -> bool:
@@ -271,21 +282,32 @@ def list_warnings(view: View, service: Service) -> list[str]:
     backup = resolve_policy(view, service)
     if backup is None:
         return []
+    warnings = _check_commands(backup, "")
+    for name, settings in (options_of(service).backups_per_volume or {}).items():
+        with contextlib.suppress(InvalidSpec):
+            if not settings.keys().isdisjoint(_METHOD) and (
+                own := build_policy(view, service, settings=settings)
+            ):
+                warnings += _check_commands(own, f" of volume {name}")
+    return warnings
+
+
+def _check_commands(backup: BackupPolicy, owner: str) -> list[str]:
     warnings = []
     for key, command in (("command", backup.command), ("restore-command", backup.restore_command)):
         if operator := next((word for word in command if word in _SHELL_OPERATORS), ""):
             warnings.append(
-                f"{PREFIX}backup.{key} runs without a shell, so {operator} is an argument: "
+                f"{PREFIX}backup.{key}{owner} runs without a shell, so {operator} is an argument: "
                 "write bash -o pipefail -c '...'"
             )
         elif has_unchecked_pipe(command):
             warnings.append(
-                f"{PREFIX}backup.{key} has a pipe without pipefail, so it succeeds even if a program before "
-                "the last one fails: write bash -o pipefail -c '...', or leave out the pipe"
+                f"{PREFIX}backup.{key}{owner} has a pipe without pipefail, so it succeeds even if a program "
+                "before the last one fails: write bash -o pipefail -c '...', or leave out the pipe"
             )
     if backup.command and not backup.restore_command:
         warnings.append(
-            f"swarmctl volume restore cannot load these dumps without {PREFIX}backup.restore-command"
+            f"swarmctl volume restore cannot load these dumps{owner} without {PREFIX}backup.restore-command"
         )
     return warnings
 

@@ -19,6 +19,7 @@ from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.volumes import classify_mount, is_shared, is_within, list_binds
 from swarm_agent.store import View
 
+_HOMES = "/home"  # the only system path that has users' data
 _ADD_LINE = "add x-swarm-backup: TARGET to the Compose file, or the label swarm-agent.volume.backup.target"
 _ADD_PATH = "list it under host_paths in x-swarm-backup, turn it into a named volume, or mount it read-only"
 
@@ -121,7 +122,7 @@ def _judge_untracked(service: Service, kind: str, mount: Mount) -> DataStore:
 def _list_paths(view: View, service: Service) -> Iterator[DataStore]:
     for mount in list_binds(service.spec.task_template):
         source = mount.source or ""
-        if mount.read_only or backup_scope.is_system_path(source):
+        if mount.read_only or (backup_scope.is_system_path(source) and source != _HOMES):
             continue
         if path := next((one for one in options_of(service).backed_up_paths if is_within(source, one)), ""):
             yield _judge(
@@ -129,6 +130,9 @@ def _list_paths(view: View, service: Service) -> Iterator[DataStore]:
             )
         elif backups.is_excluded(service, source, mount):
             yield DataStore("host path", source, is_excluded=True)
+        elif source == _HOMES:
+            remedy = "mount its directories one by one, and list them under host_paths in x-swarm-backup"
+            yield DataStore("host path", source, problem=f"a restore must not replace all of it: {remedy}")
         else:
             yield DataStore(
                 "host path", source, problem=f"host paths are backed up only on request: {_ADD_PATH}"

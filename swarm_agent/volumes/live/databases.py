@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote
 
 from swarm_agent.agent.engine.engine_client import missing_is_fine
 from swarm_agent.backup_methods import recipes, servers
-from swarm_agent.backup_methods.exclusions import PathExclusion
+from swarm_agent.backup_methods.exclusions import PathExclusion, compile_test
 from swarm_agent.backup_methods.methods import BackupMethod, choose_method
 from swarm_agent.backup_methods.recipes import RECIPES, DatabaseRecipe
 from swarm_agent.backup_methods.servers import ImageConfig
@@ -67,8 +67,19 @@ async def find_database(
         if method.kind == "unsafe":
             raise VolumeError(f"{method.reason}, so {method.text}")
         if method.kind == "recipe":
-            return await asyncio.to_thread(_describe_database, writer, method, step.volume, root)
+            database = await asyncio.to_thread(_describe_database, writer, method, step.volume, root)
+            _check_not_excluded(policy, database.place)
+            return database
     return None
+
+
+def _check_not_excluded(policy: BackupPolicy, place: PurePosixPath) -> None:
+    """A restore needs the directory, and a backup of the stopped server would lack the database."""
+    if place.parts and compile_test([PathExclusion(one) for one in policy.exclude])(str(place)):
+        raise VolumeError(
+            f"backup.exclude leaves out the data directory {'/' + str(place)!r}, which the dump already "
+            "replaces: remove that pattern, or set the consistency live to back up without the database"
+        )
 
 
 async def _list_writers(name: str, storage: VolumeStorage, root: Path) -> list[_Writer]:

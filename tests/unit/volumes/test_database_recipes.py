@@ -8,6 +8,7 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.volumes.backup_files import BackupReader
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import ResticRepository
 from tests.cluster import database_programs
@@ -223,5 +224,35 @@ def test_redis_is_restored_where_its_configuration_file_expects_it(node, has_con
     tags = asyncio.run(repository.find_snapshot("latest")).tags
     assert 0 < int(tags["dump-size"]) < int(tags["size"])
     assert node.list_files() == ["db/appendonly.aof", "db/data.bin", "redis.conf", "site.manifest"]
+    with serving(node, image, command, lambda: query("ping") == "PONG"):
+        assert query("get", "order") == "paid"
+
+
+def test_dump_is_verified_and_listed_and_its_directory_cannot_be_excluded(node):
+    image, port, folder = database_programs.require("redis"), find_port(), node.data / "store/db"
+    call(image, "mkdir", "-p", folder)
+    (node.data / "notes").write_text("beside the database")
+    command = ["redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", str(folder)]
+    command += ["--repl-diskless-sync-delay", "0"]
+    node.declare_task(command, {}, image)
+
+    def query(*words):
+        return call(image, "redis-cli", "-p", port, *words, check=False)
+
+    async def read_files():
+        repository = ResticRepository(node.policy.repository, "db", local_backups.PASSWORD, {}, node.folder)
+        reader = BackupReader(repository, await repository.find_snapshot("latest"))
+        entries = [entry async for entry in reader.list_entries(b"") if entry.type == "file"]
+        return {one.path: b"".join([piece async for piece in reader.read_file(one)]) for one in entries}
+
+    with serving(node, image, command, lambda: query("ping") == "PONG"):
+        query("set", "order", "paid")
+        stored = node.back_up()
+        node.policy = replace(node.policy, exclude=("/store",))
+        check_failure(node, "leaves out the data directory '/store/db'")
+    assert node.run("verify").backups[0].id == stored
+    files = asyncio.run(read_files())
+    assert (list(files), files[b"_data/notes"]) == ([b"_data/notes", b"dump"], b"beside the database")
+    node.restore()
     with serving(node, image, command, lambda: query("ping") == "PONG"):
         assert query("get", "order") == "paid"

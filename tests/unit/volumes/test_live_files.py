@@ -176,3 +176,10 @@ def test_database_that_stays_locked_fails_the_backup(node):
         with pytest.raises(VolumeError, match=r"'/locked' cannot be copied \(database is locked\)"):
             node.back_up()
     assert node.list_ids() == []
+
+
+def test_empty_volume_is_restored(node):
+    (node.data / "rows").unlink()
+    node.back_up()
+    node.restore()
+    assert (node.list_files(), node.data.stat().st_uid) == ([], USER)

@@ -357,6 +357,7 @@ class VolumePlanner:
         self._check_fenced(volume, force=force)
 
     def _load_for_restore(self, name: str, target: Node | None, tool: str) -> tuple[ManagedVolume, Node]:
+        refusals.check_path_known(self._view, name)
         try:
             volume = self.load(name, target.id if target and self._is_unclaimed_copy(name, target) else "")
         except NotFound:

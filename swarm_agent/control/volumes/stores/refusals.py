@@ -6,6 +6,7 @@ from swarm_agent.control.volumes import claims, managed
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.labels.backup_scope import is_path_volume
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import ManagedVolume
@@ -43,3 +44,12 @@ def check_path_support(view: View, name: str, node: Node) -> None:
     """An older agent would take the name for that of a Docker volume."""
     if managed.find_host_path(view, name) and node.feature_level < features.LEVEL_11:
         raise FailedPrecondition(f"node {node.description.hostname} is below feature level 11: upgrade it")
+
+
+def check_path_known(view: View, name: str) -> None:
+    """Only a service's label has the directory. Without it, a restore would fill a Docker volume instead."""
+    if is_path_volume(name) and not managed.find_host_path(view, name):
+        raise FailedPrecondition(
+            f"{name} is a host path, and no service backs it up: deploy its stack with 0 replicas first, or "
+            "restore it as another volume with --backup-of"
+        )

@@ -91,7 +91,8 @@ def test_shrunken_backup_is_reported_until_its_size_is_accepted(swarm):
     assert back_up()["shrunk"] == {}
     report_shrinking(swarm.world)
     result = back_up()
-    assert (result["shrunk"], "has only 20 bytes" in result["warnings"][0]) == ({"data": "5cbcea09"}, True)
+    assert result["shrunk"] == {"data": "5cbcea09"}
+    assert "has suddenly shrunk since backup 5cbcea09" in result["warnings"][0]
     assert back_up(accept_size=True)["shrunk"] == {}
 
 

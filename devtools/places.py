@@ -32,6 +32,7 @@ PLACES = {
     "tests/cluster/test_api_clients.py": "cluster-api",
     "tests/cluster/test_current_docker.py": "cluster-api",
     "tests/cluster/test_dashboard_live.py": "cluster-api",
+    "tests/cluster/test_distant_client.py": "cluster-api",
     "tests/cluster/test_flags.py": "cluster-api",
     "tests/cluster/test_machine_engine.py": "cluster-api",
     "tests/cluster/test_modules.py": "cluster-api",

@@ -3,46 +3,52 @@
 from __future__ import annotations
 
 import argparse
+import importlib
 import os
 import signal
 import sys
+from typing import Any
 
-from swarm_agent.cli import (
-    audit,
-    backups,
-    dashboard,
-    doctor,
-    identities,
-    inventory,
-    logins,
-    migrate,
-    notify,
-    one_off,
-    plot,
-    policies,
-    secrets,
-    services,
-    stacks,
-    stats,
-    tasks,
-    top,
-    versions,
-    what_if,
-)
-from swarm_agent.cli.client import SSH, Failed, add_command, call
+from swarm_agent.cli.client import AGENT_SOCKET, SSH, Failed, add_command, call, close_links
 from swarm_agent.cli.contexts import choose_endpoint
 from swarm_agent.cli.help import DEPRECATED, CommandParser, build_completion
-from swarm_agent.cli.https import certificates, routes
-from swarm_agent.cli.images import commands as image_commands
-from swarm_agent.cli.volumes import commands as volume_commands
-from swarm_agent.config import AgentConfig
-from swarm_agent.objects.errors import strip_rpc_prefix
-from swarm_agent.system.log_format import LOG_LEVELS
-from swarm_agent.version import compute_version
+
+# The modules whose ``register`` adds commands, in the order of the reference.
+_MODULES = (
+    "inventory",
+    "versions",
+    "services",
+    "one_off",
+    "tasks",
+    "backups",
+    "stacks",
+    "images.commands",
+    "secrets",
+    "volumes.commands",
+    "logins",
+    "policies",
+    "migrate",
+    "doctor",
+    "notify",
+    "https.routes",
+    "https.certificates",
+    "what_if",
+    "dashboard",
+    "plot",
+    "top",
+    "stats",
+    "audit",
+    "identities",
+)
+# Importing all modules takes longer than several round trips, so the daily commands import only their own.
+_DAILY_MODULES = {"stack": "stacks", "logs": "tasks", "exec": "tasks", "run": "one_off"}
+_ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 
 
 def status(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
     """Show the state, role and managers of this node."""
+    from swarm_agent.objects.errors import strip_rpc_prefix  # noqa: PLC0415
+
     swarm = call(path, "GET", "/info")["Swarm"]
     role = "manager" if swarm["ControlAvailable"] else "worker" if swarm["NodeID"] else "-"
     print(f"state     {swarm['LocalNodeState']}")
@@ -64,8 +70,11 @@ def print_completion(path: str, arguments: argparse.Namespace) -> None:  # noqa:
     print(build_completion(arguments_parser(), arguments.shell))
 
 
-def arguments_parser() -> argparse.ArgumentParser:
-    """All commands and their options. ``run`` of the parsed arguments carries out the command."""
+def arguments_parser(command_name: str = "") -> argparse.ArgumentParser:
+    """All commands and their options. ``run`` of the parsed arguments carries out the command.
+
+    ``command_name``: the only command that is needed.
+    """
     parser = CommandParser(
         prog="swarmctl",
         description="Deploy to, monitor and troubleshoot a swarm. Complements the docker CLI.",
@@ -78,7 +87,8 @@ def arguments_parser() -> argparse.ArgumentParser:
         "--host",
         metavar="URL",
         default=docker_host if docker_host.startswith(SSH) else None,
-        help="connect to ssh://[USER@]HOST[:PORT] or unix://PATH (default: DOCKER_HOST, if it is ssh://)",
+        help="connect to USER@HOST[:PORT], ssh://[USER@]HOST[:PORT] or unix://PATH "
+        "(default: DOCKER_HOST, if it is ssh://)",
     )
     where.add_argument(
         "--context",
@@ -88,49 +98,45 @@ def arguments_parser() -> argparse.ArgumentParser:
     where.add_argument(
         "--socket",
         metavar="PATH",
-        help=f"the local agent's socket (default {AgentConfig().socket}, or SWARM_AGENT_SOCKET if set)",
+        help=f"the local agent's socket (default {AGENT_SOCKET}, or SWARM_AGENT_SOCKET if set)",
     )
+    commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND", title="commands")
+    if command_name in _DAILY_MODULES:
+        importlib.import_module(f"{__name__}.{_DAILY_MODULES[command_name]}").register(commands)
+    else:
+        _add_all(parser, commands)
+    return parser
+
+
+def _add_all(parser: argparse.ArgumentParser, commands: Any) -> None:
+    from swarm_agent.system.log_format import LOG_LEVELS  # noqa: PLC0415
+    from swarm_agent.version import compute_version  # noqa: PLC0415
+
     parser.add_argument(
         "--version",
         action="version",
         version=f"swarmctl {compute_version()}",
         help="show the version and exit",
     )
-    commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND", title="commands")
     add_command(commands, "status", "show the state, role and managers of this node", status)
-    inventory.register(commands)
-    versions.register(commands)
-    services.register(commands)
-    one_off.register(commands)
-    tasks.register(commands)
-    backups.register(commands)
-    stacks.register(commands)
-    image_commands.register(commands)
-    secrets.register(commands)
-    volume_commands.register(commands)
-    logins.register(commands)
-    policies.register(commands)
-    migrate.register(commands)
-    doctor.register(commands)
-    notify.register(commands)
-    routes.register(commands)
-    certificates.register(commands)
-    what_if.register(commands)
-    dashboard.register(commands)
-    plot.register(commands)
-    top.register(commands)
-    stats.register(commands)
-    audit.register(commands)
-    identities.register(commands)
+    for name in _MODULES:
+        importlib.import_module(f"{__name__}.{name}").register(commands)
     command = add_command(commands, "log-level", "set the agent's log level until it restarts", log_level)
     command.add_argument("level", choices=LOG_LEVELS, help="the minimum level to log")
     command = add_command(commands, "completion", "print a shell completion script", print_completion)
     command.add_argument("shell", choices=("bash", "zsh", "fish"), help="the shell")
-    return parser
+
+
+def _find_command_name(words: list[str]) -> str:
+    """Return the first word after the options that choose the agent."""
+    while words and words[0].partition("=")[0] in _ENDPOINT_OPTIONS:
+        words = words[1 if "=" in words[0] else 2 :]
+    return words[0] if words else ""
 
 
 def main(argv: list[str] | None = None) -> None:
-    arguments = arguments_parser().parse_args(argv)
+    words = sys.argv[1:] if argv is None else argv
+    arguments = arguments_parser(_find_command_name(words)).parse_args(words)
     if new := DEPRECATED.get(arguments.command):
         print(f"warning: swarmctl {arguments.command} is deprecated; use swarmctl {new}", file=sys.stderr)
     try:
@@ -143,3 +149,5 @@ def main(argv: list[str] | None = None) -> None:
     except BrokenPipeError:  # as in: swarmctl logs web | head
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # else Python complains when it ends
         sys.exit(128 + signal.SIGPIPE)
+    finally:
+        close_links()

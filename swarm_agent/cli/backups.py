@@ -16,10 +16,18 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from swarm_agent.cli.client import EXIT_FAILED, ApiConnection, Failed, add_command, call, describe_refusal
+from swarm_agent.cli.client import (
+    EXIT_FAILED,
+    EXIT_TIMED_OUT,
+    ApiConnection,
+    Failed,
+    add_command,
+    call,
+    describe_refusal,
+)
 from swarm_agent.cli.images.restore import add_target_options, open_repository
 from swarm_agent.cli.terminal import ProgressRow
-from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_TIMED_OUT, ProgressDisplay, Sight, watch
+from swarm_agent.cli.watching import EXIT_INTERRUPTED, ProgressDisplay, Sight, watch
 from swarm_agent.objects.backup_key import new_backup_key, shown
 from swarm_agent.objects.text_files import decode_text
 

@@ -1,26 +1,29 @@
-"""What all commands of swarmctl share: calls to the local agent, and adding a command with its help."""
+"""What all commands of swarmctl share: calls to the agent, and adding a command with its help."""
 
 from __future__ import annotations
 
 import argparse
+import atexit
 import contextlib
 import http.client
 import json
+import re
 import socket
-import subprocess
 import sys
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from typing import Any
 from urllib.parse import urlsplit
 
-from swarm_agent.config import AgentConfig
-from swarm_agent.objects.causes import decoder
-from swarm_agent.objects.causes.codes import Cause
-from swarm_agent.objects.errors import strip_rpc_prefix
+from swarm_agent.cli.links.link import AgentLink, ContextLink, LinkChannel, LinkError, LinkLost, LinkRefused
+from swarm_agent.cli.links.ssh import SshLink
+from swarm_agent.cli.links.ssh_options import parse_destination
 
 EXIT_FAILED = 2
+EXIT_TIMED_OUT = 4  # the outcome is not known
 PATIENCE_S = 30.0
+AGENT_SOCKET = "/run/swarm-agent/docker.sock"  # the default of AgentConfig, which is slow to import
 SSH = "ssh://"
 CONTEXT = "context://"
 OUTCOME_UNKNOWN = "The request may have arrived: check whether it took effect before you repeat it."
@@ -28,11 +31,11 @@ UNKNOWN_ROUTE = (
     "this server does not know the command: upgrade swarm-agent there, or connect to a host that runs it"
     " with -H ssh://USER@HOST or DOCKER_HOST"
 )
-_SSH_FAILED = 255  # any other exit code is the remote command's
-_NOT_FOUND = 127
-_EXIT_WAIT_S = 1.0
+_WRITE_BYTES = 256 << 10  # the timeout applies to each write, so that a slow link does not exceed it
+_READING_POSTS = re.compile(r"/swarm-agent/(compose|stacks/[^/]+/plan)(\?|$)")
 _UNAVAILABLE = (502, 503, 504)
-_tunnels: list[subprocess.Popen[bytes]] = []  # each ends with its connection
+_links: dict[str, AgentLink] = {}  # by URL
+_links_lock = threading.Lock()
 _stale: list[
     str
 ] = []  # how old the last answer was, if it was; said once, because commands that wait ask again and again
@@ -47,6 +50,8 @@ class Failed(Exception):
     cause_code = ""
 
     def __init__(self, message: str, code: int = EXIT_FAILED) -> None:
+        from swarm_agent.objects.errors import strip_rpc_prefix  # noqa: PLC0415 - slow to import
+
         super().__init__(strip_rpc_prefix(message))
         self.code = code
 
@@ -59,83 +64,88 @@ class LeaderMissing(AgentUnavailable):
     """The swarm has no leader, or a node has yet to connect to the new one."""
 
 
+class ConnectionLost(AgentUnavailable):
+    """The network between swarmctl and the host has failed, which reveals nothing about the swarm."""
+
+    def __init__(self, message: str, code: int = EXIT_TIMED_OUT) -> None:
+        super().__init__(message, code)
+
+
 class ApiConnection(http.client.HTTPConnection):
-    """``path``: the socket's, or ``ssh://[USER@]HOST[:PORT]`` for that of another host's agent."""
+    """``path``: the socket's, or ``ssh://[USER@]HOST[:PORT]`` for that of another host's agent.
+
+    All connections with a remote agent share one link. One that is closed while ``is_reusable`` serves
+    the next request.
+    """
 
     def __init__(self, path: str, patience_s: float = PATIENCE_S, remote_socket: str = "") -> None:
         super().__init__("agent", timeout=patience_s)
         self._path = path
-        self._remote_socket = remote_socket  # over SSH, instead of the agent's
-        self._tunnel: subprocess.Popen[bytes] | None = None
+        self._remote_socket = remote_socket or AGENT_SOCKET  # over SSH
+        self.is_reused = False
+        self.is_reusable = False
 
     def connect(self) -> None:
-        if self._path.startswith((SSH, CONTEXT)):
-            self.sock, self._tunnel = (
-                _over_ssh(self._path, self._remote_socket)
-                if self._path.startswith(SSH)
-                else _dial_context(self._path)
-            )
+        if is_remote(self._path):
+            self.sock = channel = _find_link(self._path).open(self._remote_socket)
+            self.is_reused = channel.has_responded
             self.sock.settimeout(self.timeout)
             return
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(self.timeout)
         self.sock.connect(self._path)
 
-    def describe_failure(self, err: OSError | http.client.HTTPException) -> str:
-        """Return the message for a failed request. If ssh itself failed, it has printed the cause."""
-        subject = f"cannot reach swarm-agent at {self._path}"
-        advice = "Is it running (systemctl status swarm-agent)?"
-        if self._tunnel is not None and self._path.startswith(SSH):
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                if self._tunnel.wait(_EXIT_WAIT_S) == _SSH_FAILED:
-                    return f"{subject}: ssh failed. Check the address, and that the host accepts your key"
-                if self._tunnel.returncode == _NOT_FOUND:
-                    return f"{subject}: the host has no docker command. Run the playbook swarm.cluster.site"
-                if urlsplit(self._path).username != "root":
-                    advice += ' After "permission denied", add the user to the group docker.'
-        elif isinstance(err, FileNotFoundError):
-            advice += " For another host, use -H ssh://USER@HOST or DOCKER_HOST."
-        return f"{subject}: {str(err) or 'no answer'}. {advice}"
-
-
-def _over_ssh(url: str, remote_socket: str = "") -> tuple[socket.socket, subprocess.Popen[bytes]]:
-    """A connection with the agent's socket on another host, as the docker command makes one: ssh keeps to its own configuration, and says itself what fails.
-
-    Raises:
-        Failed: the URL is wrong, or there is no ssh.
-    """
-    try:
-        parts = urlsplit(url)
-        name, port = parts.hostname, parts.port
-    except ValueError as err:
-        raise Failed(f"{url}: {err}") from err
-    if not name or parts.path.strip("/") or parts.password is not None:
-        raise Failed(f"{url} is not like ssh://USER@HOST or ssh://HOST:PORT")
-    if ":" not in name:  # urlsplit lowers the name, but the Host patterns of ssh are case-sensitive
-        name = parts.netloc.rpartition("@")[2].partition(":")[0]
-    words = ["ssh", "-T", "-o", "ConnectTimeout=30"]
-    words += [*(("-l", parts.username) if parts.username else ()), *(("-p", str(port)) if port else ())]
-    remote = f"docker --host unix://{remote_socket or AgentConfig().socket} system dial-stdio"
-    return _open_tunnel([*words, "--", name, remote])
-
-
-def _dial_context(url: str) -> tuple[socket.socket, subprocess.Popen[bytes]]:
-    """The docker CLI makes the connection, with the context's TLS settings."""
-    return _open_tunnel(["docker", f"--context={url.removeprefix(CONTEXT)}", "system", "dial-stdio"])
-
-
-def _open_tunnel(command: list[str]) -> tuple[socket.socket, subprocess.Popen[bytes]]:
-    _tunnels[:] = [process for process in _tunnels if process.poll() is None]
-    ours, theirs = socket.socketpair()
-    with theirs:
+    def send(self, data: Any) -> None:
         try:
-            end = theirs.fileno()
-            tunnel = subprocess.Popen(command, stdin=end, stdout=end)
-        except OSError as err:
-            ours.close()
-            raise Failed(f"cannot run {command[0]}: {err}") from err
-    _tunnels.append(tunnel)
-    return ours, tunnel
+            super().send(data)
+        except (BrokenPipeError, ConnectionResetError):
+            if isinstance(self.sock, LinkChannel):
+                self.sock.check_end()
+            raise
+
+    def close(self) -> None:
+        if self.is_reusable and isinstance(self.sock, LinkChannel):
+            self.sock.link.release(self.sock)
+            self.sock = None
+        super().close()
+
+
+def is_remote(path: str) -> bool:
+    return path.startswith((SSH, CONTEXT))
+
+
+def _find_link(url: str) -> AgentLink:
+    with _links_lock:
+        if url not in _links:
+            try:
+                is_ssh = url.startswith(SSH)
+                _links[url] = SshLink(parse_destination(url)) if is_ssh else ContextLink(url[len(CONTEXT) :])
+            except ValueError as err:
+                raise Failed(str(err)) from err
+        return _links[url]
+
+
+@atexit.register
+def close_links() -> None:
+    """End all programs that were started to reach other hosts."""
+    with _links_lock:
+        while _links:
+            _links.popitem()[1].close()
+
+
+def explain_failure(path: str, err: OSError | http.client.HTTPException, remark: str = "") -> Failed:
+    """Return the exception for a request that got no complete response."""
+    if isinstance(err, LinkLost):
+        return ConnectionLost(f"the connection to {path} was lost: {err}{remark}")
+    subject = f"cannot reach swarm-agent at {path}"
+    if isinstance(err, LinkError):
+        return (Failed if isinstance(err, LinkRefused) else AgentUnavailable)(f"{subject}: {err}{remark}")
+    advice = "Is it running (systemctl status swarm-agent)?"
+    if path.startswith(SSH) and urlsplit(path).username != "root":
+        advice += ' After "permission denied", add the user to the group docker.'
+    elif isinstance(err, FileNotFoundError):
+        advice += " For another host, use -H ssh://USER@HOST or DOCKER_HOST."
+    return AgentUnavailable(f"{subject}: {str(err) or 'no answer'}. {advice}{remark}")
 
 
 def call(path: str, method: str, target: str, body: Any = None, patience_s: float = PATIENCE_S) -> Any:
@@ -156,22 +166,65 @@ def fetch(path: str, target: str) -> str:
     return exchange(path, "GET", target, None).decode()
 
 
+def send_request(
+    path: str,
+    request: tuple[str, str],
+    body: bytes | None,
+    headers: Mapping[str, str],
+    timeout_s: float,
+    *,
+    is_repeatable: bool,
+) -> tuple[http.client.HTTPResponse, bytes]:
+    """Return the response of any status, and its body. ``request``: method and target. Raises Failed.
+
+    A repeatable request is sent once more if the link is lost, or if an idle connection had ended.
+    """
+    data = memoryview(body or b"")
+    headers = {**headers, "Content-Length": str(len(data))} if body is not None else headers
+    may_repeat = is_repeatable
+    while True:
+        connection, is_sent = ApiConnection(path, timeout_s), False
+        writes = [data[start : start + _WRITE_BYTES] for start in range(0, len(data), _WRITE_BYTES)]
+        try:
+            connection.connect()
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # a refusal may precede the body
+                connection.request(*request, writes or None, headers)
+                is_sent = True
+            response = connection.getresponse()
+            content = response.read()
+            connection.is_reusable = is_sent
+        except (OSError, http.client.HTTPException) as err:
+            has_ended = connection.is_reused or (is_sent and isinstance(err, LinkLost))
+            if not (may_repeat and has_ended) or isinstance(err, TimeoutError):
+                doubt = f"\n{OUTCOME_UNKNOWN}" if is_sent and not is_repeatable else ""
+                raise explain_failure(path, err, doubt) from err
+            may_repeat = False
+        else:
+            return response, content
+        finally:
+            connection.close()
+
+
+def open_response(connection: ApiConnection, path: str, target: str) -> http.client.HTTPResponse:
+    """Return a response whose body may be silent for any time. Raises Failed."""
+    try:
+        connection.request("GET", target)
+        sock = connection.sock
+        response = connection.getresponse()
+        if response.status >= 400:
+            raise make_failure(response.status, response.read())
+    except (OSError, http.client.HTTPException) as err:
+        raise explain_failure(path, err) from err
+    sock.settimeout(None)
+    return response
+
+
 def exchange(path: str, method: str, target: str, body: Any = None, patience_s: float = PATIENCE_S) -> bytes:
     """The answer's body as it is. Raises Failed."""
-    connection, is_sent = ApiConnection(path, patience_s), False
-    try:
-        if body is None:
-            connection.request(method, target)
-        else:
-            connection.request(method, target, json.dumps(body), {"Content-Type": "application/json"})
-        is_sent = True
-        answer = connection.getresponse()
-        data = answer.read()
-    except (OSError, http.client.HTTPException) as err:
-        doubt = f"\n{OUTCOME_UNKNOWN}" if is_sent and method != "GET" else ""
-        raise AgentUnavailable(connection.describe_failure(err) + doubt) from err
-    finally:
-        connection.close()
+    content = None if body is None else json.dumps(body).encode()
+    headers = {} if body is None else {"Content-Type": "application/json"}
+    is_read = method == "GET" or _READING_POSTS.match(target) is not None
+    answer, data = send_request(path, (method, target), content, headers, patience_s, is_repeatable=is_read)
     stale = answer.getheader("Swarm-Stale")
     if stale and NEEDS_LEADER.get():
         raise AgentUnavailable("the swarm has no leader; docker info names the missing managers")
@@ -190,6 +243,9 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
 
 def make_failure(status: int, body: bytes) -> Failed:
     """Return the exception for an error response, which may come from a proxy or an engine instead."""
+    from swarm_agent.objects.causes import decoder  # noqa: PLC0415 - slow to import
+    from swarm_agent.objects.causes.codes import Cause  # noqa: PLC0415
+
     try:
         error = json.loads(body)
         text, cause = str(error["message"]), decoder.read_api_error(error)

@@ -8,8 +8,7 @@ import json
 import os
 from pathlib import Path
 
-from swarm_agent.cli.client import CONTEXT, SSH, Failed
-from swarm_agent.config import AgentConfig
+from swarm_agent.cli.client import AGENT_SOCKET, CONTEXT, SSH, Failed
 
 AGENT_CONFIG = "/etc/swarm-agent"
 _UNIX = "unix://"
@@ -22,6 +21,8 @@ def choose_endpoint(arguments: argparse.Namespace) -> str:
     if arguments.context:
         return _read_context(arguments.context)
     if host := arguments.host:
+        if "@" in host and "://" not in host:
+            return f"{SSH}{host.strip()}"
         if not host.startswith((SSH, _UNIX)):
             raise Failed(
                 f"--host {host}: only hosts like ssh://root@manager-1 can be reached; use --context for TCP"
@@ -29,11 +30,22 @@ def choose_endpoint(arguments: argparse.Namespace) -> str:
         return str(host.removeprefix(_UNIX))
     if "SWARM_AGENT_SOCKET" in os.environ:
         return os.environ["SWARM_AGENT_SOCKET"]
-    local = AgentConfig().socket
+    local = AGENT_SOCKET
     # Scripts on a node mean its own agent, whichever context is current.
     if os.environ.get("DOCKER_HOST") or any(map(os.path.exists, (AGENT_CONFIG, local))):
         return local
     return _read_context(os.environ.get("DOCKER_CONTEXT") or _read_current_context())
+
+
+def is_docker_endpoint(path: str) -> bool:
+    """Return whether the ``docker`` command connects to the same address."""
+    try:
+        return path.rstrip("/") == (
+            os.environ.get("DOCKER_HOST")
+            or _read_context(os.environ.get("DOCKER_CONTEXT") or _read_current_context())
+        ).rstrip("/")
+    except Failed:
+        return False
 
 
 def find_docker_config() -> Path:
@@ -52,7 +64,7 @@ def _read_current_context() -> str:
 
 def _read_context(name: str) -> str:
     if name == "default":
-        return AgentConfig().socket
+        return AGENT_SOCKET
     digest = hashlib.sha256(os.fsencode(name)).hexdigest()
     path = find_docker_config() / "contexts/meta" / digest / "meta.json"
     try:

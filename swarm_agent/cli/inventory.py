@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from swarm_agent.cli.client import SSH, Failed, add_command
+from swarm_agent.cli.links.ssh_options import KEEP_ALIVE
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
+_KEEP_ALIVE = " ".join(f"-o {key}={value}" for key, value in KEEP_ALIVE.items())
 _TERMS = "https://letsencrypt.org/repository/"
 # Other characters have a meaning in an INI inventory, in Jinja or to ssh.
 _NAME = r"\w[\w.-]{0,252}"
@@ -53,7 +55,7 @@ def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool) -> str:
         words = [host, f"ansible_user={user}", "ansible_pipelining=true"]
         words += ["ansible_become=true"] if user != "root" else []
         words += [f"ansible_port={port}"] if port else []
-        lines.append(" ".join(words))
+        lines.append(" ".join([*words, f"ansible_ssh_extra_args='{_KEEP_ALIVE}'"]))
     lines += [
         "[workers]",
         "[swarm_proxies:children]",

@@ -7,6 +7,7 @@ import contextlib
 import datetime
 import http.client
 import json
+import math
 import os
 import queue
 import re
@@ -18,14 +19,26 @@ import termios
 import threading
 import time
 import tty
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar
 from urllib.parse import parse_qsl, quote, urlencode
 
-from swarm_agent.cli.client import ApiConnection, Failed, LeaderMissing, add_command, call, describe_refusal
+from swarm_agent.cli.client import (
+    ApiConnection,
+    Failed,
+    LeaderMissing,
+    add_command,
+    call,
+    describe_refusal,
+    explain_failure,
+    is_remote,
+    open_response,
+)
+from swarm_agent.cli.links.link import LinkError, LinkLost
+from swarm_agent.cli.links.log_cursor import LogCursor, parse_stamp
+from swarm_agent.cli.watching import poll, report_loss
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.json_types import Json
-from swarm_agent.objects.labels.options import EXEC
 
 CHUNK = 64 * 1024
 SIZE_S = 10.0  # how long to try to set the terminal's size, which the engine refuses until the command runs
@@ -39,6 +52,8 @@ STALL_S = 0.1
 MULTIPLEXED = "application/vnd.docker.multiplexed-stream"
 SYSTEM_ERROR = 3  # the stream of a frame that holds an error of the daemon
 HEAD = struct.Struct(">BxxxL")  # of a piece: its stream, and its length
+_GAP_WARNING = b"warning: incomplete log stream: "  # has the manager's time, and is no part of a log
+_T = TypeVar("_T")
 Output = Iterator[tuple[int, bytes]]
 
 
@@ -52,7 +67,9 @@ def find_tasks(path: str, wanted: str) -> list[Json]:
         filters = json.dumps({"service": [name]})
         try:
             found = call(path, "GET", f"/tasks?{urlencode({'filters': filters})}")
-        except Failed:
+        except Failed as err:
+            if not err.status:
+                raise
             continue  # no such service
         found = [t for t in found if only in ("", str(t.get("Slot", "")), t.get("NodeID"), t["ID"])]
         if found:
@@ -101,8 +118,13 @@ def relay(
     codes: list[int] = []
 
     def read() -> Output:
-        with contextlib.suppress(ConnectionResetError):  # the command has not read all input
-            yield from _pieces(answer.fp, framed=not has_terminal)
+        try:
+            with contextlib.suppress(ConnectionResetError):  # the command has not read all input
+                yield from _pieces(answer.fp, framed=not has_terminal)
+        except LinkError as err:
+            raise explain_failure(
+                path, err, "\nThe output is incomplete, and the command may still run."
+            ) from err
         codes.append(read_exit_code(path, command))  # the engine may forget it before the output is consumed
 
     try:
@@ -184,6 +206,8 @@ def _inspect_exit_code(path: str, command: str) -> int | None:
 
 
 def _allow(path: str, *, allowed: bool) -> None:
+    from swarm_agent.objects.labels.options import EXEC  # noqa: PLC0415 - slow to import
+
     swarm = call(path, "GET", "/swarm")
     spec = swarm["Spec"]
     spec["Labels"] = {**(spec.get("Labels") or {}), EXEC: "true" if allowed else "false"}
@@ -253,28 +277,65 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
         for name in ("since", "until")
         if getattr(arguments, name)
     }
-    connection = ApiConnection(path)
-    try:
-        call(path, "GET", f"/services/{quote(arguments.task, safe='')}")
-        subject = f"services/{quote(arguments.task, safe='')}"
-    except Failed:
-        subject = f"tasks/{find_tasks(path, arguments.task)[0]['ID']}"
-    try:
-        connection.request("GET", f"/{subject}/logs?{urlencode(options)}")
-        answer = connection.getresponse()
-        if answer.status >= 400:
-            raise Failed(describe_refusal(answer.status, answer.read()))
-        connection.sock.settimeout(None)
-        framed = answer.getheader("Content-Type") == MULTIPLEXED
-        origins = _Origins(path)
-        for stream, line in _pieces(answer, framed=framed) if framed else split_lines(answer):
-            _put(stream, origins.instead_of_details(line, stamped=arguments.timestamps))
-    except BrokenPipeError:
-        raise  # nobody reads what we write
-    except (OSError, http.client.HTTPException) as err:
-        raise Failed(f"the logs ended early: {err}") from err
-    finally:
-        connection.close()
+    origins = _Origins(path)
+    subject = origins.find_subject(arguments.task)
+    resumes = arguments.follow and is_remote(path)
+    is_stamped = arguments.timestamps or resumes
+    options |= {"timestamps": 1} if is_stamped else {}
+
+    def read(response: http.client.HTTPResponse, cursor: LogCursor) -> Output:
+        framed = response.getheader("Content-Type") == MULTIPLEXED
+        for stream, line in _pieces(response, framed=True) if framed else split_lines(response):
+            stamp, _, rest = line.partition(b" ") if is_stamped else (b"", b"", line)
+            details, _, text = rest.partition(b" ")
+            is_tracked = resumes and not text.startswith(_GAP_WARNING)
+            if not is_tracked or cursor.accept((details, stream), stamp.decode("latin-1"), time.monotonic()):
+                prefix = stamp + b" " if arguments.timestamps else b""
+                yield stream, prefix + origins.name(details) + b" | " + text
+
+    for stream, line in read_log(path, f"/{subject}/logs", options, read):
+        _put(stream, line)
+
+
+def read_log(
+    path: str,
+    target: str,
+    options: Json,
+    read: Callable[[http.client.HTTPResponse, LogCursor], Iterator[_T]],
+) -> Iterator[_T]:
+    """Yield what ``read`` makes of a log. A followed log continues after a lost connection. Raises Failed."""
+    has_start = "follow" in options and options["tail"] != "all" and is_remote(path)
+    cursor = LogCursor(options, _read_swarm_time(path) if has_start else 0.0)
+    with contextlib.ExitStack() as stack:
+
+        def request() -> http.client.HTTPResponse:
+            stack.close()
+            connection = stack.enter_context(contextlib.closing(ApiConnection(path)))
+            return stack.enter_context(
+                open_response(connection, path, f"{target}?{urlencode(cursor.options)}")
+            )
+
+        response = request()
+        while True:
+            try:
+                yield from read(response, cursor)
+            except LinkLost as err:
+                if "follow" not in options:
+                    raise explain_failure(path, err, "\nThe log is incomplete.") from err
+                report_loss(explain_failure(path, err))
+            except (OSError, http.client.HTTPException) as err:
+                raise Failed(f"the logs ended early: {err}") from err
+            else:
+                return
+            cursor.resume()
+            response = poll(request, math.inf, lambda _: None)
+
+
+def _read_swarm_time(path: str) -> float:
+    """The laptop's clock may be wrong."""
+    with contextlib.suppress(Failed):
+        return parse_stamp(call(path, "GET", "/info").get("SystemTime", "")) or time.time()
+    return time.time()
 
 
 def parse_log_time(text: str) -> str:
@@ -297,26 +358,49 @@ class _Origins:
     def __init__(self, path: str) -> None:
         self._path = path
         self._names: dict[bytes, bytes] = {}  # by details
+        self._objects: dict[tuple[str, str], Json] = {}  # by collection and id
 
-    def instead_of_details(self, line: bytes, *, stamped: bool) -> bytes:
-        """``stamped``: the time comes first."""
-        stamp, _, rest = line.partition(b" ") if stamped else (b"", b"", line)
-        details, _, text = rest.partition(b" ")
+    def find_subject(self, wanted: str) -> str:
+        """Return the path of the service or task, and fetch the names that its log needs. Raises Failed."""
+        try:
+            service = call(self._path, "GET", f"/services/{quote(wanted, safe='')}")
+        except Failed as err:
+            if not err.status:
+                raise
+            task = find_tasks(self._path, wanted)[0]
+            self._objects["tasks", task["ID"]] = task
+            self._read("services", task["ServiceID"])
+            self._read("nodes", task.get("NodeID", ""))
+            return f"tasks/{task['ID']}"
+        self._objects["services", service["ID"]] = service
+        if self._list("tasks", f"?{urlencode({'filters': json.dumps({'service': [service['ID']]})})}"):
+            self._list("nodes", "")
+        return f"services/{service['ID']}"
+
+    def _list(self, collection: str, query: str) -> bool:
+        found = []
+        with contextlib.suppress(Failed):
+            found = call(self._path, "GET", f"/{collection}{query}")
+        self._objects |= {(collection, one["ID"]): one for one in found}
+        return bool(found)
+
+    def _read(self, collection: str, id_: str) -> Json:
+        if id_ and (collection, id_) not in self._objects:
+            with contextlib.suppress(Failed):  # a task may be forgotten, and a node gone
+                self._objects[collection, id_] = call(self._path, "GET", f"/{collection}/{id_}")
+        return self._objects.get((collection, id_), {})
+
+    def name(self, details: bytes) -> bytes:
         if details not in self._names:
-            self._names[details] = self._name(dict(parse_qsl(details.decode().replace(",", "&"))))
-        return (stamp + b" " if stamped else b"") + self._names[details] + b" | " + text
-
-    def _name(self, ids: dict[str, str]) -> bytes:
-        service, task, node = (
-            ids.get(f"com.docker.swarm.{kind}.id", "") for kind in ("service", "task", "node")
-        )
-        with contextlib.suppress(Failed):  # a task may be forgotten, and a node gone
-            service = call(self._path, "GET", f"/services/{service}")["Spec"]["Name"]
-        with contextlib.suppress(Failed):
-            task = call(self._path, "GET", f"/tasks/{task}").get("Slot") or task
-        with contextlib.suppress(Failed):
-            node = call(self._path, "GET", f"/nodes/{node}")["Description"]["Hostname"]
-        return f"{service}.{task}@{node}".encode()
+            ids = dict(parse_qsl(details.decode().replace(",", "&")))
+            service, task, node = (
+                ids.get(f"com.docker.swarm.{kind}.id", "") for kind in ("service", "task", "node")
+            )
+            service = self._read("services", service).get("Spec", {}).get("Name", service)
+            task = self._read("tasks", task).get("Slot") or task
+            node = self._read("nodes", node).get("Description", {}).get("Hostname", node)
+            self._names[details] = f"{service}.{task}@{node}".encode()
+        return self._names[details]
 
 
 # --- streams ---------------------------------------------------------------------------------------------------------------

@@ -23,6 +23,7 @@ from swarm_agent.cli.doctor import format_headline
 from swarm_agent.cli.services import explained
 from swarm_agent.cli.stats import draw_sparkline, fetch_history, format_bounds
 from swarm_agent.cli.terminal import plain
+from swarm_agent.cli.watching import reconnect
 from swarm_agent.objects.units import format_bytes, format_cores
 
 EVERY_S: Final = 1.0
@@ -266,7 +267,7 @@ def top(path: str, arguments: argparse.Namespace) -> None:
                 continue
             if view.logs:
                 why = _told(path, view, height)
-            facts = call(path, "GET", "/swarm-agent/overview")
+            facts = reconnect(lambda: call(path, "GET", "/swarm-agent/overview"))
 
 
 class _UsageCache:
@@ -323,7 +324,7 @@ def _lines(path: str, facts: dict[str, Any], most: int) -> None:
             if not most:
                 return
         time.sleep(EVERY_S)
-        facts = call(path, "GET", "/swarm-agent/overview")
+        facts = reconnect(lambda: call(path, "GET", "/swarm-agent/overview"))
 
 
 def register(commands: Any) -> None:

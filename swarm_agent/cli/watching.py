@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
-from swarm_agent.cli.client import NEEDS_LEADER, AgentUnavailable, Failed
+from swarm_agent.cli.client import EXIT_TIMED_OUT, NEEDS_LEADER, AgentUnavailable, ConnectionLost, Failed
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal, plain
 
 MOST_ROWS: Final = 20
@@ -21,7 +21,6 @@ EVERY_S: Final = 0.5
 TIMEOUT_S: Final = 600.0
 UNAVAILABLE_S: Final = 20.0
 EXIT_ROLLED_BACK: Final = 3
-EXIT_TIMED_OUT: Final = 4
 EXIT_INTERRUPTED: Final = 128 + signal.SIGINT
 
 _T = TypeVar("_T")
@@ -62,6 +61,12 @@ class ProgressDisplay:
             rows = [*rows[: most - 1], ProgressRow(f"  and {len(rows) - most + 1} more")]
         self._live.draw(rows)
 
+    def show_loss(self, err: Failed) -> None:
+        if self._live is None:
+            report_loss(err)
+        else:
+            self._live.draw([ProgressRow(f"{err}; reconnecting")])
+
     def interrupted(self) -> None:
         """Wipe out the ^C that a terminal has written."""
         if self._live is not None:
@@ -69,19 +74,43 @@ class ProgressDisplay:
             sys.stdout.flush()
 
 
-def poll(read: Callable[[], _T], timeout: float) -> _T:
+def report_loss(err: Failed) -> None:
+    print(plain(f"{err}; reconnecting"), file=sys.stderr, flush=True)
+
+
+def reconnect(read: Callable[[], _T]) -> _T:
+    """Repeat ``read`` for as long as the connection is lost. This is for commands without a timeout."""
+    was_lost = False
+    while True:
+        try:
+            return read()
+        except ConnectionLost as err:
+            if not was_lost:
+                report_loss(err)
+            was_lost = True
+        time.sleep(EVERY_S)
+
+
+def poll(read: Callable[[], _T], timeout: float, on_loss: Callable[[Failed], None] = report_loss) -> _T:
     """Repeat ``read`` while the agent is unavailable, because the work that it reads goes on.
 
     A manager without a leader counts as unavailable: its tasks may have failed since its last update.
+    ``on_loss``: called once if the connection is lost, which is tried again for the whole ``timeout``.
 
     Raises:
         Failed: the agent refused, or was unavailable for ``UNAVAILABLE_S`` or ``timeout`` seconds.
     """
-    deadline = None
+    deadline, end, was_lost = None, time.monotonic() + timeout, False
     while True:
         token = NEEDS_LEADER.set(True)
         try:
             return read()
+        except ConnectionLost as err:
+            if time.monotonic() >= end:
+                raise Failed(f"{err}\nThe operation may continue: see swarmctl top", EXIT_TIMED_OUT) from err
+            if not was_lost:
+                on_loss(err)
+            deadline, was_lost = None, True
         except AgentUnavailable as err:
             deadline = deadline or time.monotonic() + min(UNAVAILABLE_S, timeout)
             if time.monotonic() >= deadline:
@@ -116,7 +145,7 @@ def watch(
     try:
         while True:
             remaining = began + timeout - time.monotonic()
-            sight, elapsed = poll(see, remaining)
+            sight, elapsed = poll(see, remaining, display.show_loss)
             display.show(sight.rows, sight.steps)
             if sight.ended:
                 break

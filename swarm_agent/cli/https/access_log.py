@@ -6,13 +6,14 @@ import argparse
 import http.client
 import json
 import sys
+import time
 from collections.abc import Iterable, Iterator
-from contextlib import closing
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote
 
-from swarm_agent.cli.client import ApiConnection, Failed, add_command, call, describe_refusal
-from swarm_agent.cli.tasks import parse_log_time, split_lines
+from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.links.log_cursor import LogCursor
+from swarm_agent.cli.tasks import parse_log_time, read_log, split_lines
 from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.objects.labels.http_routes import parse_hosts, to_wildcard
 
@@ -26,7 +27,7 @@ def print_log(path: str, arguments: argparse.Namespace) -> None:
     subject = "unrouted"
     if not arguments.unrouted:
         subject = f"routes/{quote(_find_service(path, arguments.route), safe='')}"
-    lines: Iterable[dict[str, Any]] = _read_lines(path, f"/swarm-agent/{subject}/logs?{urlencode(options)}")
+    lines: Iterable[dict[str, Any]] = read_log(path, f"/swarm-agent/{subject}/logs", options, _read_lines)
     if not arguments.follow:
         lines = sorted(lines, key=lambda line: line["Time"])
         if not lines and not (arguments.unrouted or arguments.errors):
@@ -64,17 +65,11 @@ def _find_service(path: str, name: str) -> str:
     return str(max(matches, key=lambda route: len(route["Path"]))["Service"])
 
 
-def _read_lines(path: str, target: str) -> Iterator[dict[str, Any]]:
-    try:
-        with closing(ApiConnection(path)) as connection:
-            connection.request("GET", target)
-            response = connection.getresponse()
-            if response.status >= 400:
-                raise Failed(describe_refusal(response.status, response.read()))
-            connection.sock.settimeout(None)
-            yield from (json.loads(line) for _, line in split_lines(response))
-    except (OSError, http.client.HTTPException) as err:
-        raise Failed(f"cannot read the access log: {err}") from err
+def _read_lines(response: http.client.HTTPResponse, cursor: LogCursor) -> Iterator[dict[str, Any]]:
+    for _, text in split_lines(response):
+        line = json.loads(text)
+        if line["Request"] is None or cursor.accept(line["Node"], line["Time"], time.monotonic()):
+            yield line
 
 
 def _format_line(line: dict[str, Any]) -> str:

@@ -41,7 +41,7 @@ def push(path: str, arguments: argparse.Namespace) -> None:
             saved = read_archive(_open_input(arguments.input, scratch), arguments.input, scratch)
             images = _select_images(saved, arguments.image, name)
         else:
-            engine = find_engine(arguments.engine, progress)
+            engine = find_engine(path, arguments.engine, progress)
             progress.note(f"saving {arguments.image}")
             # Without a tag, docker save would take all tags of the repository.
             exact = (

@@ -45,6 +45,6 @@ def build_images(
             except ImageRequestFailed as err:
                 raise Failed(str(err)) from err  # keeps one line for each violation
             builder = ProjectBuilder(
-                store, find_engine(arguments.engine, progress), progress, variables, _STDERR
+                store, find_engine(path, arguments.engine, progress), progress, variables, _STDERR
             )
             builder.run(project, dry_run=arguments.verb != "deploy")

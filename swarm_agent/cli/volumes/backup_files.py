@@ -19,6 +19,7 @@ from swarm_agent.cli.client import (
     ApiConnection,
     Failed,
     add_command,
+    explain_failure,
     make_failure,
 )
 from swarm_agent.cli.terminal import escape_controls
@@ -106,7 +107,7 @@ def _request(path: str, arguments: argparse.Namespace, what: str) -> Iterator[ht
             connection.request("GET", target)
             response = connection.getresponse()
         except (OSError, http.client.HTTPException) as err:
-            raise Failed(connection.describe_failure(err)) from err
+            raise explain_failure(path, err) from err
         with response:
             if response.status >= 400:
                 failure = make_failure(response.status, _read(response, 1 << 20))

@@ -11,6 +11,7 @@ from urllib.parse import quote
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal
 from swarm_agent.cli.volumes import restarts
+from swarm_agent.cli.watching import reconnect
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.units import format_bytes
@@ -149,11 +150,12 @@ def _follow(path: str, id_: str) -> FinishedOperation:
 
 def _poll(path: str) -> Any:
     """The operation continues while the agent restarts or the leader changes."""
-    deadline = time.monotonic() + RECONNECT_S
+    deadline = None
     while True:
         try:
-            return call(path, "GET", _TARGET)
+            return reconnect(lambda: call(path, "GET", _TARGET))
         except Failed as err:
+            deadline = deadline or time.monotonic() + RECONNECT_S
             if time.monotonic() > deadline:
                 raise Failed(f"{err}\nThe operation may continue: see swarmctl volume ls") from err
         time.sleep(1)

@@ -96,8 +96,13 @@ def _check(verb: str, done: subprocess.CompletedProcess[bytes]) -> bytes:
     return done.stdout
 
 
-def choose_engine(named: str | None, environment: Mapping[str, str]) -> tuple[UserEngine, str]:
-    """Return the engine, and a remark if the user may not expect it. ``named``: a context or a URL."""
+def choose_engine(
+    named: str | None, environment: Mapping[str, str], *, uses_swarm: bool = False
+) -> tuple[UserEngine, str]:
+    """Return the engine, and a remark if the user may not expect it. ``named``: a context or a URL.
+
+    ``uses_swarm``: ``docker`` is known to use the swarm, so asking it would only cost an SSH login.
+    """
     if named:
         return _select(named, environment), ""
     current = UserEngine(environment)
@@ -105,7 +110,7 @@ def choose_engine(named: str | None, environment: Mapping[str, str]) -> tuple[Us
     failure = None
     for engine in _list_candidates(current):
         try:
-            if not engine.is_in_swarm():
+            if not ((uses_swarm and engine is current) or engine.is_in_swarm()):
                 return engine, "" if in_swarm or failure is None else f"using another engine: {failure}"
             in_swarm.append(engine)
         except ImageError as err:

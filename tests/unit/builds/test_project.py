@@ -366,3 +366,12 @@ def test_saved_image_with_other_layers_is_rejected(user):
     with pytest.raises(ImageError, match="another image"):
         user.deploy()
     assert not user.store.names
+
+
+def test_engine_of_the_swarm_is_not_asked_if_another_responds(monkeypatch):
+    asked = []
+    monkeypatch.setattr(UserEngine, "read", lambda *_: "default unix:///a\n")
+    monkeypatch.setattr(UserEngine, "is_in_swarm", lambda engine: asked.append(engine.environment))
+    engine, remark = choose_engine(None, {"DOCKER_HOST": "ssh://manager"}, uses_swarm=True)
+    assert (asked, remark) == ([engine.environment], "")
+    assert engine.environment == {"DOCKER_CONTEXT": "default"}

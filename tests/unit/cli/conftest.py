@@ -4,8 +4,7 @@ from swarm_agent.cli import client
 
 
 @pytest.fixture(autouse=True)
-def reap_tunnels():
-    """swarmctl leaves its last ssh or docker process to end with the connection."""
+def close_links():
+    """A test that calls the client directly has no ``main`` to do this."""
     yield
-    while client._tunnels:
-        client._tunnels.pop().wait(30)
+    client.close_links()

@@ -8,7 +8,6 @@ import pytest
 
 from swarm_agent.cli import arguments_parser, contexts
 from swarm_agent.cli.client import Failed, call
-from swarm_agent.config import AgentConfig
 
 pytestmark = pytest.mark.part("cluster-core")
 
@@ -17,7 +16,7 @@ pytestmark = pytest.mark.part("cluster-core")
 def isolate(tmp_path, monkeypatch):
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     monkeypatch.setattr(contexts, "AGENT_CONFIG", tmp_path / "agent")
-    monkeypatch.setattr(contexts, "AgentConfig", lambda: AgentConfig(socket=f"{tmp_path}/local.sock"))
+    monkeypatch.setattr(contexts, "AGENT_SOCKET", f"{tmp_path}/local.sock")
     for name in ("DOCKER_HOST", "DOCKER_CONTEXT", "SWARM_AGENT_SOCKET"):
         monkeypatch.delenv(name, raising=False)
 

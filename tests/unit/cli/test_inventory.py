@@ -24,6 +24,7 @@ def test_ansible_reads_the_inventory():
     assert listed["swarm_proxies"]["children"] == ["managers"]
     first, second = map(listed["_meta"]["hostvars"].get, listed["managers"]["hosts"])
     assert second == first | {"ansible_user": "admin", "ansible_become": "true", "ansible_port": 2222}
+    assert first["ansible_ssh_extra_args"] == "-o ServerAliveInterval=5 -o ServerAliveCountMax=4"
     assert first["swarm_defaults"] == "recommended"
     assert first["swarm_acme_directory"] == "https://acme-v02.api.letsencrypt.org/directory"
 

@@ -2,6 +2,7 @@
 
 import json
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -68,7 +69,7 @@ def test_wait_for_services_survives_a_failed_poll(capsys):
 @pytest.mark.parametrize(("status", "is_temporary"), [(503, True), (504, True), (404, False), (403, False)])
 def test_status_decides_whether_an_error_is_temporary(monkeypatch, status, is_temporary):
     response = SimpleNamespace(status=status, read=lambda: b'{"message": "no"}', getheader=lambda _: None)
-    connection = SimpleNamespace(request=lambda *_: None, getresponse=lambda: response, close=lambda: None)
+    connection = mock.Mock(getresponse=lambda: response)
     monkeypatch.setattr(client, "ApiConnection", lambda *_: connection)
     with pytest.raises(Failed) as failed:
         client.call("", "GET", "/")
@@ -86,7 +87,7 @@ def test_state_without_a_leader_decides_no_wait(monkeypatch, clock):
     outcome = {"State": "succeeded", "Services": [], "Reason": "", "Log": None, "TaskID": "", "Message": "ok"}
     body = json.dumps({"Outcome": outcome, "Services": []}).encode()
     response = SimpleNamespace(status=200, read=lambda: body, getheader=headers.get)
-    connection = SimpleNamespace(request=lambda *_: None, getresponse=lambda: response, close=lambda: None)
+    connection = mock.Mock(getresponse=lambda: response)
     monkeypatch.setattr(client, "ApiConnection", lambda *_: connection)
     monkeypatch.setattr(client, "_stale", [])
 
@@ -99,3 +100,15 @@ def test_state_without_a_leader_decides_no_wait(monkeypatch, clock):
     assert look("")["Outcome"] == outcome, "a command that does not wait still gets that state"
     headers.clear()
     assert progress.wait_for_change(look, done="done", timeout=600)
+
+
+def test_lost_connection_is_retried_until_the_timeout(monkeypatch, clock, capsys):
+    lost = client.ConnectionLost("the connection was lost")
+    monkeypatch.setattr(progress, "call", replay(BUSY, *[LOST] * 30, *[lost] * 200, *[LOST] * 30, EMPTY))
+    progress.wait_until_empty("", "n1", 600)
+    assert capsys.readouterr().err == "the connection was lost; reconnecting\n"
+    monkeypatch.setattr(progress, "call", replay(BUSY, lost))
+    clock.now = 0
+    with pytest.raises(Failed) as failed:
+        progress.wait_until_empty("", "n1", 600)
+    assert (failed.value.code, clock.now) == (client.EXIT_TIMED_OUT, 600)

@@ -24,7 +24,13 @@ print(*sys.modules)
 def test_client_imports_only_portable_modules():
     modules = subprocess.check_output([sys.executable, "-c", PROGRAM], cwd=ROOT, text=True).split()
     packages = {name.split(".")[1] for name in modules if name.startswith("swarm_agent.")}
-    assert packages == {"cli", "compose", "config", "images", "migrations", "objects", "system", "version"}
+    assert packages == {"cli", "compose", "images", "objects", "system", "version"}
     assert {name.split(".")[2] for name in modules if name.startswith("swarm_agent.images.")} == {"builds"}
     assert [name for name in modules if ".system." in name] == ["swarm_agent.system.log_format"]
     assert not {"uvloop", "grpc", "ctypes"} & set(modules)
+
+
+def test_logs_import_neither_the_domain_model_nor_other_commands():
+    program = "import sys; from swarm_agent import cli; cli.arguments_parser('logs'); print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True).split()
+    assert not {"msgspec", "yaml", "swarm_agent.cli.stacks"} & set(modules)

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.cli import client
+from swarm_agent.cli import client, contexts, tasks
+from swarm_agent.cli.links import link, ssh_options
+from swarm_agent.config import AgentConfig
 from tests.unit.api.backend_double import House, play
 
 SSH = f"""#!{sys.executable}
@@ -45,7 +49,7 @@ def test_calls_go_through_ssh(
     with pytest.raises(SystemExit):  # there is no stack, says the agent
         play(tmp_path, story)
     assert "stack x not found" in capsys.readouterr().err
-    assert log.read_text().split(" docker ")[0] == "-T -o ConnectTimeout=30 -l ann -p 2222 -- there"
+    assert log.read_text().splitlines()[-1].split(" docker ")[0].endswith(" -l ann -p 2222 -- there")
 
     monkeypatch.setenv("DOCKER_HOST", "ssh://nobody")
     with pytest.raises(SystemExit):
@@ -78,6 +82,63 @@ def test_wrong_urls(url: str, said: str, capsys: pytest.CaptureFixture[str]) -> 
     ("address", "host"),
     [("MyVPS", "MyVPS"), ("a@b@MyVPS:22", "MyVPS"), ("a@[2001:db8::1]:22", "2001:db8::1")],
 )
-def test_host_keeps_its_spelling(address, host, monkeypatch):
-    monkeypatch.setattr(client, "_open_tunnel", lambda command: command)
-    assert client._over_ssh(f"ssh://{address}")[-2] == host
+def test_host_keeps_its_spelling(address, host):
+    assert ssh_options.parse_destination(f"ssh://{address}")[-1] == host
+
+
+def test_host_may_be_written_as_for_init():
+    arguments = cli.arguments_parser().parse_args(["-H", "root@MyVPS:2222", "status"])
+    assert contexts.choose_endpoint(arguments) == "ssh://root@MyVPS:2222"
+
+
+@pytest.mark.parametrize(
+    ("configuration", "expected"),
+    [
+        ("", ("5", "4", "25")),
+        ("BatchMode yes", ("5", "4", "25")),
+        ("ServerAliveInterval 60\nConnectTimeout 90", ("60", "3", "90")),
+    ],
+)
+@pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh")
+def test_timeouts_of_the_user_are_kept(tmp_path, configuration, expected):
+    def read(*options):
+        command = ["ssh", "-F", tmp_path / "config", "-G", *options, "server.test"]
+        return ssh_options.parse_settings(subprocess.check_output(command, text=True))
+
+    (tmp_path / "config").write_text(configuration)
+    settings = read(*ssh_options.list_options(read("-T")))
+    assert (
+        tuple(map(settings.get, ("serveraliveinterval", "serveralivecountmax", "connecttimeout"))) == expected
+    )
+
+
+def test_exec_that_loses_its_link_does_not_report_the_exit_code(tmp_path, monkeypatch, capsys):
+    """The command may have succeeded meanwhile, but its output is truncated."""
+    (tmp_path / "ssh").write_text(
+        "#!/bin/sh\nread -r request\nprintf 'HTTP/1.1 101 UPGRADED\\r\\n\\r\\n'\nsleep 0.2\nexit 255\n"
+    )
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setattr(tasks, "find_tasks", lambda *_: [{"ID": "task", "Status": {"State": "running"}}])
+    monkeypatch.setattr(tasks, "call", lambda *_: {"Id": "exec", "ExitCode": 0})
+    with pytest.raises(SystemExit) as exited:
+        cli.main(["-H", "root@manager.test", "exec", "-T", "db", "pg_dump"])
+    assert (exited.value.code, "output is incomplete" in capsys.readouterr().err) == (4, True)
+
+
+def test_context_that_goes_silent_is_lost(tmp_path, monkeypatch):
+    (tmp_path / "docker").write_text(
+        f"#!/bin/sh\nread -r request\nmkdir {tmp_path}/once 2>/dev/null &&\n"
+        "printf 'HTTP/1.1 200 OK\\r\\nContent-Length: 0\\r\\n\\r\\n'\nexec cat 3>&1 >/dev/null\n"
+    )
+    (tmp_path / "docker").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setattr(link, "HEARTBEAT_S", 0.2)
+    monkeypatch.setattr(link, "SILENCE_S", 0.1)
+    client.call("context://prod", "GET", "/_ping")
+    with pytest.raises(client.ConnectionLost, match="may have arrived"):
+        client.call("context://prod", "DELETE", "/services/web")
+
+
+def test_default_socket_is_that_of_the_agent():
+    assert AgentConfig().socket == client.AGENT_SOCKET

@@ -1,0 +1,248 @@
+"""One SSH login that carries all channels to a host, as sessions of an OpenSSH control master.
+
+The master is the first of these:
+
+1. The user's own, if it runs, or if the configuration asks for one that persists.
+2. A private one, which ends with swarmctl. It also replaces a user's master that has failed.
+3. None, if ``ssh`` is not OpenSSH. Each channel is then a login.
+
+A channel that exceeds sshd's MaxSessions also gets a login of its own.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections import deque
+from pathlib import Path
+
+from swarm_agent.cli.links import ssh_options
+from swarm_agent.cli.links.link import AgentLink, LinkChannel, LinkError, LinkLost, LinkRefused
+
+# "ufw limit ssh" refuses the sixth connection within 30 s, and counts a refused one twice.
+_LIMIT_WINDOW_S = 31.0
+_MAX_LOGINS = 4  # leaves one for the user
+FAILED_LOGIN_INTERVAL_S = 16.0
+_SESSION_TIMEOUT_S = 30.0
+_NO_SESSION = "Session open refused by peer"
+# Without the ProxyCommand, each session that loses its master would log in at once by itself.
+_SESSION_OPTIONS = ("-o", "ControlMaster=no", "-o", "PermitLocalCommand=no", "-o", "ProxyCommand=false")
+_POLL_S = 0.005
+_LOCAL_TIMEOUT_S = 60.0  # "Match exec" may run any program
+_SSH_FAILED = 255  # any other exit code is the remote command's
+_NOT_FOUND = 127
+_REFUSAL = re.compile(r"Permission denied \(|Too many authentication failures|Host key verification failed")
+_SHORT_FOLDER = re.compile(r"[\w/.-]{1,56}", re.ASCII)  # ssh expands other characters
+
+
+class SshLink(AgentLink):
+    """``destination``: the last arguments of ssh."""
+
+    def __init__(self, destination: list[str]) -> None:
+        super().__init__("ssh")
+        self._destination = destination
+        self._logging_in = threading.Lock()  # guards all that follows
+        self._settings: ssh_options.SshSettings | None = None
+        self._may_share = True  # whether the user's master may be used
+        self._is_monitored = False
+        self._master: subprocess.Popen[bytes] | None = None
+        self._numbers = itertools.count()
+        self._control_path = ""
+        self._is_unused = False  # whether the master has had no session yet
+        self._logins = deque[float](maxlen=_MAX_LOGINS)  # their times
+        self._next_login_at = 0.0
+        self._failure: LinkError | None = None  # of the last login
+
+    def check_stray_output(self, output: bytes) -> None:
+        raise LinkRefused(
+            f"the remote shell printed {output.decode(errors='replace').strip()!r} before the response. "
+            "Its startup files, such as ~/.bashrc, must print nothing in sessions without a terminal"
+        )
+
+    def check_exit(self, channel: LinkChannel) -> None:
+        self._processes.forget_ended()
+        code, errors = channel.process.returncode, _read_log(channel.log)
+        if code == _SSH_FAILED or (code or 0) < 0:
+            # The errors of a session would only name the ProxyCommand that has kept it from logging in.
+            failure = self._explain(errors if _REFUSAL.search(errors) else "")
+            if not self._settings:
+                self._record(failure)
+            raise failure
+        if code == _NOT_FOUND:
+            raise LinkRefused("the host has no docker command. Run the playbook swarm.cluster.site")
+        if errors and not channel.has_responded:
+            raise ConnectionError(errors.rstrip("."))
+
+    def _make_folder(self) -> str:
+        parent = tempfile.gettempdir()
+        parent = parent if _SHORT_FOLDER.fullmatch(parent) else "/tmp"  # noqa: S108 - gets a private folder
+        self._folder = tempfile.mkdtemp(prefix="swarmctl-", dir=parent)
+        return self._folder
+
+    def _name_file(self) -> str:
+        return f"{self._folder}/{next(self._numbers)}"
+
+    def _connect(self, remote_socket: str) -> LinkChannel:
+        """Check each session but a new master's first: sshd may refuse it, or the link may be dead."""
+        is_retry = False
+        while True:
+            channel = self._dial(remote_socket)
+            with self._logging_in:
+                is_first, self._is_unused = self._is_unused, False
+            if is_first or not self._settings:
+                return channel
+            try:
+                channel.ping(_SESSION_TIMEOUT_S)
+            except OSError as err:
+                channel.close()
+                if _NO_SESSION in _read_log(channel.log):
+                    return self._dial_separately(remote_socket, self._settings)
+                if is_retry or not isinstance(err, LinkError) or isinstance(err, LinkRefused):
+                    raise
+                is_retry = True
+            else:
+                return channel
+
+    def _dial(self, remote_socket: str) -> LinkChannel:
+        earlier = self._failure
+        with self._logging_in:
+            if self._failure is not None and self._failure is not earlier:
+                raise self._failure  # another thread has just tried
+            if self._settings is None:
+                self._settings = ssh_options.parse_settings(self._query("-G") or "")
+            options = ssh_options.list_options(self._settings)
+            if self._settings:
+                options += [*_SESSION_OPTIONS, "-S", self._find_master(self._settings)]
+                if self._may_share and not ssh_options.has_keep_alive(self._settings):
+                    self._start_monitor(remote_socket)
+            else:
+                self._wait_for_turn()
+        return self._start_session(options, remote_socket)
+
+    def _dial_separately(self, remote_socket: str, settings: ssh_options.SshSettings) -> LinkChannel:
+        with self._logging_in:
+            self._count_login()
+        return self._start_session([*ssh_options.list_options(settings), "-S", "none"], remote_socket)
+
+    def _start_session(self, options: list[str], remote_socket: str) -> LinkChannel:
+        remote = f"docker --host unix://{remote_socket} system dial-stdio"
+        command = ["ssh", *options, *self._destination, remote]
+        if not self._settings:
+            return self._start_channel(command, remote_socket, None)
+        # A master holds this file for as long as the session exists, so it must not be the user's pipe.
+        with open(self._name_file(), "wb") as log:
+            channel = self._start_channel(command, remote_socket, log)
+        channel.log = log.name
+        return channel
+
+    def _query(self, *words: str) -> str | None:
+        """Return the output of an ssh that makes no connection, or None if it fails."""
+        try:
+            done = subprocess.run(
+                ["ssh", *words, *self._destination],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.DEVNULL,
+                timeout=_LOCAL_TIMEOUT_S,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:
+            raise LinkError(f"ssh {' '.join(words)} did not finish within {_LOCAL_TIMEOUT_S:g} s") from None
+        return None if done.returncode else done.stdout.decode(errors="replace")
+
+    def _find_master(self, settings: ssh_options.SshSettings) -> str:
+        """Log in unless a master runs, and return its control socket."""
+        options = ssh_options.list_options(settings)
+        if self._may_share and "controlpath" in settings:
+            if self._query("-O", "check") is not None:
+                return settings["controlpath"]
+            if not self.has_worked and ssh_options.wants_persistent_login(settings):
+                self._log_in([*options, "-f"], "")
+                return settings["controlpath"]
+        self._may_share = False
+        if (
+            self._master is None
+            or self._master.poll() is not None
+            or not Path(self._control_path).is_socket()
+        ):
+            self._control_path = self._name_file()
+            options += ["-o", "ControlMaster=yes", "-o", "ControlPersist=no", "-S", self._control_path]
+            self._master = self._log_in(options, self._control_path)
+        return self._control_path
+
+    def _count_login(self) -> None:
+        """Wait until one more login stays within the firewall's limit."""
+        if len(self._logins) == _MAX_LOGINS:
+            self._closed.wait(max(0, self._logins[0] + _LIMIT_WINDOW_S - time.monotonic()))
+        self._logins.append(time.monotonic())
+
+    def _wait_for_turn(self) -> None:
+        remaining = self._next_login_at - time.monotonic()
+        if remaining > 0:
+            if self._failure is not None and (isinstance(self._failure, LinkRefused) or not self.has_worked):
+                raise self._failure
+            self._closed.wait(remaining)
+
+    def _log_in(self, options: list[str], control_path: str) -> subprocess.Popen[bytes]:
+        """Wait for the control socket or, without one, until ssh has moved to the background.
+
+        ssh has its own timeouts, and a person may take any time for a passphrase.
+        """
+        self._wait_for_turn()
+        self._count_login()
+        with open(self._name_file(), "ab") as log:
+            # Prompts and banners need the terminal. A pipe must not be held by a master that persists.
+            is_shown = os.isatty(2) or (bool(control_path) and not self.has_worked)
+            command = ["ssh", "-N", "-E", log.name, *options, *self._destination]
+            master = self._processes.start(command, subprocess.DEVNULL, None if is_shown else log)
+        while master.poll() is None and not Path(control_path).is_socket():
+            time.sleep(_POLL_S)
+        self._processes.forget_ended()
+        if master.returncode or (control_path and master.returncode is not None):
+            failure = self._explain(_read_log(log.name))
+            self._record(failure)
+            raise failure
+        self._failure, self._is_unused = None, True
+        if not self.has_worked and (warnings := _read_log(log.name)):
+            print(warnings, file=sys.stderr)
+        return master
+
+    def _record(self, failure: LinkError) -> None:
+        self._failure, self._next_login_at = failure, time.monotonic() + FAILED_LOGIN_INTERVAL_S
+
+    def _explain(self, errors: str) -> LinkError:
+        if _REFUSAL.search(errors):
+            advice = "" if "Host key" in errors else "\nCheck the user, and that the host accepts your key"
+            return LinkRefused(f"ssh could not log in: {errors}{advice}")
+        if self.has_worked:
+            return LinkLost(
+                errors.rpartition("\n")[2].rstrip(".") or "the host has closed it, or does not respond"
+            )
+        return LinkError(f"ssh failed. Check the address and the network{f': {errors}' if errors else ''}")
+
+    def _start_monitor(self, remote_socket: str) -> None:
+        """Send heartbeats through the user's master, to which no keep-alives can be added."""
+
+        def monitor() -> None:
+            if self._wait_for_silence(remote_socket, lambda: self._may_share):
+                with self._logging_in:
+                    if self._may_share:
+                        self._may_share = False
+                        self._cut()
+
+        if not self._is_monitored:
+            self._is_monitored = True
+            threading.Thread(target=monitor, daemon=True).start()
+
+
+def _read_log(path: str) -> str:
+    with contextlib.suppress(OSError):
+        return "\n".join(Path(path).read_bytes()[-4096:].decode(errors="replace").splitlines()).strip()
+    return ""

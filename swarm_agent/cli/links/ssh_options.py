@@ -1,0 +1,66 @@
+"""Decides what swarmctl adds to the user's SSH configuration, as ``ssh -G`` prints it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+KEEP_ALIVE = {"ServerAliveInterval": "5", "ServerAliveCountMax": "4"}  # ssh exits after 25 s of silence
+CONNECT_TIMEOUT_S = 25
+MAX_CONTROL_PATH = 86  # macOS allows 103 bytes, and ssh first binds a name that is 17 longer
+# Settings for interactive logins, which would break a channel. Older releases of ssh lack some of them.
+_NEUTRAL = {
+    "remotecommand": "none",
+    "sessiontype": "default",
+    "stdinnull": "no",
+    "forkafterauthentication": "no",
+    "clearallforwardings": "yes",
+}
+
+SshSettings = Mapping[str, str]
+
+
+def parse_destination(url: str) -> list[str]:
+    """Return the last arguments of ssh for ``ssh://[USER@]HOST[:PORT]``. Raises ValueError."""
+    try:
+        parts = urlsplit(url)
+        name, port = parts.hostname, parts.port
+    except ValueError as err:
+        raise ValueError(f"{url}: {err}") from err
+    if parts.password is not None:
+        raise ValueError("the address is not like ssh://USER@HOST: it cannot contain a password")
+    if not name or parts.path.strip("/"):
+        raise ValueError(f"{url} is not like ssh://USER@HOST or ssh://HOST:PORT")
+    if ":" not in name:  # urlsplit lowers the name, but the Host patterns of ssh are case-sensitive
+        name = parts.netloc.rpartition("@")[2].partition(":")[0]
+    user = ("-l", parts.username) if parts.username else ()
+    return [*user, *(("-p", str(port)) if port else ()), "--", name]
+
+
+def parse_settings(text: str) -> SshSettings:
+    """Return nothing for a program other than OpenSSH, which cannot be expected to share a login."""
+    settings = {key: value for key, _, value in (line.partition(" ") for line in text.splitlines())}
+    return settings if "controlmaster" in settings else {}
+
+
+def has_keep_alive(settings: SshSettings) -> bool:
+    """Debian's ssh sets five minutes in batch mode, which is not the user's choice."""
+    unset = ("0", "300") if settings.get("batchmode") == "yes" else ("0",)
+    return settings.get("serveraliveinterval", "0") not in unset
+
+
+def wants_persistent_login(settings: SshSettings) -> bool:
+    return (
+        settings.get("controlmaster") in ("auto", "autoask")
+        and settings.get("controlpersist", "no") != "no"
+        and 0 < len(settings.get("controlpath", "").encode()) <= MAX_CONTROL_PATH
+    )
+
+
+def list_options(settings: SshSettings) -> list[str]:
+    options = {key: value for key, value in _NEUTRAL.items() if key in settings}
+    if settings.get("connecttimeout", "none") == "none":
+        options["ConnectTimeout"] = str(CONNECT_TIMEOUT_S)
+    if not has_keep_alive(settings):
+        options |= KEEP_ALIVE
+    return ["-T", *(word for key, value in options.items() for word in ("-o", f"{key}={value}"))]

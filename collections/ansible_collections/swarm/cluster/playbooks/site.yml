@@ -246,3 +246,38 @@
       ansible.builtin.import_role:
         name: swarm.cluster.swarm_workloads
         rolespec_validate: false  # it would evaluate variables of the user's own
+
+# It reads only what earlier tasks have found, so it contacts no host.
+- name: Summarize the run
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+  gather_facts: false
+  tasks:
+    - name: Show the swarm and the next step
+      ansible.builtin.debug:
+        msg: "{{ [cluster_size | trim, cluster_next | trim] | select | list }}"
+      vars:
+        cluster_size: >-
+          {% set nodes = cluster_found.nodes | default([]) | rejectattr('ID', 'in', cluster_replaced.former | default([])) | list %}
+          {% set managers = nodes | selectattr('Spec.Role', 'equalto', 'manager') | list | length %}
+          {% set workers = nodes | length - managers %}
+          {% set down = nodes | rejectattr('Status.State', 'equalto', 'ready') | map(attribute='Description.Hostname') | list %}
+          {% if nodes %}
+          The swarm has {{ managers }} manager{{ '' if managers == 1 else 's' }} and {{ workers }} worker{{ '' if workers == 1 else 's' }}.
+          {{ 'Not ready: ' ~ down | join(', ') ~ '.' if down else 'All nodes are ready.' }}
+          {% endif %}
+        cluster_next: >-
+          {% set failed = ansible_play_hosts_all | reject('in', ansible_play_hosts) | list %}
+          {% set manager = hostvars[swarm_manager_seed | default('', true) or q('swarm.cluster.swarm_hosts', 'managers') | first] %}
+          {% if failed %}
+          The run did not finish on {{ failed | join(', ') }}. Next: correct the errors above, and run this playbook again.
+          {% elif ansible_check_mode %}
+          Nothing was changed. Next: run this playbook without --check.
+          {% elif ((inventory_dir | default('.', true)) ~ '/swarmctl.toml') is exists %}
+          Next: swarmctl stack deploy, or swarmctl doctor to check the swarm.
+          {% else %}
+          Next, in a Compose project: swarmctl use {{ manager.ansible_user ~ '@' if manager.ansible_user is defined else ''
+          }}{{ manager.ansible_host | default(manager.inventory_hostname)
+          }}{{ ':' ~ manager.ansible_port if manager.ansible_port is defined else '' }} && swarmctl stack deploy
+          {% endif %}
+      run_once: true
+      when: cluster_playbook | default('site') == 'site'

@@ -260,6 +260,8 @@ ROUTES = add_dry_runs(
           "List stacks", [answers.StackListedView]),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks/{id}", stacks.inspect,
           "Inspect a stack's progress, deployments and drift", answers.StackView, query=("change", "log")),
+    route(MANAGER, VIEWER, "GET /swarm-agent/stacks/{id}/logs", logs.of_stack,
+          "Get the logs of all services of a stack", STREAM, query=LOGS),
     route(MANAGER, DEPLOYER, "GET /swarm-agent/stacks/{id}/compose", stacks.export,
           "Export a stack as a Compose file", "application/yaml"),
     route(LEADER, DEPLOYER, "POST /swarm-agent/stacks/{id}/plan", stacks.parse_plan,

@@ -10,12 +10,14 @@ import sys
 from typing import Any
 
 from swarm_agent.cli.client import AGENT_SOCKET, SSH, Failed, add_command, call, close_links
-from swarm_agent.cli.contexts import choose_endpoint
-from swarm_agent.cli.help import DEPRECATED, CommandParser, build_completion
+from swarm_agent.cli.help import DEPRECATED, ENDPOINT_OPTIONS, CommandParser, build_completion
+from swarm_agent.cli.projects.short_names import complete_services, complete_stack
+from swarm_agent.cli.projects.swarm_choice import choose_swarm
 
 # The modules whose ``register`` adds commands, in the order of the reference.
 _MODULES = (
     "inventory",
+    "projects.commands",
     "versions",
     "services",
     "one_off",
@@ -42,7 +44,6 @@ _MODULES = (
 )
 # Importing all modules takes longer than several round trips, so the daily commands import only their own.
 _DAILY_MODULES = {"stack": "stacks", "logs": "tasks", "exec": "tasks", "run": "one_off"}
-_ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 
 
 def status(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
@@ -129,7 +130,7 @@ def _add_all(parser: argparse.ArgumentParser, commands: Any) -> None:
 
 def _find_command_name(words: list[str]) -> str:
     """Return the first word after the options that choose the agent."""
-    while words and words[0].partition("=")[0] in _ENDPOINT_OPTIONS:
+    while words and words[0].partition("=")[0] in ENDPOINT_OPTIONS:
         words = words[1 if "=" in words[0] else 2 :]
     return words[0] if words else ""
 
@@ -140,7 +141,10 @@ def main(argv: list[str] | None = None) -> None:
     if new := DEPRECATED.get(arguments.command):
         print(f"warning: swarmctl {arguments.command} is deprecated; use swarmctl {new}", file=sys.stderr)
     try:
-        arguments.run(choose_endpoint(arguments), arguments)
+        complete_stack(arguments)
+        path = choose_swarm(arguments)
+        complete_services(path, arguments)
+        arguments.run(path, arguments)
     except Failed as err:
         print(f"swarmctl: {err}", file=sys.stderr)
         sys.exit(err.code)

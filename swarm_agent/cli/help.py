@@ -5,22 +5,26 @@ from __future__ import annotations
 import argparse
 import difflib
 import shutil
+import sys
 import textwrap
 from collections.abc import Iterator
 from typing import Any
 
 GROUPS = {
-    "Deploy": "init stack plan revisions rollback pause run rebalance migrate",
+    "Deploy": "init use stack plan revisions rollback pause run rebalance migrate",
     "Data": "volume secret config image registry backup fetch-backup restore",
     "HTTPS": "route certificate",
     "Monitor": "status versions top stats logs dashboard notify plot audit",
     "Troubleshoot": "doctor why retry history drain exec whatif net log-level",
     "Settings": "identity policy completion",
 }
+ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 DEPRECATED = {"story": "history"}
 EXAMPLES = {
     "": ("stack deploy -c compose.yaml shop", "why shop_web", "--context production doctor"),
-    "init": ("--letsencrypt root@server.example.com", "admin@192.0.2.11:2222"),
+    "init": ("--letsencrypt root@server.example.com", "admin@192.0.2.11:2222", "--workers 1 root@a root@b"),
+    "use": ("root@manager-1 root@manager-2", "--inventory ../hosts.ini --stack shop"),
+    "stack logs": ("-f", "--since 10m shop"),
     "stack plan": ("shop", "-c base.yaml -c production.yaml shop"),
     "stack deploy": ("shop", "--env-file production.env --prune shop"),
     "stack export": ("shop > compose.yaml",),
@@ -70,6 +74,8 @@ class CommandParser(argparse.ArgumentParser):
 
         argparse would drop a second ``--``, and refuse options between the positional arguments.
         """
+        if " " not in self.prog:
+            args = _move_endpoint_options(list(sys.argv[1:] if args is None else args))
         if self.get_default("has_separator") is None or "--" not in args[1:]:
             return super().parse_known_args(args, namespace)
         at = args.index("--", 1)
@@ -103,6 +109,23 @@ class CommandParser(argparse.ArgumentParser):
             for name in names.split():
                 lines += textwrap.wrap(f"  {name:12} {summaries[name]}", width, subsequent_indent=" " * 15)
         return "\n".join([*lines, "", f"Run '{self.prog} COMMAND --help' for details.", ""])
+
+
+def _move_endpoint_options(words: list[str]) -> list[str]:
+    """Put the options that choose the agent before the command, where the parser expects them.
+
+    After the service of ``exec`` and ``run``, they may belong to the user's program, as in ``curl -H``.
+    """
+    moved: list[str] = []
+    rest: list[str] = []
+    while words and words[0] != "--" and not (rest[:1] in (["exec"], ["run"]) and len(rest) > 1):
+        is_option = words[0].partition("=")[0] in ENDPOINT_OPTIONS
+        count = 2 if is_option and "=" not in words[0] else 1
+        if count > len(words):
+            return words  # the parser reports the missing value
+        (moved if is_option else rest).extend(words[:count])
+        words = words[count:]
+    return [*moved, *rest, *words]
 
 
 def list_examples(parser: argparse.ArgumentParser) -> list[str]:

@@ -1,16 +1,20 @@
-"""``swarmctl init``: writes the Ansible inventory of a new swarm. It contacts no host."""
+"""``swarmctl init``: writes a new swarm's Ansible inventory, and the project file. It contacts no host."""
 
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import shlex
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from swarm_agent.cli.client import SSH, Failed, add_command
 from swarm_agent.cli.links.ssh_options import KEEP_ALIVE
+from swarm_agent.cli.projects.commands import add_stack_option, choose_stack, describe_project
+from swarm_agent.cli.projects.project_file import ProjectFile, write_project
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 _KEEP_ALIVE = " ".join(f"-o {key}={value}" for key, value in KEEP_ALIVE.items())
@@ -18,6 +22,10 @@ _TERMS = "https://letsencrypt.org/repository/"
 # Other characters have a meaning in an INI inventory, in Jinja or to ssh.
 _NAME = r"\w[\w.-]{0,252}"
 _LOGIN = re.compile(rf"(?:{SSH})?({_NAME})@({_NAME})(?::(\d{{1,5}}))?/?", re.ASCII)
+_TWO_MANAGERS = """\
+A swarm needs a majority of its managers, and the majority of two is both. If either server fails, running
+containers keep running, but crashed ones are not replaced, and nothing can be deployed. With one manager and
+one worker, that happens only if the manager fails. Three managers survive the loss of any one."""
 
 
 class SshLogin(NamedTuple):
@@ -49,17 +57,25 @@ def parse_logins(words: Sequence[str]) -> list[SshLogin]:
     return list(logins.values())
 
 
-def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool) -> str:
-    lines = ["[managers]"]
-    for user, host, port in logins:
-        words = [host, f"ansible_user={user}", "ansible_pipelining=true"]
-        words += ["ansible_become=true"] if user != "root" else []
-        words += [f"ansible_port={port}"] if port else []
-        lines.append(" ".join([*words, f"ansible_ssh_extra_args='{_KEEP_ALIVE}'"]))
-    lines += [
+def _format_host(login: SshLogin) -> str:
+    user, host, port = login
+    words = [host, f"ansible_user={user}", "ansible_pipelining=true"]
+    words += ["ansible_become=true"] if user != "root" else []
+    words += [f"ansible_port={port}"] if port else []
+    return " ".join([*words, f"ansible_ssh_extra_args='{_KEEP_ALIVE}'"])
+
+
+def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool, workers: int = 0) -> str:
+    """``workers``: how many of the last servers are workers."""
+    hosts, managers = list(map(_format_host, logins)), len(logins) - workers
+    lines = [
+        "[managers]",
+        *hosts[:managers],
         "[workers]",
+        *hosts[managers:],
         "[swarm_proxies:children]",
         "managers",
+        *(["workers"] if workers else []),
         "[all:vars]",
         "ansible_python_interpreter=auto_silent",
         "swarm_agent_open_ports=true",
@@ -70,13 +86,52 @@ def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
+def _count_workers(logins: Sequence[SshLogin], given: int | None) -> int:
+    """Explain why two managers are a poor choice. Only a person at a terminal is asked."""
+    if given is not None:
+        if not 0 <= given < len(logins):
+            raise Failed(
+                f"--workers must be between 0 and {len(logins) - 1}, because a swarm needs a manager"
+            )
+        return given
+    if len(logins) != 2:
+        return 0
+    print(_TWO_MANAGERS, file=sys.stderr)
+    if sys.stdin and sys.stdin.isatty() and sys.stdout.isatty() and sys.stderr.isatty():
+        return int(_confirm(f"Make {logins[1].host} a worker? [Y/n] "))
+    print("Both servers become managers. To make the second a worker, use --workers 1.", file=sys.stderr)
+    return 0
+
+
+def _confirm(question: str) -> bool:
+    try:
+        while (reply := input(question).strip().lower()) not in ("", "y", "yes", "n", "no"):
+            print("Enter y or n.")
+    except EOFError:
+        return False
+    return not reply.startswith("n")
+
+
+def _remember(project: ProjectFile) -> bool:
+    """Return whether the project file was written. The inventory is useful without it."""
+    try:
+        write_project(project)
+    except Failed as err:
+        print(f"warning: {err}", file=sys.stderr)
+        return False
+    print(describe_project(project))
+    return True
+
+
 def write_inventory(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
     logins, target = parse_logins(arguments.servers), Path(arguments.output)
     if target.suffix in (".yml", ".yaml", ".json", ".toml"):
         raise Failed(f"the inventory has the INI format: name it {target.with_suffix('.ini')}")
+    project = ProjectFile(choose_stack(arguments.stack), inventory=os.path.relpath(target))
+    workers = 0 if target.exists() else _count_workers(logins, arguments.workers)
     try:
         with target.open("x") as file:
-            file.write(format_inventory(logins, lets_encrypt=arguments.letsencrypt))
+            file.write(format_inventory(logins, lets_encrypt=arguments.letsencrypt, workers=workers))
     except FileExistsError:
         raise Failed(f"{target} exists and was not changed: edit it, or use --output") from None
     except OSError as err:
@@ -86,12 +141,12 @@ def write_inventory(path: str, arguments: argparse.Namespace) -> None:  # noqa: 
         print(f"It agrees to the terms of Let's Encrypt: {_TERMS}")
     else:
         print("Without --letsencrypt, certificates come from a private CA, which browsers do not trust.")
-    first = logins[0]
+    first, is_remembered = logins[0], _remember(project)
     print("\nInstall the swarm, and deploy the Compose project of the current directory:")
     print(f"  ansible-playbook swarm.cluster.site -i {shlex.quote(str(target))}")
     if first.user != "root":
         print(f"  ssh -t {first.url} sudo usermod -aG docker {first.user}")
-    print(f"  swarmctl -H {first.url} stack deploy NAME")
+    print("  swarmctl stack deploy" if is_remembered else f"  swarmctl -H {first.url} stack deploy NAME")
     if any(login.user != "root" for login in logins):
         print("If sudo needs a password, add --ask-become-pass to the first command.")
 
@@ -102,8 +157,16 @@ def register(commands: Any) -> None:
         "servers",
         metavar="USER@HOST[:PORT]",
         nargs="+",
-        help="the SSH login of root or a user with sudo; each server becomes a manager and serves HTTPS",
+        help="the SSH login of root or a user with sudo; each server serves HTTPS",
     )
+    command.add_argument(
+        "--workers",
+        type=int,
+        metavar="NUMBER",
+        help="make the last NUMBER servers workers instead of managers "
+        "(default: 0; with two servers, a terminal asks)",
+    )
+    add_stack_option(command)
     command.add_argument(
         "--letsencrypt",
         action="store_true",

@@ -208,7 +208,7 @@ def describe_delay(waiting: list[Json]) -> str:
     return f"swarmctl why {first} says more{also}"
 
 
-def _summarize(service: Json) -> tuple[str, int, int]:
+def summarize(service: Json) -> tuple[str, int, int]:
     """The state, and how many of how many tasks run; for a job, how many have completed."""
     state, job = service["State"], service.get("Job")
     if not job:
@@ -221,7 +221,7 @@ def _summarize(service: Json) -> tuple[str, int, int]:
 
 
 def step_of(service: Json) -> str:
-    state, done, total = _summarize(service)
+    state, done, total = summarize(service)
     message = service["Message"] or service.get("WaitsFor")
     return f"{service['Name']}  {state}  {done}/{total}{_count_old(service)}" + (
         f": {message}" if message else ""
@@ -244,7 +244,7 @@ def rows_of(services: list[Json], elapsed: float) -> list[ProgressRow]:
     room = max(1, (MOST_ROWS - len(rows) - len(shown)) // max(1, len(waiting)))
     for service in shown:
         state = service["State"]
-        word, done, total = _summarize(service)
+        word, done, total = summarize(service)
         text, bar = f"{service['Name']:{width}}  {word} {done}/{total}{_count_old(service)}", (done, total)
         rows.append(ProgressRow(text, _COLOURS.get(state, ""), bar, _pace(service, elapsed)))
         if state != "converged":

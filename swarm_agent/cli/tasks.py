@@ -269,7 +269,7 @@ def _terminal(path: str, command: str) -> Iterator[None]:
 
 # --- logs ------------------------------------------------------------------------------------------------------------------
 def logs(path: str, arguments: argparse.Namespace) -> None:
-    """Show what the tasks of a service, or one task, have written. Each line begins with its task and node."""
+    """Show what the tasks of a stack or a service, or one task, have written. Each line begins with its task and node."""
     options = {"stdout": 1, "stderr": 1, "details": 1, "tail": arguments.tail}
     options |= {name: 1 for name in ("follow", "timestamps") if getattr(arguments, name)}
     options |= {
@@ -278,7 +278,9 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
         if getattr(arguments, name)
     }
     origins = _Origins(path)
-    subject = origins.find_subject(arguments.task)
+    subject = (
+        origins.find_stack(arguments.stack) if "stack" in arguments else origins.find_subject(arguments.task)
+    )
     resumes = arguments.follow and is_remote(path)
     is_stamped = arguments.timestamps or resumes
     options |= {"timestamps": 1} if is_stamped else {}
@@ -377,6 +379,13 @@ class _Origins:
             self._list("nodes", "")
         return f"services/{service['ID']}"
 
+    def find_stack(self, name: str) -> str:
+        """Return the path of a stack, and fetch the names that its log needs."""
+        query = f"?{urlencode({'filters': json.dumps({'label': [f'com.docker.stack.namespace={name}']})})}"
+        if self._list("services", query) and self._list("tasks", query):
+            self._list("nodes", "")
+        return f"swarm-agent/stacks/{quote(name, safe='')}"
+
     def _list(self, collection: str, query: str) -> bool:
         found = []
         with contextlib.suppress(Failed):
@@ -474,6 +483,10 @@ def register(commands: Any) -> None:
         metavar="TASK",
         help='"web" for all tasks of the service web, "web.2" for its second, or a task\'s id',
     )
+    add_log_options(command)
+
+
+def add_log_options(command: argparse.ArgumentParser) -> None:
     command.add_argument("-f", "--follow", action="store_true", help="follow log output")
     command.add_argument(
         "-n", "--tail", default="all", metavar="LINES", help="number of lines from the end of each log"

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from swarm_agent.agent.tasks.container import container_name
+from swarm_agent.control.deployments.history import list_services
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.manager.log_broker import Fetched, LogBroker, Take
 from swarm_agent.objects import features
@@ -16,6 +17,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.http_routes import is_proxy
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import ContainerStatus, Node, Service, Task, TaskStatus
 from swarm_agent.reverse_proxy.access_log.records import UNROUTED
 from swarm_agent.rpc.messages import LogPiece, TaskLog
@@ -43,6 +45,7 @@ class LogQuery(NamedTuple):
     until: int = 0  # end then, nanoseconds; 0: no end
     engine: dict[str, str] = {}
     access_log: bool = False  # read the proxy hosts instead of the tasks
+    stack: str = ""  # read all services of this stack instead
 
 
 class LogLine(NamedTuple):
@@ -210,13 +213,26 @@ class LogReading:
         if query.task_id:
             task = self._store.tasks.get(query.task_id)
             return [] if task is None else [task]
-        return list(self._store.tasks.by("service", query.service_id))
+        ids = (
+            [one.id for one in list_services(self._store, query.stack)] if query.stack else [query.service_id]
+        )
+        return [task for id_ in ids for task in self._store.tasks.by("service", id_)]
+
+    def _covers(self, task: Task) -> bool:
+        if not self._query.stack:
+            return task.service_id == self._query.service_id
+        service = self._store.services.get(task.service_id)
+        if service is None:
+            return task.id in self._seen
+        return service.spec.labels.get(STACK_LABEL) == self._query.stack and service.one_off is None
 
     def _may_grow(self) -> bool:
         """Whether there may be further logs."""
         query = self._query
         if query.task_id:
             return query.task_id not in self._seen and self._store.tasks.get(query.task_id) is not None
+        if query.stack:
+            return bool(list_services(self._store, query.stack))
         return self._store.services.get(query.service_id) is not None
 
     def _exists(self, id_: str) -> bool:
@@ -226,7 +242,7 @@ class LogReading:
         query = self._query
         for change in changes if query.follow else ():
             row = change.row
-            if isinstance(row, Task) and row.service_id == query.service_id:
+            if isinstance(row, Task) and self._covers(row):
                 if change.new is None:
                     self._seen.discard(row.id)
                     self._coming.pop(row.id, None)
@@ -234,7 +250,11 @@ class LogReading:
                 elif _has_log(row) and row.id not in self._seen and query.task_id in ("", row.id):
                     self._coming[row.id] = row
                     self._look()
-            elif isinstance(row, Service) and row.id == query.service_id and change.new is None:
+            elif (
+                isinstance(row, Service)
+                and (query.stack or row.id == query.service_id)
+                and change.new is None
+            ):
                 self._look()
 
     def _begin(self, tasks: Iterable[Task], engine_query: dict[str, str]) -> None:

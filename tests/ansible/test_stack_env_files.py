@@ -76,3 +76,9 @@ def test_client_gets_only_the_variables_of_build_secrets(tmp_path):
         assert response["BuildVariables"] == {"KEY": "a"}
 
     play(tmp_path, scenario)
+
+
+def test_result_has_the_urls(deploy):
+    labels = "{swarm-agent.http.hosts: shop.example.com, swarm-agent.http.port: '80'}"
+    result, _ = deploy(f"services: {{web: {{image: web, deploy: {{labels: {labels}}}}}, db: {{image: db}}}}")
+    assert result["urls"] == {"shop_web": ["https://shop.example.com"]}

@@ -6,7 +6,9 @@ import http.client
 import os
 import re
 import signal
+import socket
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -329,3 +331,25 @@ def test_error_names_its_cause_after_one_login(laptop, file, content, cause):
     (laptop.folder / file).write_text(content)
     code, _, errors = laptop.run("logs", "web")
     assert (code, cause in errors, laptop.link.logins) == (2, True, 1), errors
+
+
+def test_project_is_used_while_its_first_manager_is_down(laptop, manager, tmp_path):
+    def run(*words):
+        command = [sys.executable, "-m", "swarm_agent.cli", *words]
+        done = subprocess.run(
+            command, env=environment, cwd=tmp_path, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == 0, done.stderr
+        return done.stdout, done.stderr
+
+    environment = laptop.environment | dict.fromkeys(("XDG_CACHE_HOME", "DOCKER_CONFIG"), str(tmp_path))
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        run("use", "--stack=shop", f"root@127.0.0.1:{closed.getsockname()[1]}", f"root@{HOST}")
+        output, errors = run("stack", "deploy", "--detach", "--resolve-image=never")
+    assert "service shop_app created" in output
+    assert re.match(
+        rf"warning: .*Connection refused\nswarm: ssh://root@{HOST} \(from swarmctl.toml\)\n", errors
+    )
+    output, errors = run("stack", "ps")
+    assert ("shop_app" in output, errors, laptop.link.logins) == (True, "", 2)

@@ -11,6 +11,7 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.docker.events import parse_time
 from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.deployments.history import list_services
 from swarm_agent.http.server import HttpError, Request, Streamed
 from swarm_agent.manager.log_reading import LogLine, LogQuery, is_terminal
 from swarm_agent.objects.errors import NoLeader
@@ -35,6 +36,14 @@ async def of_task(backend: Reader, request: Request, wanted: str) -> Streamed:
     task = resolve(backend.store, Task, wanted)
     query = LogQuery(task.service_id, task.id)
     return await _stream(backend, request, options, query, terminal=is_terminal(backend.store, task))
+
+
+async def of_stack(backend: Reader, request: Request, wanted: str) -> Streamed:
+    """One stream for all services, because sshd allows only ten for each login. It always has frames."""
+    options = _options(request)
+    if not list_services(backend.store, wanted):
+        raise HttpError(404, f"stack {wanted} not found")
+    return await _stream(backend, request, options, LogQuery("", stack=wanted), terminal=False)
 
 
 def parse_tail(request: Request) -> str:

@@ -147,8 +147,9 @@ class ScopedBackend:
         """End when an admin moves the service to another stack."""
         async with aclosing(self.unscoped.logs(query)) as batches:
             async for batch in batches:
-                service = self.unscoped.store.services.get(query.service_id)
-                if service is not None and not self._scope.owns(service.spec.labels):
+                ids = {line.task.service_id for line in batch} if query.stack else {query.service_id}
+                services = filter(None, map(self.unscoped.store.services.get, ids))
+                if not all(self._scope.owns(service.spec.labels) for service in services):
                     return
                 yield batch
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 from collections.abc import Mapping
 from typing import Any
 
 from swarm_agent.cli.client import Failed
+from swarm_agent.cli.images.build_output import fold_builds
 from swarm_agent.cli.images.transport import find_engine, open_store
 from swarm_agent.images.builds.errors import ImageRequestFailed
 from swarm_agent.images.builds.project import ProjectBuilder, check_permitted
@@ -44,7 +46,9 @@ def build_images(
                 check_permitted(store, project, prune=arguments.prune)
             except ImageRequestFailed as err:
                 raise Failed(str(err)) from err  # keeps one line for each violation
-            builder = ProjectBuilder(
-                store, find_engine(path, arguments.engine, progress), progress, variables, _STDERR
-            )
-            builder.run(project, dry_run=arguments.verb != "deploy")
+            engine = find_engine(path, arguments.engine, progress)
+            is_folded = progress.redraws and not arguments.verbose
+            with fold_builds() if is_folded else contextlib.nullcontext() as display:
+                output = display.log if display else _STDERR
+                builder = ProjectBuilder(store, engine, display or progress, variables, output)
+                builder.run(project, dry_run=arguments.verb != "deploy")

@@ -43,7 +43,7 @@ class TerminalProgress:
     """Writes to standard error: one line that is redrawn on a terminal, and otherwise a line now and then."""
 
     def __init__(self) -> None:
-        self._redraws = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+        self.redraws = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
         self._shown_at = time.monotonic()
 
     def note(self, text: str) -> None:
@@ -55,13 +55,13 @@ class TerminalProgress:
         text = f"{name}: {format_size(done)} of {format_size(total)}"
         if done == total:
             text += ", storing"
-        if self._redraws:
+        if self.redraws:
             print(f"\r\x1b[K{plain(text)}", end="", file=sys.stderr, flush=True)
         elif time.monotonic() - self._shown_at >= _LINE_INTERVAL_S:
             self.note(text)
 
     def clear(self) -> None:
-        if self._redraws:
+        if self.redraws:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)
 
 

@@ -12,6 +12,9 @@ from swarm_agent.cli.stacks import backups
 from swarm_agent.cli.stacks.deployment import deploy, plan, remove, rollback
 from swarm_agent.cli.stacks.drift import diff, export
 from swarm_agent.cli.stacks.history import list_deployments
+from swarm_agent.cli.stacks.paths import add_stack_argument
+from swarm_agent.cli.stacks.status import list_services, list_stacks
+from swarm_agent.cli.tasks import add_log_options, logs
 from swarm_agent.cli.watching import TIMEOUT_S
 
 
@@ -24,6 +27,14 @@ def register(commands: Any) -> None:
     ):
         _files(add_command(verbs, name, text, run), waits=run is deploy)
     _add_rollback(add_command(verbs, "rollback", "return a stack to an earlier deployment", rollback))
+    command = add_command(verbs, "ls", "list the stacks", list_stacks)
+    command.add_argument("--json", action="store_true", help="print JSON")
+    command = add_command(verbs, "ps", "list a stack's services with their state and URLs", list_services)
+    add_stack_argument(command)
+    command.add_argument("--json", action="store_true", help="print JSON")
+    command = add_command(verbs, "logs", "show the logs of all services of a stack", logs)
+    add_stack_argument(command)
+    add_log_options(command)
     for name, text, run in (
         ("diff", "show drift since the last deployment", diff),
         ("history", "list the latest deployments and what each changed", list_deployments),
@@ -31,7 +42,10 @@ def register(commands: Any) -> None:
         ("rm", "remove a stack with its services, networks, secrets and configs; volumes stay", remove),
     ):
         command = add_command(verbs, name, text, run)
-        command.add_argument("stack", metavar="STACK", help="name of the stack")
+        if run is remove:
+            command.add_argument("stack", metavar="STACK", help="name of the stack")
+        else:
+            add_stack_argument(command)
         if run is diff:
             add_show_values(command)
     backups.register(verbs)
@@ -42,7 +56,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "stack",
         metavar="STACK",
         nargs="?",
-        help="name of the stack (default: name: in the files, or COMPOSE_PROJECT_NAME)",
+        help="name of the stack (default: name: in the files, COMPOSE_PROJECT_NAME, or swarmctl.toml)",
     )
     command.add_argument(
         "-c",
@@ -84,6 +98,12 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "--with-registry-auth", action="store_true", help="send registry credentials to the nodes"
     )
     add_build_options(command)
+    command.add_argument(
+        "-v",
+        "--verbose",
+        action="store_true",
+        help="on a terminal, show all output of builds, and whole digests",
+    )
     add_show_values(command)
     if waits:
         command.add_argument(
@@ -97,7 +117,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
 
 
 def _add_rollback(command: argparse.ArgumentParser) -> None:
-    command.add_argument("stack", metavar="STACK", help="name of the stack")
+    add_stack_argument(command)
     command.add_argument(
         "--to",
         type=_parse_number,

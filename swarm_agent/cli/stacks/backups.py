@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
-from swarm_agent.cli.stacks.paths import to_stack_path
+from swarm_agent.cli.stacks.paths import add_stack_argument, to_stack_path
 from swarm_agent.cli.volumes import backups, operations, restarts
 from swarm_agent.objects.json_types import Json
 
@@ -135,7 +135,7 @@ def register(verbs: Any) -> None:
         ("restore", "restore all data of a stack from its latest backups; the present data is kept", restore),
     ):
         command = add_command(verbs, name, text, run)
-        command.add_argument("stack", metavar="STACK", help="name of the stack")
+        add_stack_argument(command)
         command.add_argument("--dry-run", action="store_true", help="check the request, and change nothing")
         command.add_argument(
             "--partial", action="store_true", help="succeed although some data has no backup"

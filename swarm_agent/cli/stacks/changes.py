@@ -7,13 +7,14 @@ from collections.abc import Container
 
 from swarm_agent.cli.services import print_fields
 from swarm_agent.cli.terminal import plain
+from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
 
 
 def print_changes(
-    answer: Json, *, would: bool, show_values: bool = False, known: Container[str] = ()
+    answer: Json, *, would: bool, show_values: bool = False, known: Container[str] = (), brief: bool = False
 ) -> None:
-    """``known``: warnings that were printed when the files were read."""
+    """``known``: warnings that were printed when the files were read. ``brief``: shorten images."""
     for warning in answer["Warnings"]:
         if warning not in known:
             print(f"warning: {warning}", file=sys.stderr)
@@ -23,7 +24,9 @@ def print_changes(
     for change in answer["Changes"]:
         said = f"would be {done[change['Action']]}" if would else done[change["Action"]]
         tasks = ", ".join(f"{n} {action}" for action, n in sorted((change.get("Tasks") or {}).items()))
-        print(f"{change['Kind']} {change['Name']} {said}{': ' if tasks else ''}{tasks}")
+        change, build = _shorten_images(change) if brief else (change, "")  # noqa: PLW2901
+        details = ", ".join(filter(None, (tasks, build)))
+        print(f"{change['Kind']} {change['Name']} {said}{': ' if details else ''}{details}")
         print_fields(change, show_values=show_values)
         if change.get("Discards"):
             print(f"  discards the data in {', '.join(change['Discards'])}, which has no named volume")
@@ -36,6 +39,23 @@ def print_changes(
                     if (line := f"    {reason['Code']}: {reason['Text']}") not in printed:
                         printed.add(line)
                         print(line)
+
+
+def _shorten_images(change: Json) -> tuple[Json, str]:
+    """Return the change with short digests. A new digest for the same tag is returned as a phrase instead."""
+    fields, build = [], ""
+    for field in change.get("Changes") or ():
+        before, after = field["Before"], field["After"]
+        if not (field["Path"].endswith(".Image") and isinstance(before, str) and isinstance(after, str)):
+            fields.append(field)
+            continue
+        before, after = shorten_digest(before), shorten_digest(after)
+        (old_tag, _, old), (new_tag, _, new) = before.partition("@sha256:"), after.partition("@sha256:")
+        if old and new and old_tag == new_tag:
+            build = f"image {old} -> {new}"
+        else:
+            fields.append({**field, "Before": before, "After": after})
+    return {**change, "Changes": fields}, build
 
 
 def print_backups(answer: Json) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+import time
 
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.progress import (
@@ -17,7 +18,28 @@ from swarm_agent.cli.services import hide_in_change
 from swarm_agent.cli.stacks.changes import print_backups, print_changes
 from swarm_agent.cli.stacks.files import STACK_PATIENCE_S, load_project
 from swarm_agent.cli.stacks.paths import to_stack_path
+from swarm_agent.cli.terminal import is_terminal, plain
 from swarm_agent.objects.json_types import Json
+
+
+class _StackReader:
+    """Inspects a stack, and keeps the URLs of the last response, so that the summary needs no request."""
+
+    def __init__(self, path: str, name: str) -> None:
+        self._path, self._target = path, to_stack_path(name)
+        self._urls: dict[str, list[str]] = {}
+
+    def read(self, query: str = "") -> Json:
+        stack: Json = call(self._path, "GET", self._target + query)
+        self._urls = stack.get("URLs", {})
+        return stack
+
+    def print_summary(self, began: float) -> None:
+        """Print to standard error, because scripts read the last line of the standard output."""
+        sys.stdout.flush()
+        for service, urls in self._urls.items():
+            print(plain(f"{service}: {' '.join(urls)}"), file=sys.stderr)
+        print(f"finished in {time.monotonic() - began:.1f} s", file=sys.stderr)
 
 
 def plan(path: str, arguments: argparse.Namespace) -> None:
@@ -31,12 +53,16 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
             answer["Changes"] = [hide_in_change(change) for change in answer["Changes"]]
         print(json.dumps(answer, indent=2))
         return
-    print_changes(answer, would=True, show_values=arguments.show_values, known=project["Warnings"])
+    brief = is_terminal() and not arguments.verbose
+    print_changes(
+        answer, would=True, show_values=arguments.show_values, known=project["Warnings"], brief=brief
+    )
     print_backups(answer)
 
 
 def deploy(path: str, arguments: argparse.Namespace) -> None:
     """Create or change a stack at once, and wait for the result."""
+    began = time.monotonic()
     project = load_project(path, arguments)
     name = project["Name"]
     body = {**_body(project, arguments), "RollbackOnFailure": arguments.rollback_on_failure}
@@ -44,23 +70,24 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     if arguments.rollback_on_failure and call(path, "GET", "/info")["Swarm"].get("FeatureLevel", 1) < 8:
         raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
     answer = call(path, "POST", to_stack_path(name, "deploy"), body, STACK_PATIENCE_S)
-    print_changes(answer, would=False, show_values=arguments.show_values, known=project["Warnings"])
+    brief = is_terminal() and not arguments.verbose
+    print_changes(
+        answer, would=False, show_values=arguments.show_values, known=project["Warnings"], brief=brief
+    )
+    if arguments.detach:
+        return
+    reader = _StackReader(path, name)
     is_watched = arguments.rollback_on_failure and answer["Deployment"]
     done = f"stack {name} is as declared"
-    if arguments.detach or _wait(path, name, answer, "" if is_watched else done, arguments.timeout):
-        return
-    if is_watched:
-        wait_for_deployment(
-            lambda: call(path, "GET", to_stack_path(name)), answer["Deployment"], arguments.timeout
-        )
-    else:
-        changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
-        wait_for_services(
-            lambda: call(path, "GET", to_stack_path(name))["Services"],
-            done=done,
-            timeout=arguments.timeout,
-            changed=changed,
-        )
+    if not _wait(reader, answer, "" if is_watched else done, arguments.timeout):
+        if is_watched:
+            wait_for_deployment(reader.read, answer["Deployment"], arguments.timeout)
+        else:
+            changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
+            wait_for_services(
+                lambda: reader.read()["Services"], done=done, timeout=arguments.timeout, changed=changed
+            )
+    reader.print_summary(began)
 
 
 def rollback(path: str, arguments: argparse.Namespace) -> None:
@@ -71,11 +98,12 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     name, target = arguments.stack, to_stack_path(arguments.stack, "rollback")
     planned = call(path, "POST", target, {"To": arguments.to or 0, "DryRun": True}, STACK_PATIENCE_S)
     print(f"rollback of stack {name} to deployment {planned['To']}:")
-    print_changes(planned, would=True, show_values=arguments.show_values)
+    print_changes(planned, would=True, show_values=arguments.show_values, brief=is_terminal())
+    reader = _StackReader(path, name)
     done = f"stack {name} is back at deployment {planned['To']}"
     if arguments.dry_run or not planned["Changes"]:
         if not (arguments.dry_run or arguments.detach):  # an earlier try may still be pending, or have failed
-            _wait(path, name, planned, done, arguments.timeout)
+            _wait(reader, planned, done, arguments.timeout)
         return
     if not arguments.yes and sys.stdin.isatty() and not _confirm("roll back? [y/N] "):
         raise Failed("nothing was changed")
@@ -89,16 +117,16 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     print_changes(
         {**answer, "Changes": [{**c, "Changes": ()} for c in answer["Changes"]], "Warnings": ()}, would=False
     )
-    if not arguments.detach and not _wait(path, name, answer, done, arguments.timeout):
+    if not arguments.detach and not _wait(reader, answer, done, arguments.timeout):
         changed = {change["Name"] for change in answer["Changes"]}
-        wait_for_rollback(lambda: call(path, "GET", to_stack_path(name)), changed, done, arguments.timeout)
+        wait_for_rollback(reader.read, changed, done, arguments.timeout)
 
 
-def _wait(path: str, name: str, response: Json, done: str, timeout: float) -> bool:
+def _wait(reader: _StackReader, response: Json, done: str, timeout: float) -> bool:
     """Wait for the outcome of a request. Return False if the swarm names none, as older agents do."""
-    target = f"{to_stack_path(name)}?change={response.get('Change')}"
+    query = f"?change={response.get('Change')}"
     return "Change" in response and wait_for_change(
-        lambda more: call(path, "GET", target + more),
+        lambda more: reader.read(query + more),
         done=done,
         timeout=timeout,
         known=response.get("Warnings", ()),

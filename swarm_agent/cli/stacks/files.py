@@ -12,6 +12,8 @@ from pathlib import Path
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import build_images
+from swarm_agent.cli.projects import project_file
+from swarm_agent.cli.projects.stack_name import VARIABLE, find_declared_name
 from swarm_agent.cli.stacks import file_choice
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
@@ -53,6 +55,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
             "the recommended defaults need the files that docker compose reads here: "
             "check that they are readable and that x-swarm-defaults is in one of them, or pass -c"
         )
+    _check_name(answer["Name"], arguments)
     for note in answer.get("Notes", ()):
         print(f"note: {_shorten_positions(note)}", file=sys.stderr)
     warnings += answer["Warnings"]
@@ -92,14 +95,30 @@ def _build_request(names: list[str], arguments: argparse.Namespace, warnings: li
     if not (arguments.compose_file or arguments.env_file) and files[0].parent != Path.cwd():
         # This .env may have named the files, and Compose prefers it.
         environment |= _environment(arguments, Path.cwd(), warnings)
+    contents = {os.path.normpath(file): _content(file) for file in files}
     return {
         "Files": [os.path.normpath(file) for file in files],
-        "Contents": {os.path.normpath(file): _content(file) for file in files},
+        "Contents": contents,
         "Environment": environment,
         "Profiles": arguments.profile,
-        "Name": arguments.stack or "",
+        "Name": arguments.stack or _find_default_name(contents, environment),
         "Digests": arguments.resolve_image != "never",
     }
+
+
+def _find_default_name(contents: dict[str, str | None], environment: dict[str, str]) -> str:
+    """Return the project file's name if nothing else has one: other files may belong to another stack."""
+    name = project_file.read_project().stack
+    files = (base64.b64decode(content) for content in contents.values() if content)
+    return name if name and not (environment.get(VARIABLE) or find_declared_name(files)) else ""
+
+
+def _check_name(name: str, arguments: argparse.Namespace) -> None:
+    if arguments.stack or arguments.compose_file:
+        return
+    if (remembered := project_file.read_project().stack) not in ("", name):
+        text = f"the Compose project is called {name}, but the other commands use {remembered}"
+        print(f"note: {text}: change stack in {project_file.FILE}", file=sys.stderr)
 
 
 def _choose_files(path: str, arguments: argparse.Namespace) -> tuple[list[str], str]:

@@ -197,6 +197,7 @@ async def plant_markers(home, folder):
 
     async def logs(query):
         own = [line for line in backend.lines if line.task.service_id == query.service_id]
+        own += [line for line in backend.lines if line.task.service_name.startswith(f"{query.stack}_")]
         yield [line for line in own if query.task_id in ("", line.task.id)]
 
     backend.logs = logs

@@ -183,6 +183,7 @@ def test_admin_sees_the_markers(tmp_path):
             "/swarm-agent/findings": (FOREIGN, HIDDEN),
             "/swarm-agent/dashboard/time": (FOREIGN, HIDDEN),
             f"/services/{FOREIGN}_web/logs?stdout=1": (FOREIGN,),
+            f"/swarm-agent/stacks/{FOREIGN}/logs?stdout=1": (FOREIGN,),
             "/events?since=1&until=1700000001": (FOREIGN,),
         }.items():
             if path.startswith("/events"):
@@ -203,6 +204,9 @@ def test_own_stack_is_readable(tmp_path):
         container = service["Spec"]["TaskTemplate"]["ContainerSpec"]
         assert (container["Image"], container["Env"]) == ("shop/web:1", ["PASSWORD=***"])
         assert "line of shop" in (await clients.call("viewer", "GET", "/services/shop_web/logs?stdout=1"))[1]
+        stack_logs = "/swarm-agent/stacks/%s/logs?stdout=1"
+        assert "line of shop" in (await clients.call("viewer", "GET", stack_logs % "shop"))[1]
+        assert (await clients.call("viewer", "GET", stack_logs % FOREIGN))[0] == 404
         networks = await clients.get("viewer", "/networks")
         assert {network["Name"] for network in networks} == {"ingress", "proxy", "shop_net"}
         assert [volume["Name"] for volume in await clients.get("viewer", "/swarm-agent/volumes")] == [

@@ -1,6 +1,7 @@
 """swarmctl init, with Ansible itself as the reader of its inventory."""
 
 import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -8,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.cli import main
+from swarm_agent.cli.projects.ini_managers import list_managers
+from swarm_agent.cli.projects.project_file import ProjectFile, read_project
 
 
 @pytest.fixture(autouse=True)
@@ -49,6 +52,8 @@ def test_no_terms_are_accepted_without_the_option(capsys):
         (["root@a", "root@b\n[workers]"], "server 2 is not like"),
         (["{{x}}@server"], "not like USER@HOST"),
         (["root@-oProxyCommand"], "not like USER@HOST"),
+        (["root@a", "root@b", "--workers", "2"], "between 0 and 1"),
+        (["root@a", "--stack", "a b"], "only letters"),
         (["root@server:0"], "between 1 and 65535"),
         (["root@server", "admin@Server"], "named twice"),
         (["root@server", "-o", "hosts.yml"], "name it hosts.ini"),
@@ -70,3 +75,43 @@ def test_existing_inventory_is_kept(capsys):
         main(["init", "root@server"])
     assert "exists" in capsys.readouterr().err
     assert Path("hosts.ini").read_text() == "mine"
+
+
+def test_project_file_names_the_stack_and_the_inventory(capsys):
+    main(["init", "--stack", "shop", "root@a", "admin@b:2222", "root@c"])
+    assert read_project() == ProjectFile("shop", inventory="hosts.ini")
+    assert list_managers("hosts.ini") == ("ssh://root@a", "ssh://admin@b:2222", "ssh://root@c")
+    assert "  swarmctl stack deploy\n" in capsys.readouterr().out
+    main(["init", "root@staging", "-o", "staging.ini"])
+    printed = capsys.readouterr()
+    assert "swarmctl.toml exists and was not changed" in printed.err
+    assert "swarmctl -H ssh://root@staging stack deploy NAME" in printed.out
+    assert read_project().inventory == "hosts.ini"
+
+
+def test_two_servers_stay_managers_without_a_terminal(capsys):
+    main(["init", "root@a", "root@b"])
+    assert len(list_managers("hosts.ini")) == 2
+    error = capsys.readouterr().err
+    assert "the majority of two is both" in error
+    assert "--workers 1" in error
+
+
+def test_worker_serves_https_too(capsys):
+    main(["init", "root@a", "root@b", "--workers", "1"])
+    text = Path("hosts.ini").read_text()
+    assert "[workers]\nb ansible_user=root" in text
+    assert "[swarm_proxies:children]\nmanagers\nworkers\n" in text
+    assert not capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("typed", "managers"), [(b"\n", 1), (b"what\nn\n", 2), (b"\x04", 2)])
+def test_terminal_is_offered_a_worker(monkeypatch, typed, managers):
+    keyboard, line = os.openpty()
+    with open(keyboard, "wb", 0) as keys, open(line) as reader, open(os.dup(line), "w") as writer:
+        keys.write(typed)
+        with monkeypatch.context() as patch:
+            for name, file in (("stdin", reader), ("stdout", writer), ("stderr", writer)):
+                patch.setattr(sys, name, file)
+            main(["init", "root@a", "root@b"])
+    assert len(list_managers("hosts.ini")) == managers

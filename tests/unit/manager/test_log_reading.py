@@ -12,7 +12,7 @@ from swarm_agent.ca.ca import Subject
 from swarm_agent.manager.log_broker import LogBroker
 from swarm_agent.manager.log_reading import AHEAD, QUIET_S, LogLine, LogQuery, LogReading
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.spec.specs import ContainerSpec, NodeSpec, TaskTemplate
+from swarm_agent.objects.spec.specs import STACK_LABEL, ContainerSpec, NodeSpec, TaskTemplate
 from swarm_agent.objects.stored.records import (
     ContainerStatus,
     Node,
@@ -477,5 +477,34 @@ def test_readers_end_with_their_manager() -> None:
         await settle()
         swarm.broker.close()
         await client.reading
+
+    play(story)
+
+
+def test_stack_is_followed_with_its_later_services_until_it_is_removed() -> None:
+    async def story(swarm: Swarm) -> None:
+        def add(name: str, stack: str) -> None:
+            spec = msgspec.structs.replace(a_spec(), name=f"{stack}_{name}", labels={STACK_LABEL: stack})
+            swarm.put(Service(id=name, spec=spec, revision_id="s.1"))
+            status = TaskStatus(state=TaskState.RUNNING, container=ContainerStatus(container_id=name))
+            fields: dict[str, Any] = {"service_name": name, "revision_id": "s.1", "status": status}
+            swarm.put(Task(id=f"t-{name}", service_id=name, node_id="n1", **fields))
+
+        for name, stack in (("web", "shop"), ("db", "shop"), ("other", "blog")):
+            add(name, stack)
+        client = Reader(swarm.read(follow=True, stack="shop"))
+        await settle()
+        add("worker", "shop")
+        add("another", "blog")
+        await settle()
+        assert [sorted(swarm.query(n)) for n in range(len(swarm.asked))] == [["t-db", "t-web"], ["t-worker"]]
+        for name in ("web", "db", "worker"):
+            assert not client.reading.done()
+            swarm.say(f"t-{name}", frame(name), done=True)
+            await settle()
+            swarm.delete("service", swarm.store.services.get(name))
+            await settle()
+        await client.reading
+        assert client.texts == ["web", "db", "worker"]
 
     play(story)

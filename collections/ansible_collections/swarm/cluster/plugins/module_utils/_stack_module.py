@@ -41,10 +41,15 @@ class StackModule:
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
         self.warned: set[str] = set()
+        self.urls: dict[str, list[str]] = {}  # as of the last inspection
 
     def run(self) -> Json:
         if self.params["request"]:
             return self.relay(self.params["request"])
+        result = self.apply()
+        return dict(result, urls=self.urls)
+
+    def apply(self) -> Json:
         level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
         state = self.params["state"]
         if self.params["deployment"] is not None and (
@@ -251,11 +256,13 @@ class StackModule:
     def fetch(self, query: Json | None = None) -> Json:
         """The stack, which this module has deployed."""
         try:
-            return dict(self.client.get(self.path, query))
+            stack = dict(self.client.get(self.path, query))
         except ApiError as error:
             if error.status != 404:
                 raise
             raise ApiError("the deployment was superseded by the removal of the stack", 404) from error
+        self.urls = stack.get("URLs", {})
+        return stack
 
     def fail(self, result: Json, cause: str) -> None:
         self.module.fail_json(**dict(result, msg="swarm_stack {}: {}".format(self.params["name"], cause)))

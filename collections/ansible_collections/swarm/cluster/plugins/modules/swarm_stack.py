@@ -262,6 +262,12 @@ services:
   type: list
   elements: dict
   sample: [{"Name": "shop_web", "State": "converged", "Running": 2, "Wanted": 2}]
+urls:
+  description: The URLs of the stack's HTTPS routes, by service. In check mode, they are at most those that exist already.
+  returned: success
+  type: dict
+  sample: {"shop_web": ["https://shop.example.com"]}
+  version_added: 0.9.0
 """
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _outcome

@@ -1,0 +1,1 @@
+"""The project file, with which a directory remembers its swarm and its stack."""

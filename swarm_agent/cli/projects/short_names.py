@@ -1,0 +1,56 @@
+"""Completes a command's arguments with the project's stack: its name, and its services' full names."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Container
+from urllib.parse import urlencode
+
+from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.projects.project_file import FILE, read_project
+
+# The argument that names services or tasks, by command.
+_ARGUMENTS = {
+    **dict.fromkeys(("logs", "exec", "history"), "task"),
+    **dict.fromkeys(("run", "why", "plan", "revisions", "rollback", "pause", "retry"), "service"),
+    **dict.fromkeys(("rebalance", "stats", "plot"), "service"),
+}
+_READ_FILES = ("plan", "deploy")  # the Compose files may name the stack
+
+
+def complete_stack(arguments: argparse.Namespace) -> None:
+    """Raises Failed if the command needs a stack and there is none."""
+    if arguments.command != "stack" or vars(arguments).get("stack", "") is not None:
+        return
+    if arguments.verb not in _READ_FILES:
+        arguments.stack = read_project().stack
+        if not arguments.stack:
+            raise Failed(f"name the stack, or write its name into {FILE} with swarmctl use --stack NAME")
+
+
+def complete_services(path: str, arguments: argparse.Namespace) -> None:
+    """Replace short names, with at most one request. Raises Failed."""
+    key = _ARGUMENTS.get(arguments.command, "")
+    given = vars(arguments).get(key)
+    if not given or not (stack := read_project().stack):
+        return
+    names = given if isinstance(given, list) else [given]
+    # The filter matches the beginnings of names, so the part before a slot finds both readings.
+    short = [name.rpartition(".")[0] or name for name in names if name and not name.startswith(f"{stack}_")]
+    if not short:
+        return
+    filters = json.dumps({"name": [*short, *(f"{stack}_{name}" for name in short)]})
+    known = {one["Spec"]["Name"] for one in call(path, "GET", f"/services?{urlencode({'filters': filters})}")}
+    full = [expand_name(name, stack, known) for name in names]
+    setattr(arguments, key, full if isinstance(given, list) else full[0])
+
+
+def expand_name(wanted: str, stack: str, known: Container[str]) -> str:
+    """Return the full name for ``web`` or ``web.2``. A service with exactly the given name wins."""
+    for service in filter(None, (wanted, wanted.rpartition(".")[0])):
+        if service in known:
+            break
+        if f"{stack}_{service}" in known:
+            return f"{stack}_{wanted}"
+    return wanted

@@ -1,0 +1,49 @@
+"""Finds the name that a directory's Compose project has."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+import yaml
+
+from swarm_agent.cli.client import Failed
+from swarm_agent.cli.projects.project_file import read_small_file
+from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
+from swarm_agent.compose.env_file import parse_env_file
+from swarm_agent.compose.nodes import ComposeError
+
+VARIABLE = "COMPOSE_PROJECT_NAME"
+
+
+def find_declared_name(files: Iterable[bytes | str]) -> str:
+    """Return the last top-level ``name:``, without interpolation. The agent reports invalid files."""
+    name = ""
+    for content in files:
+        with contextlib.suppress(yaml.YAMLError, RecursionError):
+            for root in yaml.compose_all(content, yaml.SafeLoader):
+                for key, value in root.value if isinstance(root, yaml.MappingNode) else ():
+                    if key.value == "name" and isinstance(value, yaml.ScalarNode):
+                        name = value.value
+    return name
+
+
+def suggest_name() -> str:
+    """Return the name that a deployment would take from the files, or else that of the directory."""
+    from swarm_agent.cli.stacks.file_choice import list_compose_files  # noqa: PLC0415 - it imports this
+
+    variables = dict(os.environ)
+    with contextlib.suppress(Failed, ComposeError, ProjectTooLarge):
+        found = parse_env_file(read_small_file(".env"), ".env", variables, lambda *_: None, ExpansionBudget())
+        variables = {key: value for key, value in found.items() if value} | variables
+    files = []
+    for file in list_compose_files(variables):
+        with contextlib.suppress(Failed):
+            files.append(read_small_file(file))
+    for name in (find_declared_name(files), variables.get(VARIABLE, "")):
+        if re.fullmatch(r"[a-zA-Z0-9][\w-]*", name, re.ASCII):
+            return name
+    return re.sub(r"[^a-z0-9_-]", "", Path.cwd().name.lower()).lstrip("_-") or "app"  # as Compose does

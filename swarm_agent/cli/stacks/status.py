@@ -1,0 +1,73 @@
+"""Lists the stacks, and the services of one."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from urllib.parse import urlencode
+
+from swarm_agent.cli.client import call
+from swarm_agent.cli.progress import summarize
+from swarm_agent.cli.stacks.paths import to_stack_path
+from swarm_agent.cli.terminal import plain, print_table
+from swarm_agent.objects.json_types import Json
+
+_MAX_NODES = 3
+
+
+def list_stacks(path: str, arguments: argparse.Namespace) -> None:
+    stacks = call(path, "GET", "/swarm-agent/stacks")
+    if arguments.json:
+        print(json.dumps(stacks, indent=2))
+    else:
+        print_table(("NAME", "SERVICES"), ((one["Name"], one["Services"]) for one in stacks))
+
+
+def list_services(path: str, arguments: argparse.Namespace) -> None:
+    """Show each service's state, nodes and URLs, and then what keeps any of them from running."""
+    stack = call(path, "GET", to_stack_path(arguments.stack))
+    nodes = _find_nodes(path, arguments.stack)
+    services = [
+        {**one, "Nodes": nodes.get(one["Name"], []), "URLs": stack.get("URLs", {}).get(one["Name"], [])}
+        for one in stack["Services"]
+    ]
+    if arguments.json:
+        print(json.dumps(services, indent=2))
+        return
+    print_table(("SERVICE", "STATE", "TASKS", "NODES", "URLS"), map(_format_row, services))
+    for service in services:
+        for text in _list_problems(service):
+            print(plain(f"{service['Name']}: {text}"))
+
+
+def _find_nodes(path: str, stack: str) -> dict[str, list[str]]:
+    """Return the host names of the nodes that run each service, by its name."""
+    query = urlencode({"filters": json.dumps({"label": [f"com.docker.stack.namespace={stack}"]})})
+    running = [one for one in call(path, "GET", f"/tasks?{query}") if one["Status"]["State"] == "running"]
+    if not running:
+        return {}
+    names = {
+        node["ID"]: node["Description"].get("Hostname") or node["ID"]
+        for node in call(path, "GET", "/nodes")
+        if node["Status"]["State"] != "down"
+    }
+    return {
+        service["Spec"]["Name"]: sorted(
+            {names[t["NodeID"]] for t in running if t["ServiceID"] == service["ID"] and t["NodeID"] in names}
+        )
+        for service in call(path, "GET", f"/services?{query}")
+    }
+
+
+def _format_row(service: Json) -> tuple[str, ...]:
+    state, done, total = summarize(service)
+    nodes = service["Nodes"]
+    where = ", ".join(nodes) if len(nodes) <= _MAX_NODES else f"{len(nodes)} nodes"
+    return service["Name"], state, f"{done}/{total}", where or "-", " ".join(service["URLs"])
+
+
+def _list_problems(service: Json) -> list[str]:
+    texts = [*service.get("Warnings", ())]
+    if service["State"] != "converged":
+        texts += [service["Message"], service.get("WaitsFor"), *(task["Why"] for task in service["Tasks"])]
+    return list(dict.fromkeys(filter(None, texts)))

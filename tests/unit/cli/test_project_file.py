@@ -1,0 +1,254 @@
+"""swarmctl.toml: what it may contain, and when it chooses the swarm."""
+
+import os
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from swarm_agent.cli import arguments_parser, contexts, main
+from swarm_agent.cli.client import AgentUnavailable, Failed
+from swarm_agent.cli.help import walk_commands
+from swarm_agent.cli.projects import failover, swarm_choice
+from swarm_agent.cli.projects.ini_managers import list_managers
+from swarm_agent.cli.projects.project_file import FILE, ProjectFile, parse_project, read_project
+from swarm_agent.cli.projects.short_names import expand_name
+from swarm_agent.cli.projects.stack_name import suggest_name
+
+PARSER = arguments_parser()
+URL = "ssh://root@one.test"
+
+
+@pytest.fixture(autouse=True)
+def laptop(tmp_path, monkeypatch):
+    (tmp_path / "My Shop").mkdir()
+    monkeypatch.chdir(tmp_path / "My Shop")
+    for name in ("DOCKER_CONFIG", "XDG_CACHE_HOME"):
+        monkeypatch.setenv(name, str(tmp_path))
+    for name in ("DOCKER_HOST", "DOCKER_CONTEXT", "SWARM_AGENT_SOCKET", "COMPOSE_PROJECT_NAME"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setattr(contexts, "AGENT_CONFIG", tmp_path / "agent")
+    monkeypatch.setattr(contexts, "AGENT_SOCKET", f"{tmp_path}/local.sock")
+
+
+def choose(command="status"):
+    return swarm_choice.choose_swarm(PARSER.parse_args(command.split()))
+
+
+def test_existing_file_is_changed_only_with_force(capsys):
+    main(["use", "root@one.test", "ssh://two:2222"])
+    assert read_project() == ProjectFile("myshop", (URL, "ssh://two:2222"))
+    with pytest.raises(SystemExit, match="2"):
+        main(["use", "root@three"])
+    assert "exists and was not changed" in capsys.readouterr().err
+    main(["use", "--force", "--stack", "shop"])
+    assert read_project() == ProjectFile("shop", (URL, "ssh://two:2222"))
+    main(["use", "--force", "root@three"])
+    assert read_project() == ProjectFile("shop", ("ssh://root@three",))
+
+
+def test_link_is_replaced_instead_of_its_target():
+    Path("other").write_text("mine")
+    Path(FILE).symlink_to("other")
+    main(["use", "--force", "root@one.test"])
+    assert Path("other").read_text() == "mine"
+
+
+def test_name_is_the_one_that_a_deployment_would_take():
+    Path(".env").write_text("COMPOSE_PROJECT_NAME=second\n")
+    assert suggest_name() == "second"
+    Path("compose.yaml").write_text("{name: first, services: {web: {ports: !reset []}}}")
+    assert suggest_name() == "first"
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        "-oProxyCommand=id",
+        "root@-oProxyCommand",
+        "-lroot@host",
+        "host -v",
+        "$(id)@host",
+        "host\\n",
+        "%h",
+        "root:hunter2@host",
+        "host:0",
+        "unix:///run/other.sock",
+        "context://production",
+    ],
+)
+def test_address_cannot_hold_options_or_commands(address):
+    with pytest.raises(Failed, match="manager 1 is not like") as failed:
+        parse_project(f'managers = ["{address}"]')
+    assert "hunter2" not in str(failed.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("stack = ", "not valid TOML"),
+        ('ssh_options = "-v"', "unknown key 'ssh_options'"),
+        ('stack = "../nodes"', "only letters"),
+        ('managers = "host"', "must be a list"),
+        ("managers = [1]", "is not like"),
+        ("inventory = 1", "name of a file"),
+        ('managers = ["a"]\ninventory = "b"', "remove one"),
+    ],
+)
+def test_invalid_file_is_rejected(text, cause):
+    with pytest.raises(Failed, match=cause):
+        parse_project(text)
+
+
+def test_pipe_is_not_read():
+    os.mkfifo(FILE)
+    with pytest.raises(Failed, match="not a regular file"):
+        read_project()
+
+
+def test_inventory_gives_only_host_user_and_port():
+    Path("hosts.ini").write_text("""
+        a ansible_host=192.0.2.1
+        [managers]  # comment
+        a ansible_ssh_common_args='-o ProxyCommand=id'
+        ; b
+        [workers]
+        w
+        [managers]
+        m[08:09]:2222 ansible_user=ann
+        six ansible_host=2001:db8::1 ansible_ssh_port=23
+        [all:vars]
+        ansible_user = "root"
+        text = it's free
+    """)
+    urls = ("root@192.0.2.1", "ann@m08:2222", "ann@m09:2222", "root@[2001:db8::1]:23")
+    assert list_managers("hosts.ini") == tuple(f"ssh://{url}" for url in urls)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("[managers]\na ansible_host=-oProxyCommand=id", "is not like"),
+        ("[managers]\na ansible_user='{{ user }}'", "is not like"),
+        ("[managers]\na 'b", "not an INI inventory"),
+        ("all:\n  hosts: {a: }", "no host under"),
+    ],
+)
+def test_unusable_inventory_is_rejected(text, cause):
+    Path("hosts.ini").write_text(text)
+    with pytest.raises(Failed, match=f"{cause}.*swarmctl use"):
+        list_managers("hosts.ini")
+
+
+def test_every_other_choice_takes_precedence(tmp_path, monkeypatch, capsys):
+    def check(endpoint, source, options=""):
+        assert choose(f"{options} stack deploy") == endpoint
+        assert capsys.readouterr().err.endswith(f"{endpoint} (from {source}{FILE})\n")
+
+    Path(FILE).write_text(f'managers = ["{URL}"]')
+    check(URL, "")
+    monkeypatch.setattr(contexts, "_read_context", lambda name: "ssh://context.test")
+    check("ssh://context.test", "the Docker context, not from ")
+    (tmp_path / "agent").mkdir()
+    check(f"{tmp_path}/local.sock", "this machine's agent, not from ")
+    monkeypatch.setenv("SWARM_AGENT_SOCKET", f"{tmp_path}/own.sock")
+    check(f"{tmp_path}/own.sock", "SWARM_AGENT_SOCKET, not from ")
+    monkeypatch.setenv("DOCKER_HOST", "ssh://variable.test")
+    assert swarm_choice.choose_swarm(arguments_parser("stack").parse_args(["stack", "deploy"])) != URL
+    assert "ssh://variable.test (from DOCKER_HOST" in capsys.readouterr().err
+    check("ssh://option.test", "the command line, not from ", "-H ssh://option.test")
+
+
+@pytest.mark.parametrize(("status", "is_hidden"), [(0, False), (404, False), (503, True)])
+def test_local_engine_without_an_agent_does_not_hide_the_file(tmp_path, monkeypatch, status, is_hidden):
+    def refuse(*_):
+        failure = Failed("refused")
+        failure.status = status
+        raise failure
+
+    Path(FILE).write_text(f'managers = ["{URL}"]')
+    monkeypatch.setattr(swarm_choice, "call", refuse)
+    monkeypatch.setattr(contexts, "_read_context", lambda name: f"{tmp_path}/desktop.sock")
+    assert (choose() != URL) == is_hidden
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/rootless.sock")
+    assert (choose() != URL) == is_hidden
+
+
+@pytest.mark.parametrize(
+    ("command", "is_announced"),
+    [
+        ("stack rm shop", True),
+        ("secret set key", True),
+        ("run report", True),
+        ("rebalance --apply", True),
+        ("route fronts --headers=", True),
+        ("migrate finish", True),
+        ("stack plan", False),
+        ("stack rollback --dry-run", False),
+        ("rebalance", False),
+        ("route fronts", False),
+        ("doctor", False),
+        ("exec web ls", False),
+    ],
+)
+def test_changing_command_names_its_swarm(capsys, command, is_announced):
+    choose(f"-H {URL} {command}")
+    assert tuple(capsys.readouterr()) == ("", f"swarm: {URL}\n" if is_announced else "")
+
+
+def test_changing_commands_exist():
+    names = {parser.prog for parser in walk_commands(PARSER)}
+    listed = swarm_choice.CHANGING.items()
+    assert {f"swarmctl {name} {verb}".strip() for name, verbs in listed for verb in verbs} <= names
+
+
+def test_manager_with_a_leader_is_chosen_and_tried_first_afterwards(monkeypatch, capsys):
+    asked = []
+
+    def respond(url, *_, **__):
+        asked.append(url)
+        if url.startswith("down"):
+            raise AgentUnavailable(f"cannot reach {url}")
+        stale = "1 9" if url == "stale" else None
+        response = SimpleNamespace(status=503 if url == "worker" else 200, getheader=lambda name: stale)
+        return response, b'{"message": "not a manager"}'
+
+    monkeypatch.setattr(failover, "send_request", respond)
+    urls = ["down", "worker", "stale", "good"]
+    assert [failover.choose_manager(urls), failover.choose_manager(urls)] == ["good", "good"]
+    assert asked == [*urls, "good"]
+    assert "warning: cannot reach down" in capsys.readouterr().err
+    assert failover.choose_manager(["down", "stale"]) == "stale"
+    with pytest.raises(Failed, match="none of the project's 2 managers"):
+        failover.choose_manager(["down", "down too"])
+
+
+@pytest.mark.parametrize(
+    ("wanted", "full"),
+    [
+        ("web", "shop_web"),
+        ("web.2", "shop_web.2"),
+        ("db", "db"),
+        ("db.1", "db.1"),
+        ("v.2", "shop_v.2"),
+        ("id", "id"),
+    ],
+)
+def test_exact_name_wins_over_a_short_one(wanted, full):
+    assert expand_name(wanted, "shop", {"shop_web", "db", "shop_db", "v", "shop_v.2"}) == full
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["doctor -H X", "doctor --host=X --json", "logs -H X web", "stack ps shop -H X", "exec -H X web ls"],
+)
+def test_host_may_follow_the_command(command):
+    assert PARSER.parse_args(command.split()).host == "X"
+
+
+@pytest.mark.parametrize(
+    "command", ["exec web curl -H X", "exec -T web -- curl -H X", "run web -- curl -H X"]
+)
+def test_option_of_the_users_program_is_left_alone(command):
+    arguments = PARSER.parse_args(command.split())
+    assert (arguments.host, arguments.words[-3:]) == (PARSER.get_default("host"), ["curl", "-H", "X"])

@@ -167,6 +167,19 @@ _FEATURES = (
         covers="tests/cluster/projects/ devtools/hosts/images/projects.py "
         + _daemon("compose/ cli/stacks/ control/scheduler/ agent/tasks/ agent/foreign_data/"),
     ),
+    Part(
+        "vendors",
+        "long",
+        20,
+        HOSTS,
+        f"{_RESTIC}, devtools.hosts.images.vendors",
+        timeout=2400,
+        covers="tests/vendors/ devtools/hosts/images/vendors.py "
+        + _NETWORK
+        + _VOLUMES
+        + _BACKUPS
+        + _daemon("backup_methods/ recommended/ compose/ control/deployments/ control/scheduler/ agent/tasks/"),
+    ),
     _cluster(
         "parity",
         6,

@@ -11,6 +11,7 @@ PLACES = {
     "tests/getting_started/test_on_hosts.py": "getting-started",
     "tests/install/": "platforms",
     "tests/operations/": "operations",
+    "tests/vendors/": "vendors",
     "tests/vm/": "vm",
     "tests/load/": "load",
     "tests/load/test_office_screen.py": "browser-long",

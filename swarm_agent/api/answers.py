@@ -275,7 +275,7 @@ class DataStoreView(ApiAnswer, frozen=True, kw_only=True):
     """Data that a stack writes. It has the ``Method`` of its backups, is ``Excluded``, or has a ``Problem``.
 
     ``Kind``: volume, data folder, image volume, anonymous volume or host path. ``Volume``: its name in the
-    routes of volumes, if it has one.
+    routes of volumes, if it has one. ``ReadOnly``: it is a host path that the stack only reads.
     """
 
     kind: str
@@ -285,6 +285,7 @@ class DataStoreView(ApiAnswer, frozen=True, kw_only=True):
     method: str
     problem: str
     excluded: bool
+    read_only: bool
 
 
 class StackView(ApiAnswer, frozen=True, kw_only=True):

@@ -20,6 +20,7 @@ from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import VolumeClaim
 from swarm_agent.objects.stored.volume_records import (
     BackupHealth,
@@ -29,7 +30,7 @@ from swarm_agent.objects.stored.volume_records import (
     VolumeStandby,
 )
 from swarm_agent.objects.volume_steps import VolumeReport
-from swarm_agent.objects.volumes import is_shared, list_mounts
+from swarm_agent.objects.volumes import is_shared, uses_volumes
 from swarm_agent.store import Store, View
 
 CopyState = Literal["current", "previous", "unused", "shared"]
@@ -353,8 +354,9 @@ def _list_copies(store: Store, live: LiveVolumes) -> defaultdict[str, list[Volum
         for copy in claim.previous:
             previous[claim.volume, copy.node_id].add(claim.service)
     found: defaultdict[str, list[VolumeCopyView]] = defaultdict(list)
+    paths = _list_path_copies(store, [key for key, users in current.items() if users])
     for node in sorted(store.nodes.all(), key=lambda n: (n.description.hostname, n.id)):
-        for name in {*node.description.volumes, *(node.description.volume_details or ())}:
+        for name in {*node.description.volumes, *(node.description.volume_details or ()), *paths[node.id]}:
             users, former = current[name, node.id], previous[name, node.id]
             state: CopyState = "current" if users else "previous" if former else "unused"
             found[name].append(
@@ -369,10 +371,25 @@ def _list_copies(store: Store, live: LiveVolumes) -> defaultdict[str, list[Volum
     return found
 
 
+def _list_path_copies(store: Store, used: list[tuple[str, str]]) -> defaultdict[str, set[str]]:
+    """The backed-up host paths by the id of the node that uses and has them. No engine reports those."""
+    found: defaultdict[str, set[str]] = defaultdict(set)
+    owned = ((volume.id, volume.owner) for volume in store.volumes.all() if volume.epoch)
+    for name, node_id in (*used, *owned):
+        if path := managed.find_host_path(store, name):
+            record = store.tables[HostPath].get(path)
+            if record is None or (node_id in record.seen and node_id not in record.absent):
+                found[node_id].add(name)
+    return found
+
+
 def _list_running(store: Store) -> defaultdict[tuple[str, str], set[str]]:
     """Service names by volume and node id, including services that have no claims, such as global ones."""
     found: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
-    for service_id in {r.service_id for r in store.revisions.all() if list_mounts(r.template)}:
+    revisions = (
+        r for r in store.revisions.all() if uses_volumes(store.services.get(r.service_id), r.template)
+    )
+    for service_id in {revision.service_id for revision in revisions}:
         for task in store.tasks.by("service", service_id):
             for name in claims.get_mounts(store, task) if task.ready or task.preset else ():
                 found[name, task.node_id].add(task.service_name)
@@ -395,6 +412,7 @@ def describe_stores(view: View, stack: str, images: Mapping[str, ImageFacts] | N
             "Services": services,
             "Method": store.method,
             "Problem": store.problem,
+            "ReadOnly": store.is_read_only,
             "Excluded": store.is_excluded,
         }
         for store, services in sorted(found.items(), key=lambda item: item[0].name)

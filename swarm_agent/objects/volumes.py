@@ -82,11 +82,16 @@ def is_within(path: str | None, directory: str) -> bool:
 
 
 def resolve_path_mounts(labels: Mapping[str, str], template: TaskTemplate) -> dict[str, Mount]:
-    """Return a bind mount of each backed-up host path, or of a part of it, by the name of its volume."""
+    """Return a bind mount of each backed-up host path, or of a part of it, by the name of its volume.
+
+    A reader that backs up a path counts as its writer, because backups follow a volume's writers.
+    """
     found = {}
     for name, path in backup_scope.list_path_volumes(labels).items():
         if mounts := [mount for mount in list_binds(template) if is_within(mount.source, path)]:
             found[name] = min(mounts, key=lambda mount: (bool(mount.read_only), len(mount.source or "")))
+            if path in backup_scope.list_read_paths(labels):
+                found[name] = replace(found[name], read_only=False)
     return found
 
 

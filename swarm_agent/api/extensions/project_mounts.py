@@ -13,6 +13,7 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.stack_backups import resolve_folders
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.leader.stack_draft import list_of_stack
+from swarm_agent.compose.relative.backed_up import CheckoutCoverage, note_sent
 from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
 from swarm_agent.compose.relative.left_data import LeftData
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, list_paths
@@ -22,6 +23,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.data_surveys import DataQuery
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.spec.project_files import MAX_BYTES, MAX_ENTRIES
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.policy.lookup import get_policy
@@ -31,7 +33,7 @@ MAX_PATHS = 500  # each has up to two candidates on the nodes
 
 
 async def resolve_relative_mounts(
-    backend: Reader, project: Project, folder: str, local: Mapping[str, LocalPath]
+    backend: Reader, project: Project, folder: str, local: Mapping[str, LocalPath], *, is_admin: bool
 ) -> Project | NeededMounts:
     """Return the project with its final mounts and the notes about them, or what the client has to send."""
     paths = await asyncio.to_thread(list_paths, project, folder)
@@ -58,10 +60,20 @@ async def resolve_relative_mounts(
     candidates = {one: path for path in paths for one in deployed.list_candidates(path)}
     on_nodes = await _survey(backend, project.name, candidates) if candidates and not is_restricted else {}
     resolver = MountResolver(project, paths, deployed, on_nodes)
-    if needed := await asyncio.to_thread(resolver.find_needed, local):
-        return needed
+    coverage = None
+    if project.spec.backup is not None and is_admin and not is_restricted:
+        coverage = CheckoutCoverage(
+            project, paths, deployed, on_nodes, [s.spec for s in store.services.all()]
+        )
+    queries = (coverage.build_queries() if coverage else {}) | await asyncio.to_thread(resolver.build_queries)
+    if not queries.keys() <= local.keys():
+        return NeededMounts(queries, MAX_BYTES, MAX_ENTRIES)
+    if sent := coverage.list_sent(local) if coverage else []:
+        on_nodes = on_nodes | {path.absolute: PathOnNodes() for path in sent}
+        resolver = MountResolver(note_sent(project, sent), paths, deployed, on_nodes)
     left = await _find_left_data(backend, folder, list(filter(deployed.may_leave_data, paths)), deployed)
-    return resolve_folders(await asyncio.to_thread(resolver.resolve, local, left), paths)
+    project = await asyncio.to_thread(resolver.resolve, local, left)
+    return resolve_folders(coverage.add_directories(project, local) if coverage else project, paths)
 
 
 async def _find_left_data(

@@ -125,7 +125,9 @@ async def read(backend: Reader, request: Request) -> Response:
     await asyncio.to_thread(validation.check_project, project)
     if request.query.get("mounts") == "1":
         folder = posixpath.dirname(given.files[0])
-        resolved = await resolve_relative_mounts(backend, project, folder, given.mounts)
+        resolved = await resolve_relative_mounts(
+            backend, project, folder, given.mounts, is_admin=_is_admin(request)
+        )
         if isinstance(resolved, NeededMounts):
             return json_response({"NeededMounts": msgspec.to_builtins(resolved)})
         project = resolved

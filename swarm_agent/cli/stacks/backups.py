@@ -16,17 +16,37 @@ from swarm_agent.objects.json_types import Json
 _VOLUMES = "/swarm-agent/volumes"
 
 
-def _list_volumes(path: str, stack: str) -> tuple[list[str], list[str]]:
+def _list_volumes(path: str, stack: str, *, is_restore: bool = False) -> tuple[list[str], list[str]]:
     """Return the volumes with backups, and the data without. Prints why each of those has none."""
     stores = call(path, "GET", to_stack_path(stack)).get("Backups", ())
+    if not any(store["Method"] for store in stores):
+        _warn_of_uncovered(stores)
+        raise Failed(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
+    if is_restore:
+        stores = [store for store in stores if not _is_left_alone(path, store)]
+    names = list(dict.fromkeys(store["Volume"] for store in stores if store["Method"]))
+    if not names:
+        raise Failed(f"nothing was restored: stack {stack} has backups only of paths that it does not write")
+    return names, _warn_of_uncovered(stores)
+
+
+def _is_left_alone(path: str, store: Json) -> bool:
+    """Read-only files belong to the user's checkout, so they are restored only if they are lost."""
+    if not store.get("ReadOnly") or not store["Method"]:
+        return bool(store.get("ReadOnly"))
+    volume = call(path, "GET", f"{_VOLUMES}/{quote(store['Volume'], safe='')}")
+    if volume["Epoch"] and not volume["OwnerAvailable"]:
+        return False
+    print(f"{store['Name']} is read-only and stays as it is; see swarmctl volume restore {store['Volume']}")
+    return True
+
+
+def _warn_of_uncovered(stores: Iterable[Json]) -> list[str]:
     uncovered = [store for store in stores if store["Problem"]]
     for store in uncovered:
         text = f"{store['Kind']} {store['Name']} has no backup, because {store['Problem']}"
         print(f"warning: {text}", file=sys.stderr)
-    names = list(dict.fromkeys(store["Volume"] for store in stores if store["Method"]))
-    if not names:
-        raise Failed(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
-    return names, [store["Name"] for store in uncovered]
+    return [store["Name"] for store in uncovered]
 
 
 def _check_complete(verb: str, errors: Iterable[str], uncovered: list[str], *, partial: bool) -> None:
@@ -57,7 +77,7 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
 
 def restore(path: str, arguments: argparse.Namespace) -> None:
     """Check every volume, and then restore them all at once, so that old and new data meet only briefly."""
-    names, uncovered = _list_volumes(path, arguments.stack)
+    names, uncovered = _list_volumes(path, arguments.stack, is_restore=True)
     body = {"Force": arguments.force}
     plans, errors = _plan_restores(path, names, body)
     try:

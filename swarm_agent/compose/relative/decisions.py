@@ -10,6 +10,7 @@
 
 Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
 ``left_data`` decides about a path for which Docker Compose has data elsewhere.
+With ``x-swarm-backup``, ``backed_up`` exempts some files from rule 3.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.compose.relative import left_data, writable
-from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, build_query, list_mounts
+from swarm_agent.compose.relative.paths import LocalPath, MountedPath, MountQuery, build_query, list_mounts
 from swarm_agent.compose.relative.specs import MountRewriter
 from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import BadProject, Project
@@ -31,7 +32,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.project_files import MAX_BYTES, MAX_ENTRIES, ArchiveEntry
 from swarm_agent.objects.spec.specs import ServiceSpec
 
-_FILE_NAME = re.compile(r"[^.].*\.(?!d$)[a-zA-Z][a-zA-Z0-9]*|[A-Z][a-z]+file|\.env|\.ht[a-z]+")
+FILE_NAME = re.compile(r"[^.].*\.(?!d$)[a-zA-Z][a-zA-Z0-9]*|[A-Z][a-z]+file|\.env|\.ht[a-z]+")
 _MAX_NAMES = 5
 _REFUSALS = {
     "too large": f"takes the project's mounted files past {MAX_BYTES >> 20} MiB or {MAX_ENTRIES} entries: "
@@ -145,11 +146,9 @@ class MountResolver:
         self._paths = paths
         self._open = [path for path in paths if not self._keep_on_nodes(path, is_data=path.is_writable)]
 
-    def find_needed(self, local: Mapping[str, LocalPath]) -> NeededMounts | None:
-        """Return what the client has yet to describe."""
-        if all(path.absolute in local for path in self._open):
-            return None
-        queries = {
+    def build_queries(self) -> dict[str, MountQuery]:
+        """Return the paths that the client has to describe."""
+        return {
             path.absolute: build_query(
                 path,
                 self._project,
@@ -157,7 +156,6 @@ class MountResolver:
             )
             for path in self._open
         }
-        return NeededMounts(queries, MAX_BYTES, MAX_ENTRIES)
 
     def resolve(self, local: Mapping[str, LocalPath], left: Sequence[left_data.LeftData]) -> Project:
         """Return the project with its final mounts and the remarks about them. Raises BadProject."""
@@ -309,7 +307,7 @@ class MountResolver:
 
     def _warn_of_folder(self, path: MountedPath, found: LocalPath, *, is_new: bool) -> None:
         names = map(posixpath.basename, (path.relative, path.uses[0].target))
-        if found.kind == "missing" and any(map(_FILE_NAME.fullmatch, names)):
+        if found.kind == "missing" and any(map(FILE_NAME.fullmatch, names)):
             self._warn(path, "looks like a file, but is mounted as a folder: correct its name, or create it")
         elif found.kind == "missing" and not path.is_writable:
             self._warn(path, "stays empty, because no service writes to it: correct its name, or create it")

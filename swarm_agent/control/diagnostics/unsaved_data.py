@@ -19,7 +19,7 @@ def find_problems(
     if not backups.has_level_11(view) or not coverage.uses_backups(view):
         return
     for store in coverage.list_stores(view, service, images):
-        if store.problem and managed.is_first_writer(view, service, store.volume):
+        if store.problem and not store.is_read_only and managed.is_first_writer(view, service, store.volume):
             subject = f"{store.kind} {store.name}"
             what = f"{subject}, which {service.spec.name} writes, has no backup, because {store.problem}"
             yield finding(

@@ -14,6 +14,7 @@ from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import lookups, managed, outside_data
 from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import list_mounts
@@ -89,7 +90,9 @@ def _list_renamed(view: View, service: Service) -> list[str]:
         dropped = sorted(own - set(user.mounts))
         for name in user.written if dropped else ():
             volume = view.volumes.get(name)
-            if name not in own and not (volume and volume.epoch) and managed.is_backed_up(view, user, name):
+            path = view.tables[HostPath].get(managed.find_host_path(view, name))
+            exists = (volume and volume.epoch) or (path and path.present)
+            if name not in own and not exists and managed.is_backed_up(view, user, name):
                 warnings.append(
                     f'volume "{name}" is new, while "{dropped[0]}", which {user.name} has used so far, is no '
                     f"longer mounted or backed up: to continue with that data, restore the former name, or "

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from swarm_agent.control.volumes import backups, managed, state_backups
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, is_path_volume
+from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
 from swarm_agent.objects.labels.host_paths import BACKUP
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.labels.volume_options import PREFIX, TARGET_LABEL, VolumePolicy
@@ -79,6 +79,8 @@ def _check_scope(view: View, service: Service) -> None:
     spec, wanted = service.spec, options(service.spec.labels)
     if wanted.backups_per_volume is not None and backups.build_policy(view, service) is None:
         raise InvalidSpec(f"label {PER_VOLUME} needs {TARGET_LABEL}, or a repository", "Labels")
+    if unlisted := set(wanted.backed_up_read_paths).difference(wanted.backed_up_paths):
+        raise InvalidSpec(f"label {READ_PATHS}: {min(unlisted)} is not in the label {BACKUP}", "Labels")
     for path in wanted.backed_up_paths:
         mounts = [mount for mount in list_binds(spec.task_template) if is_within(mount.source, path)]
         if not mounts:

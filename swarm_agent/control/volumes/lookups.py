@@ -83,6 +83,8 @@ def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
     """Whether a volume without a record has backup labels, and may be empty because no task has used it."""
     if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
         return False
+    if managed.is_only_read(view, name):  # a new checkout is not an empty volume
+        return False
     writers = managed.list_writers(view, name)
     has_one = len(writers) == 1 and claims.is_tracked(writers[0].service)
     if not (has_one or sharing.allows_several(view, writers)) or not managed.find_backup(view, name):

@@ -166,6 +166,13 @@ def find_host_path(view: View, name: str) -> str:
     return next(filter(None, paths), "")
 
 
+def is_only_read(view: View, name: str) -> bool:
+    """Whether a volume is a host path that is backed up although no service writes to it."""
+    path = find_host_path(view, name)
+    writers = list_writers(view, name) if path else []
+    return bool(writers) and all(path in options_of(one.service).backed_up_read_paths for one in writers)
+
+
 def wants_standbys(view: View, name: str) -> bool:
     policy = find_policy(view, name)
     return policy is not None and policy.standbys > 0

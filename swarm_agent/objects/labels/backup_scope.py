@@ -15,6 +15,7 @@ from swarm_agent.objects.labels import host_paths
 
 NO_BACKUP = "swarm-agent.no-backup"
 PER_VOLUME = "swarm-agent.volume.backup.per-volume"
+READ_PATHS = "swarm-agent.volume.backup.read-only-paths"
 EVERYTHING = "*"
 VOLUME_SETTINGS = ("consistency", "database", "exclude", "command", "restore-command")
 
@@ -79,6 +80,14 @@ def list_path_volumes(labels: Mapping[str, str]) -> dict[str, str]:
         with contextlib.suppress(ValueError):
             return {name_path_volume(path): path for path in parse_paths(labels[host_paths.BACKUP])}
     return {}
+
+
+def list_read_paths(labels: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the host paths that a service backs up although it only reads them. Never raises."""
+    if READ_PATHS in labels:
+        with contextlib.suppress(ValueError):
+            return parse_paths(labels[READ_PATHS])
+    return ()
 
 
 def parse_opt_outs(value: str) -> tuple[str, ...]:

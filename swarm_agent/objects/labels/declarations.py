@@ -292,6 +292,10 @@ OPTIONS = {
     "volume.backup.per-volume": ServiceLabel("backups_per_volume",
         LabelValue(backup_scope.parse_per_volume, '`{"uploads": {"exclude": "tmp"}}`'), _LEVEL_11, _FREE,
         "Overrides `consistency`, `database`, `exclude` and the commands for single volumes or host paths."),
+    "volume.backup.read-only-paths": ServiceLabel("backed_up_read_paths",
+        LabelValue(backup_scope.parse_paths, "`/srv/templates`"), _LEVEL_11,
+        LabelRefusal("only admins may back up host paths"),
+        "The paths of `host-paths.backup` that this service backs up although it only reads them."),
     # Listed, because it deletes backups.
     "volume.backup.keep": ServiceLabel("backup.keep",
         LabelValue(volume_options.parse_retention, "`last=3,daily=7,monthly=12`"), _LEVEL_5, _LISTED,

@@ -98,6 +98,7 @@ class Options(NamedTuple):
     required_paths: tuple[str, ...] = ()
     created_paths: tuple[str, ...] = ()
     backed_up_paths: tuple[str, ...] = ()
+    backed_up_read_paths: tuple[str, ...] = ()
     devices: tuple[DeviceMapping, ...] = ()
     project_files: str = "read-only"
     privileged: str = "false"

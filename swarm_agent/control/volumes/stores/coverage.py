@@ -1,4 +1,4 @@
-"""Lists the places where a service writes data, each with its backup method or why it has none. Pure."""
+"""Lists the places where a service has data, each with its backup method or why it has none. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from swarm_agent.control.volumes import backups, managed
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.image_facts import ImageFacts
-from swarm_agent.objects.labels import backup_scope
+from swarm_agent.objects.labels import backup_scope, host_paths
 from swarm_agent.objects.labels.volume_options import PREFIX, list_targets
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.project_files import list_data_volumes
@@ -21,7 +21,14 @@ from swarm_agent.store import View
 
 _HOMES = "/home"  # the only system path that has users' data
 _ADD_LINE = "add x-swarm-backup: TARGET to the Compose file, or the label swarm-agent.volume.backup.target"
-_ADD_PATH = "list it under host_paths in x-swarm-backup, turn it into a named volume, or mount it read-only"
+_ADD_PATH = (
+    "list the directory under host_paths in x-swarm-backup, use a named volume, or set it to false there"
+)
+_ADD_READ_PATH = (
+    "a restore on another host needs it: list the directory under host_paths in x-swarm-backup, declare a "
+    "single file under configs:, or set it to false in x-swarm-backup and provide it yourself"
+)
+_ON_EVERY_HOST = ("/etc/os-release", "/etc/pki", "/etc/ssl/certs", "/usr/share")
 
 
 class DataStore(NamedTuple):
@@ -33,6 +40,7 @@ class DataStore(NamedTuple):
     method: str = ""
     problem: str = ""  # why it has no backup, and the remedy
     is_excluded: bool = False
+    is_read_only: bool = False
 
 
 def uses_backups(view: View) -> bool:
@@ -44,14 +52,15 @@ def uses_backups(view: View) -> bool:
 def list_stores(
     view: View, service: Service, images: Mapping[str, ImageFacts] | None = None
 ) -> list[DataStore]:
-    """Return what the service writes, except system paths such as the Docker socket, and tmpfs.
+    """Return what the service writes and the host paths that it needs, except system paths and tmpfs.
 
     ``images``: by their names in the specs. The name of an image that is not there stands for it.
     """
     unkept = list(_list_unkept(service, images or {}))
-    if all(mount.read_only for mount in defaults.container(service.spec.task_template).mounts or ()):
+    mounts = defaults.container(service.spec.task_template).mounts or ()
+    if all(mount.read_only and mount.type == "volume" for mount in mounts):
         return unkept
-    found = (*_list_volumes(view, service), *_list_paths(view, service), *unkept)
+    found = (*_list_volumes(view, service), *_list_paths(view, service), *_list_read(view, service), *unkept)
     return [_add_method(view, one, images or {}) if one.method else one for one in dict.fromkeys(found)]
 
 
@@ -139,6 +148,34 @@ def _list_paths(view: View, service: Service) -> Iterator[DataStore]:
             )
 
 
+def _list_read(view: View, service: Service) -> Iterator[DataStore]:
+    """Yield the read-only host paths that the tasks wait for, unless another service's entry has them."""
+    required = host_paths.list_paths(service.spec.labels)
+    for mount in (one for one in list_binds(service.spec.task_template) if one.read_only):
+        source, own = mount.source or "", options_of(service).backed_up_read_paths
+        store = DataStore("host path", source, is_read_only=True)
+        if path := next((one for one in own if is_within(source, one)), ""):
+            yield _judge(
+                view, service, store._replace(name=path, volume=backup_scope.name_path_volume(path)), mount
+            )
+        elif source not in required or _is_provided(view, source):
+            continue
+        elif backups.is_excluded(service, source, mount):
+            yield store._replace(is_excluded=True)
+        else:
+            yield store._replace(problem=f"it is only read, but {_ADD_READ_PATH}")
+
+
+def _is_provided(view: View, path: str) -> bool:
+    if backup_scope.is_system_path(path) or any(is_within(path, one) for one in _ON_EVERY_HOST):
+        return True
+    names = map(backup_scope.name_path_volume, (path, *host_paths.list_parents(path)))
+    users = view.services.by("host-path", path)
+    binds = (mount for user in users for mount in list_binds(user.spec.task_template))
+    is_written = any(mount.source == path and not mount.read_only for mount in binds)
+    return is_written or any(managed.find_backup(view, name) for name in names)
+
+
 def _judge(view: View, service: Service, store: DataStore, mount: Mount) -> DataStore:
     name = store.volume
     is_remote = any(is_shared(node, name) for node in view.nodes.all())
@@ -153,6 +190,9 @@ def _judge(view: View, service: Service, store: DataStore, mount: Mount) -> Data
             problem="it has a driver, driver options or shared storage: back it up by other means"
         )
     if split := sharing.find_split(view, name, writers):
+        if store.is_read_only:
+            remedy = "keep them on one node, or set it to false in x-swarm-backup and provide it yourself"
+            return store._replace(problem=f"its readers use several nodes: {remedy}")
         remedy = "keep all writers on one node"
         if store.kind != "host path":
             remedy += (

@@ -50,6 +50,8 @@ def build_row(item: Json) -> tuple[str, ...]:
 def describe_loss(item: Json) -> str:
     what = "has no backup" if item["State"] == "missing" else "was not restored"
     what += ", as its service declares" if item["OptedOut"] else ""
+    if item["Kind"] == "host path" and item["State"] == "missing":
+        what += " (copy it to a host or, if it is one of the project's files, deploy the stack again)"
     return f"The {item['Kind']} {item['Name']} of {', '.join(item['Services'])} {what}"
 
 

@@ -40,14 +40,19 @@ class VolumeClient:
             raise ApiError(f"the swarm is at feature level {self.level}, not {LEVEL}: run upgrade.yml")
 
     def apply(
-        self, label: str, action: Callable[[str], object], wanted: Callable[[Json], bool] = bool
+        self,
+        label: str,
+        action: Callable[[str], object],
+        wanted: Callable[[Json], bool] = bool,
+        *,
+        is_restore: bool = False,
     ) -> Json:
         """Act on the named volume, or on all ``wanted`` ones with backup labels, even if some fail."""
         names = [self.module.params["name"]]
         if names == [None]:
             volumes = self.client.get(PATH) if self.level >= LEVEL else ()
             if self.module.params.get("stack") is not None:
-                volumes = self._select_stack(volumes)
+                volumes = self._select_stack(volumes, is_restore=is_restore)
             volumes = [self._wait_for_lookup(volume) for volume in volumes if volume["Backup"]]
             names = [volume["Name"] for volume in volumes if volume and wanted(volume)]
         errors = []
@@ -62,7 +67,7 @@ class VolumeClient:
             self.module.fail_json(msg=f"{label} {'; '.join(errors)}", **result)
         return result
 
-    def _select_stack(self, volumes: list[Json]) -> list[Json]:
+    def _select_stack(self, volumes: list[Json], *, is_restore: bool) -> list[Json]:
         """The volumes of the option ``stack``. Data without backups fails the task, unless ``partial``."""
         stack = self.module.params["stack"]
         if not stack:
@@ -71,7 +76,7 @@ class VolumeClient:
         problems = [
             f"{one['Kind']} {one['Name']} has no backup, because {one['Problem']}"
             for one in stores
-            if one["Problem"]
+            if one["Problem"] and not (is_restore and one.get("ReadOnly"))
         ]
         if problems and not self.module.params["partial"]:
             raise ApiError(f"{'; '.join(problems)}. To continue without that data, set partial=true")
@@ -80,6 +85,9 @@ class VolumeClient:
         names = {one["Volume"] for one in stores if one["Method"]}
         if not names:
             raise ApiError(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
+        if is_restore:  # read-only files belong to the user's checkout, so they are restored only if lost
+            lost = {volume["Name"] for volume in volumes if volume["Epoch"] and not volume["OwnerAvailable"]}
+            names -= {one["Volume"] for one in stores if one.get("ReadOnly")} - lost
         return [volume for volume in volumes if volume["Name"] in names]
 
     def find(self, name: str) -> Json:

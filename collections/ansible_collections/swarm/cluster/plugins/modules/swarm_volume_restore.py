@@ -249,7 +249,9 @@ def main() -> None:
     def run() -> _volumes.Json:
         volumes = _volumes.VolumeClient(module)
         volumes.details.update(backups=[], migrations=[])
-        return volumes.apply("swarm_volume_restore", lambda name: restore(volumes, name), may_have_backups)
+        return volumes.apply(
+            "swarm_volume_restore", lambda name: restore(volumes, name), may_have_backups, is_restore=True
+        )
 
     _outcome.finish(module, "swarm_volume_restore", run)
 

@@ -84,6 +84,15 @@ def test_modules_act_on_a_whole_stack(swarm, site):  # noqa: F811
     assert list_done(site, "restore") == BOTH
 
 
+@pytest.mark.slow
+def test_module_does_not_roll_back_a_read_only_path(swarm, site):  # noqa: F811
+    services = {"web": service("files:/u", "cache:/c", f"{EXPORTS}:/e:ro")}
+    swarm.sim.run(site.deploy(services, {"target": "offsite", "host_paths": [EXPORTS]}))
+    swarm.sleep(20)
+    assert len(swarm.run("swarm_volume_backup", stack="shop")["volumes"]) == 3
+    assert swarm.run("swarm_volume_restore", stack="shop", replace=True)["volumes"] == BOTH
+
+
 def test_shrunken_backup_is_named_and_the_other_volumes_can_be_restored(swarm, site, swarmctl):  # noqa: F811
     swarmctl("backup", "--partial")
     backup, rows = site.backups["shop_cache"].pop()

@@ -56,7 +56,8 @@ def format_time(at: int) -> str:
 
 def _list_written(view: View, services: Iterable[Service]) -> set[str]:
     users = (user for service in services for user in managed.list_slots(view, service))
-    return {name for user in users for name, mount in user.mounts.items() if not mount.read_only}
+    names = {name for user in users for name, mount in user.mounts.items() if not mount.read_only}
+    return {name for name in names if not managed.is_only_read(view, name)}
 
 
 def list_dependent_volumes(view: View, service: Service) -> set[str]:

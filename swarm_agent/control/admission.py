@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from swarm_agent.control import http_admission
 from swarm_agent.objects import ports
 from swarm_agent.objects.enums import NodeState
-from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.errors import AlreadyInUse, InvalidSpec
 from swarm_agent.objects.labels import handover
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
@@ -120,4 +120,4 @@ def must_be_free(view: View, service: Service) -> None:
         other = taken.holder
         holder = describe_outsider(view, service.spec.labels, other)
         holder = holder or f"service '{other.spec.name}' ({other.id})"
-        raise InvalidSpec(f"port '{taken.port[1]}' is already in use by {holder} as {kind}")
+        raise AlreadyInUse(f"port '{taken.port[1]}' is already in use by {holder} as {kind}", holder=other.id)

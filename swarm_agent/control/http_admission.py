@@ -9,7 +9,7 @@ from ipaddress import ip_address, ip_network
 from swarm_agent.control.route_secrets import list_password_errors, protects_route
 from swarm_agent.objects import features, ports
 from swarm_agent.objects.enums import NodeState
-from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.objects.errors import AlreadyInUse, FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.http_routes import (
     HOSTS_LABEL,
@@ -40,7 +40,8 @@ def check_service(view: View, service: Service, stored: Service | None) -> None:
     if (taken := find_taken_route(view.services, service, stored)) is not None:
         route, holder = taken
         user = _describe_user(view, service, holder)
-        raise InvalidSpec(f"route {route} is already in use by {user}: choose another host or path", path)
+        message = f"route {route} is already in use by {user}: choose another host or path"
+        raise AlreadyInUse(message, path, holder.id)
     if exceeds_route_limit(view.services, service, stored):
         raise InvalidSpec(f"a swarm can have at most {MAX_ROUTES} routes", path)
     _check_certificate_source(view, service)

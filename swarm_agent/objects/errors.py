@@ -49,6 +49,14 @@ class InvalidSpec(UserError):
         self.path = path
 
 
+class AlreadyInUse(InvalidSpec):
+    """The service with the id ``holder`` has a port or route of a submitted spec."""
+
+    def __init__(self, message: str, path: str = "", holder: str = "") -> None:
+        super().__init__(message, path)
+        self.holder = holder
+
+
 class FailedPrecondition(UserError):
     """The request is valid but not possible in the current state."""
 

@@ -99,8 +99,28 @@ def add_kept(spec: ServiceSpec, kept: dict[str, Mount]) -> ServiceSpec:
     return set_mounts(spec, [*others, *(kept[path] for path in sorted(kept))])
 
 
+def list_local_data(spec: ServiceSpec) -> list[Mount]:
+    mounts = list_mounts(spec.task_template)
+    return [mount for mount in mounts if not mount.read_only and not classify_mount(mount).shared]
+
+
+def keep_waiting(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
+    """Keep ``require`` through scaling and a switch back, or a waiting task would start without its data.
+
+    The label of the defaults stays too, so that the next deployment does the same.
+    """
+    was_waiting = DEFAULTS in stored.labels and stored.labels.get(AFFINITY) == "require"
+    if not was_waiting or AFFINITY in spec.labels or defaults.is_global(spec) or not list_local_data(spec):
+        return spec
+    return replace(spec, labels={DEFAULTS: "docker", **spec.labels, AFFINITY: "require"})
+
+
 def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
-    """Return the spec for a rollback. One from before volumes were kept would start on empty ones."""
+    """Return the spec for a rollback. One from before a switch would start on empty volumes."""
+    return keep_waiting(_carry_mounts(earlier, present), present)
+
+
+def _carry_mounts(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
     if earlier.labels.get(DEFAULTS) == "recommended" or list_kept(earlier.name, earlier.task_template):
         return earlier
     covered = list_covered(earlier.task_template)
@@ -124,8 +144,25 @@ def list_warnings(before: ServiceSpec | None, after: ServiceSpec) -> list[str]:
         f"with the order start-first, the old and the new task write to {path} at once: "
         f"use stop-first, or list the path in {PREFIX}ephemeral-volumes"
         for path in sorted(new.keys() - old.keys() if overlaps else ())
-    ] + [
-        f"the data of {path} is no longer mounted: it stays in volume "
-        f"{(old[path].source or '').replace(_PER_SLOT, '_SLOT')}, which swarmctl volume ls shows"
-        for path in sorted(old.keys() - new.keys())
-    ]
+    ] + [describe_unmounted(old[path]) for path in sorted(list_unmounted(before, [after]) if before else ())]
+
+
+def list_unmounted(before: ServiceSpec, after: Iterable[ServiceSpec]) -> dict[str, Mount]:
+    """Return, by path, the kept volumes of ``before`` that none of these services mounts."""
+    kept = list_kept(before.name, before.task_template)
+    if not kept:
+        return {}
+    mounted = {get_first_volume(one) for spec in after for one in list_mounts(spec.task_template)}
+    return {path: one for path, one in kept.items() if get_first_volume(one) not in mounted}
+
+
+def get_first_volume(mount: Mount) -> str:
+    """Return the name of the volume that the first replica mounts."""
+    return (mount.source or "").replace(_PER_SLOT, "_1")
+
+
+def describe_unmounted(mount: Mount) -> str:
+    return (
+        f"the data of {normalize(mount.target)} is no longer mounted: it stays in volume "
+        f"{(mount.source or '').replace(_PER_SLOT, '_SLOT')}, which swarmctl volume ls shows"
+    )

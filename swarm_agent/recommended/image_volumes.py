@@ -81,8 +81,8 @@ def _was_read(spec: ServiceSpec, stored: ServiceSpec | None) -> bool:
 def _name_volumes(spec: ServiceSpec, facts: ServiceFacts, only: Container[str] | None) -> ServiceSpec:
     if defaults.is_job(spec):
         return spec
-    name, mounts = spec.name or "", defaults.container(spec.task_template).mounts or ()
-    mounts = tuple(replace(one, source=None) if kept_volumes.is_kept(name, one) else one for one in mounts)
+    mounts = defaults.container(spec.task_template).mounts or ()
+    mounts = tuple(replace(one, source=None) if _is_generated(spec, one) else one for one in mounts)
     spec, given = kept_volumes.set_mounts(spec, mounts), {normalize(one.target): one for one in mounts}
     of_image = _list_stored(facts) if facts.image_volumes is None else facts.image_volumes
     paths = kept_volumes.list_unkept(spec.labels, spec.task_template, of_image)
@@ -90,6 +90,12 @@ def _name_volumes(spec: ServiceSpec, facts: ServiceFacts, only: Container[str] |
     if kept and defaults.is_replicated(spec) and options(spec.labels).volume is None:  # its labels imply it
         spec = replace(spec, labels={AFFINITY: "require", **spec.labels})
     return kept_volumes.add_kept(spec, kept)
+
+
+def _is_generated(spec: ServiceSpec, mount: Mount) -> bool:
+    """A replicated service may state the volume, without a slot, that it had as a global one."""
+    has_slot = kept_volumes.get_first_volume(mount) != mount.source
+    return kept_volumes.is_kept(spec.name or "", mount) and (has_slot or defaults.is_global(spec))
 
 
 def _build_mount(spec: ServiceSpec, path: str, given: Mount | None) -> Mount:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from swarm_agent.objects.kept_volumes import UNREAD_IMAGE
+from swarm_agent.objects.kept_volumes import UNREAD_IMAGE, keep_waiting, list_local_data
 from swarm_agent.objects.labels import readiness
 from swarm_agent.objects.labels.options import (
     DEFAULTS,
@@ -25,8 +25,7 @@ from swarm_agent.objects.labels.options import (
     options,
 )
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec, UpdateConfig
-from swarm_agent.objects.volumes import classify_mount, list_mounts
+from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec, UpdateConfig
 from swarm_agent.recommended.choice import is_recommended
 from swarm_agent.recommended.image_volumes import ServiceFacts as ServiceFacts  # noqa: PLC0414
 from swarm_agent.recommended.image_volumes import continue_volumes, keep_volumes
@@ -42,7 +41,8 @@ UNCHANGED = frozenset({(PRIVILEGED, "false"), (PID, "private"), (PROJECT_FILES, 
 def fill(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     """Return the spec with the defaults that its label selects. Raises InvalidSpec for an invalid label."""
     spec = (keep_volumes if is_recommended(spec) else continue_volumes)(spec, facts)
-    spec = _keep_waiting(spec, facts.stored)
+    if facts.stored is not None and DEFAULTS in spec.labels:
+        spec = keep_waiting(spec, facts.stored)
     if is_recommended(spec):
         for row in ROWS:
             spec = row(spec, facts)
@@ -55,7 +55,7 @@ def _wait_for_data(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
     if not defaults.is_replicated(spec) or wanted.volume is not None:  # volume labels imply it
         return spec
     is_single = defaults.replicas(spec) <= 1 and wanted.autoscaling is None
-    is_only_writer = any(is_single or ".Task.Slot" in (one.source or "") for one in _list_local_data(spec))
+    is_only_writer = any(is_single or ".Task.Slot" in (one.source or "") for one in list_local_data(spec))
     return _add_label(spec, _AFFINITY, "require") if is_only_writer else spec
 
 
@@ -124,21 +124,6 @@ def may_start_first(spec: ServiceSpec) -> bool:
         any(one.hard and not one.together for one in wanted.affinities),
     )
     return not any(obstacles)
-
-
-def _keep_waiting(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
-    """Keep ``require`` through scaling and a switch back, or a waiting task would start without its data."""
-    if stored is None or DEFAULTS not in stored.labels or DEFAULTS not in spec.labels:
-        return spec
-    is_kept = (
-        stored.labels.get(_AFFINITY) == "require" and not defaults.is_global(spec) and _list_local_data(spec)
-    )
-    return _add_label(spec, _AFFINITY, "require") if is_kept else spec
-
-
-def _list_local_data(spec: ServiceSpec) -> list[Mount]:
-    mounts = list_mounts(spec.task_template)
-    return [mount for mount in mounts if not mount.read_only and not classify_mount(mount).shared]
 
 
 def _add_label(spec: ServiceSpec, label: str, value: str) -> ServiceSpec:

@@ -1,5 +1,7 @@
 """The modules apply the recommended defaults, and a second run changes nothing, in a simulated swarm."""
 
+import re
+
 import pytest
 
 from tests.ansible import test_outcomes
@@ -144,3 +146,77 @@ def test_volume_of_an_image_is_kept(swarm, options):
         mount = swarm.cluster.service("web").spec.task_template.container_spec.mounts[-1]
         assert (mount.target, mount.source[:12]) == ("/uploads", "web_uploads-")
         assert "unread-image" not in list_labels(swarm)
+
+
+@pytest.fixture
+def lists(swarm, monkeypatch):
+    engine = swarm.cluster["m1"].engine
+    engine.registry = {**engine.registry, "db:1": Program(config={"Volumes": {"/uploads": {}}})}
+    found = Lists(swarm)
+    monkeypatch.setattr(swarm, "exchange", found.exchange)
+    return found
+
+
+def mount_suggested(message):
+    source = re.search('source: (?:!unsafe )?"(.*)" at /uploads', message)[1]
+    return [{"type": "volume", "source": source, "target": "/uploads"}]
+
+
+def list_volumes(swarm):
+    return [name for name in swarm.cluster["m1"].engine.volumes if "uploads" in name]
+
+
+@pytest.mark.parametrize("absent", [[], [{"name": "old", "state": "absent"}]])
+def test_lists_refuse_a_rename_until_the_volume_is_mounted(lists, absent):
+    lists.run(services=[service("old", "db:1")])
+    volumes = list_volumes(lists.swarm)
+    message = lists.refuse(services=[*absent, service("new", "db:1")], prune=True)
+    result = lists.run(
+        services=[*absent, service("new", "db:1", mounts=mount_suggested(message))], prune=True
+    )
+    assert result["changes"] == ["remove service old", "create service new"]
+    assert (len(volumes), list_volumes(lists.swarm)) == (1, volumes)
+
+
+def test_lists_refuse_a_rename_in_a_stack_although_pruning_frees_its_port(lists):
+    lists.run(stacks=[stack({"old": {"image": "db:1", "ports": ["8080:80"]}})])
+    renamed = [stack({"new": {"image": "db:1", "ports": ["8080:80"]}})]
+    assert "would start without the data" in lists.refuse(stacks=renamed, prune=True)
+
+
+@pytest.mark.parametrize(("before", "after"), [("replicated", "global"), ("global", "replicated")])
+def test_recreated_service_keeps_its_data_or_is_refused(lists, before, after):
+    swarm = lists.swarm
+    swarm.declare("db:1", mode=before)
+    volumes, old = list_volumes(swarm), swarm.cluster.service("web").id
+    message = swarm.declare("db:1", mode=after, recreate=True)["msg"]
+    assert swarm.cluster.service("web").id == old
+    declare_twice(swarm, "db:1", mode=after, recreate=True, mounts=mount_suggested(message))
+    assert (len(volumes), list_volumes(swarm)) == (1, volumes)
+
+
+def test_recreated_service_takes_over_its_route_but_not_another(swarm):
+    hosts = "swarm-agent.http.hosts"
+    labels = {**ROUTE, "swarm-agent.http.redirect-from": "www.shop.internal"}
+    swarm.declare("web:1", labels=labels, wait=False)
+    swarm.run("swarm_service", **service("other", labels={**ROUTE, hosts: "other.internal"}), wait=False)
+    old, options = swarm.cluster.service("web").id, {"mode": "global", "recreate": True, "wait": False}
+    taken = swarm.declare("web:1", labels={**labels, hosts: f"{ROUTE[hosts]}, other.internal"}, **options)
+    assert ("in use by service 'other'" in taken["msg"], swarm.cluster.service("web").id) == (True, old)
+    assert swarm.declare("web:1", labels=labels, **options)["rebuilt"]
+    assert labels.items() <= swarm.cluster.service("web").spec.labels.items()
+
+
+def test_pruning_names_the_kept_volume(lists):
+    lists.run(services=[service("old", "db:1")])
+    assert "had in /uploads stays in volume old_uploads-" in str(lists.run(services=[], prune=True))
+
+
+def test_lists_remove_a_stack_service_before_its_successor_writes(lists):
+    def declare(name):
+        return [stack({name: {"image": "web:1", "volumes": ["data:/data"]}}, volumes={"data": {}})]
+
+    lists.run(stacks=declare("old"))
+    assert "second writer" in lists.refuse(stacks=declare("new"))
+    changes = lists.run(stacks=declare("new"), prune=True)["changes"]
+    assert changes == ["remove service shop_old", "update stack shop: create service shop_new"]

@@ -337,3 +337,25 @@ def test_anonymous_volume_from_before_a_move_does_not_replace_the_data():
         assert (get_host(c), read(c)) == (first, [1])
 
     play(story)
+
+
+@slow
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_renamed_service_follows_its_volumes_once_the_old_tasks_have_stopped(replicas):
+    async def story(c):
+        for name in ("w1", "w2"):
+            c[name].engine.registry["db:1"] = Program(config=CONFIG, stop_s=8)
+        await release(c, database(replicas=replicas))
+        write(c)
+        renamed = {**database(replicas=replicas), "Name": "shop_sql"}
+        source = c.service("shop_db").spec.task_template.container_spec.mounts[0].source
+        mounts = [{"Type": "volume", "Source": source, "Target": "/data"}]
+        renamed["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts
+        await c.api("POST", f"{STACK}/deploy", {"Spec": {"Services": [renamed]}, "Prune": True})
+        await c.until_running("shop_sql", replicas)
+        for task in c.running("shop_sql"):
+            folders, path = locate(c, task)
+            assert folders.get(path) == task.slot
+        assert sum(len(c[name].engine.running()) for name in ("w1", "w2")) == replicas
+
+    play(story)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any
 
@@ -37,6 +38,7 @@ from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import (
     AlreadyExists,
+    AlreadyInUse,
     FailedPrecondition,
     InvalidSpec,
     UserError,
@@ -68,6 +70,7 @@ from swarm_agent.objects.stored.records import (
     UpdateStatus,
 )
 from swarm_agent.policy.quota import list_members
+from swarm_agent.recommended.successors import check_second_writers, check_successors
 from swarm_agent.store import PendingView, Put, View
 
 MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network
@@ -128,9 +131,13 @@ class StackDraft:
         for one in spec.services:
             with name_errors("service", one):  # the first to parse its labels
                 awaited |= restoration.list_awaited(self._name, [one])
+        # Before conflicts of ports and routes, which a client may resolve by removing the old service.
+        check_successors([one.spec for one in self.before.values()], spec.services)
+        added = [one for one in spec.services if one.name not in self.before]
+        self.warnings += check_second_writers(() if command.prune else kept, added)
         given = []
         for one in spec.services:
-            with name_errors("service", one):
+            with name_errors("service", one), self._suggest_pruning(wanted):
                 given.append(self._deploy_service(one, command, awaited, after_rollback=after_rollback))
         self.warnings += stack_warnings.list_unmet(self.view, spec)
         self.warnings += stack_warnings.list_traefik_hints(self.view, spec)
@@ -248,6 +255,19 @@ class StackDraft:
                 self.view.delete(service)
                 self.removed.append(service)
 
+    @contextlib.contextmanager
+    def _suggest_pruning(self, wanted: Container[str]) -> Iterator[None]:
+        """Replace the advice of a conflict with a service that has left the stack's files."""
+        try:
+            yield
+        except AlreadyInUse as error:
+            holder = self.view.services.get(error.holder)
+            name = (holder.spec.name or "") if holder else ""
+            if name in self.before and name.lower() not in wanted:
+                conflict, advice = str(error).partition(": ")[0], "remove it with --prune"
+                error.args = (f"{conflict}: that service is no longer in the stack's files, so {advice}",)
+            raise
+
     def _follow(self, stack: Stack) -> None:
         """Have the client wait for the latest deployment, which a request without changes repeats."""
         last = stack.deployments[-1]
@@ -258,6 +278,11 @@ class StackDraft:
         usage = self._backend.controllers.usage
         for number, (service, _) in enumerate(self.services):
             found = service_rows.warnings(self.view, usage, service, forecast=number < MAX_FORECASTS)
+            self.warnings += stack_warnings.name_service(service.spec, found)
+        remaining = [one.spec for one in history.list_services(self.view, self._name)] if self.removed else []
+        for service in self.removed:
+            unmounted = kept_volumes.list_unmounted(service.spec, remaining).values()
+            found = list(map(kept_volumes.describe_unmounted, unmounted))
             self.warnings += stack_warnings.name_service(service.spec, found)
 
     def _note(self, action: str, kind: str, name: str | None, **more: object) -> None:

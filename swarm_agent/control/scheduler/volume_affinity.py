@@ -6,13 +6,14 @@ The first rule that applies decides:
 2. A volume is pinned (by labels, the pool or an operation), or is managed and has never been used. Its record
    alone decides: the task runs on the owner, or waits. It waits for a hold, a lost or deleted copy, another
    writer unless the volume may have several, and a volume of the task that is elsewhere.
-3. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits with the affinity
+3. A removed service still writes to the volume: a single replica waits, as does one with ``require``.
+4. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits with the affinity
    ``require``, after an operator's choice or a move, and while the obstacle is temporary.
-4. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
+5. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
    So do the replicas in a ``swarmctl`` stack that read a volume's only copy.
-5. Services of a stack that share a new volume start on one node (``shared_volumes``), as do the writers of
+6. Services of a stack that share a new volume start on one node (``shared_volumes``), as do the writers of
    a new volume with backups.
-6. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
+7. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
 """
 
 from __future__ import annotations
@@ -66,6 +67,8 @@ def choose_node(
     if volumes := list_binding(view, service, task):
         return _choose_owner(view, usage, service, task, volumes, requirements, preferences)
     if claims.is_tracked(service):
+        if text := _describe_removed_writer(view, service, task):
+            return _wait(usage, text)
         return _choose_claimed(view, usage, service, task, requirements, preferences)
     if list_backed_up(view, task):
         return VolumePlacement(choose_common_node(view, usage, task, requirements, preferences))
@@ -207,6 +210,22 @@ def _is_predecessor(view: View, other: Task, task: Task) -> bool:
     """Return whether a task is still stopping in the same slot, or as part of a removed service."""
     is_same_slot = (other.service_name, other.slot_key) == (task.service_name, task.slot_key)
     return (is_same_slot or view.services.get(other.service_id) is None) and _is_stopping(other, task)
+
+
+def _describe_removed_writer(view: View, service: Service, task: Task) -> str:
+    """A renamed service waits until its task under the old name has stopped."""
+    if options_of(service).volume_affinity != "require" and not claims.has_one_slot(service):
+        return ""
+    for name in (name for name, mount in claims.get_mounts(view, task).items() if not mount.read_only):
+        nodes = {claim.current.node_id for claim in view.volume_claims.by("volume", name)}
+        for node_id in sorted(one for one in nodes if not lost_node(view.nodes.get(one))):
+            for other in view.tasks.by("node", node_id):
+                if other.status.state.terminal or view.services.get(other.service_id) is not None:
+                    continue
+                mount = claims.get_mounts(view, other).get(name)
+                if mount and not mount.read_only and other.service_name != task.service_name:
+                    return f'volume "{name}" is still in use by {_name_user(task, other)}'
+    return ""
 
 
 def _name_user(task: Task, other: Task) -> str:

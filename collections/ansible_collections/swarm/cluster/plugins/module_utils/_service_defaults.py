@@ -6,12 +6,12 @@ The manager has the table. Its values become assignments like stated ones, so C(
 
 from __future__ import annotations
 
-import re
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply
+from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import list_kept
 
 Json = dict[str, Any]
 
@@ -20,14 +20,6 @@ LABEL = "swarm-agent.defaults"
 _LABELS = ("Labels",)
 _ORDERS = (("UpdateConfig", "Order"), ("RollbackConfig", "Order"))
 _MOUNTS = ("TaskTemplate", "ContainerSpec", "Mounts")
-
-
-def keeps_volumes(spec: Json) -> bool:
-    """Return whether the swarm may have named one of the service's volumes."""
-    pattern = re.escape(spec.get("Name") or "") + r"_.*-[0-9a-f]{6}(_\{\{\.Task\.Slot\}\})?"
-    return any(
-        re.fullmatch(pattern, one.get("Source") or "") for one in Assignment(_MOUNTS, None).now(spec) or ()
-    )
 
 
 def _add_mounts(stated: list[Assignment], after: Json, filled: Json) -> list[Assignment]:
@@ -53,7 +45,7 @@ def add(
             raise
         return stated
     labels = filled.get("Labels") or {}
-    if LABEL not in labels and not keeps_volumes(before):
+    if LABEL not in labels and not list_kept(before):
         return stated
     stated = _add_mounts(stated, after, filled)
     given = after.get("Labels") or {}

@@ -22,6 +22,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _deprecated,
     _exclusive,
     _hidden_values,
+    _kept_volumes,
     _logins,
     _missing,
     _port_addresses,
@@ -50,6 +51,19 @@ PRIVATE_OPTIONS = (
 )
 
 
+def _list_route_labels(labels: Json) -> Json:
+    return {key: value for key, value in labels.items() if key.startswith("swarm-agent.http.")}
+
+
+def _release_routes(labels: Json, unique: str) -> Json:
+    """Return labels whose routes are on paths of their own, so that they conflict with no service."""
+    routes = _list_route_labels(labels)
+    shared = {key for key in routes if key.endswith((".redirect-from", ".certificate"))}
+    prefixes = [key.removesuffix("hosts") for key in routes if key.endswith(".hosts")]
+    paths = {f"{prefix}path": f"/{unique}-{number}" for number, prefix in enumerate(prefixes)}
+    return {key: value for key, value in labels.items() if key not in shared} | paths
+
+
 class ServiceModule:
     """Applies the module's options to the swarm."""
 
@@ -67,6 +81,7 @@ class ServiceModule:
         }.get(resolve, resolve)
         # What an earlier task may have created, had this not been check mode.
         self.missing: list[str] = []
+        self.created: Json | None = None  # the specification of a new service, with its defaults
         self.level = 1  # the swarm's feature level
         self.recovery = _recovery.Recovery(self.client, self.params["resume"])
         # In check mode: the kind and name of each secret and config that would have a new version by now.
@@ -140,6 +155,8 @@ class ServiceModule:
         except ApiError as error:
             if error.status != 404:
                 raise
+        for warning in _kept_volumes.describe_remains(service["Spec"]):
+            self.module.warn(warning)
         mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts") if is_replaced else None
         has_data = any(mount.get("Type") != "tmpfs" for mount in mounts or ())
         if (self.params["wait"] or has_data) and not self.module.check_mode:
@@ -202,7 +219,7 @@ class ServiceModule:
                     f"service {self.name} is {mode}, and a service's mode cannot be changed. "
                     "Set recreate to remove the service and create it again",
                 )
-            return self.create(replaces=before)
+            return self.create(service)
         self.params["mode"] = mode  # which tells what replicas means
         return self.update(service)
 
@@ -258,12 +275,13 @@ class ServiceModule:
         )
         return False
 
-    def create(self, replaces: Json | None = None) -> Json:
+    def create(self, replaced: Json | None = None) -> Json:
+        replaces = replaced["Spec"] if replaced else None
         if self.params["image"] is None:
             raise Invalid("image", f"service {self.name} does not exist yet, and creating it needs an image")
         base = _service.new_spec(self.name, self.params)
         wanted = self.add_omitted(self.add_defaults(self.wanted(base), base, is_new=True), base)[0]
-        spec = _service.complete(base, _compare.apply(base, wanted))
+        spec = self.created = _service.complete(base, _compare.apply(base, wanted))
         result = {
             "changed": True,
             "changes": sorted({".".join(a.path) for a in wanted}),
@@ -272,19 +290,29 @@ class ServiceModule:
             **self.describe_change(_compare.readable("", replaces or {}), _compare.readable("", spec)),
             "service": {"Spec": spec},
         }
-        if replaces:
-            self.make_room(spec)
+        if replaced:
+            self.make_room(spec, replaced)
             if self.module.check_mode:
                 return result
         answer = self.send("/services/create", None, spec)
         return self.settle(answer.get("ID", ""), result, {})
 
-    def make_room(self, spec: Json) -> None:
+    def make_room(self, spec: Json, replaced: Json) -> None:
         """Remove the service that ``spec`` replaces, unless the swarm would refuse this one.
 
-        Its name and ports are still taken during the dry run.
+        Its name, ports and routes are still taken during the dry run, so the new routes are checked as an
+        update of the old service.
         """
+        before = replaced["Spec"]
+        if problem := _kept_volumes.describe_empty_start(spec, before, [spec]):
+            raise Invalid("mode", f"the recreated service {problem}")
         alone = dict(_port_addresses.release_ports(spec), Name=f"check-{random.getrandbits(128):032x}")
+        old, new = (_list_route_labels(one["Labels"]) for one in (before, spec))
+        if old and new:
+            alone["Labels"] = _release_routes(alone["Labels"], alone["Name"])
+            labels = {key: value for key, value in before["Labels"].items() if key not in old}
+            path, version = f"/services/{replaced['ID']}/update", {"version": replaced["Version"]["Index"]}
+            self.request(_client.DRY_RUN + path, version, dict(before, Labels=labels | new), self.client.call)
         self.request(_client.DRY_RUN + "/services/create", None, alone, self.client.call)
         self.absent(is_replaced=True)
 
@@ -433,7 +461,7 @@ class ServiceModule:
     def add_defaults(self, wanted: list[Any], before: Json, *, is_new: bool = False) -> list[Any]:
         after = _service.complete(before, _compare.apply(before, self.add_omitted(wanted, before)[0]))
         has_choice = any(_service_defaults.LABEL in (spec.get("Labels") or {}) for spec in (before, after))
-        has_choice = has_choice or _service_defaults.keeps_volumes(before)
+        has_choice = has_choice or bool(_kept_volumes.list_kept(before))
         if self.level < _service_defaults.LEVEL or not (is_new or has_choice):
             return wanted
         is_partial = not (is_new or self.params["exclusive"])

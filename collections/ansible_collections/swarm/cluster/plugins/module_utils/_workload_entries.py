@@ -235,6 +235,7 @@ class EntryRun:
         self.error = ""
         self.is_refused = False  # by the swarm, and so possibly because of another object
         self.project: Json | None = None
+        self.created: Json | None = None  # a new service's specification, with its defaults
         self.missing: set[Key] = set()
         self.specs: list[Json] = []  # of the services that the entry declares, with names for ids
         params = {**copy.deepcopy(entry.params), **options}
@@ -265,6 +266,7 @@ class EntryRun:
             kind, name = text.rsplit(" ", 1)
             self.missing.add((kind, name.lower()))
         self.project = getattr(runner, "project", None)
+        self.created = getattr(runner, "created", None)
         if self.project:
             self.specs = self.project["Spec"].get("Services") or []
         elif (

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils import _kept_volumes
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import Entry, EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
@@ -89,10 +90,13 @@ class Plan:
         return [run.entry for run in self.runs if not run.entry.is_absent and self.list_owned(run) & foreign]
 
     def is_deferred(self, run: EntryRun, pruned: set[Key]) -> bool:
-        """Whether an entry was refused while another service still has a port or host name that it needs."""
+        """Whether an entry was refused while another service still has its port, host name or data."""
         if not (run.is_refused and _CONFLICT.search(run.error)):
             return False
-        wanted = {claim for spec in run.specs for claim in rules.list_claims(spec) if claim[0] != "data"}
+        is_data = "would be a second writer" in run.error
+        wanted = {
+            one for spec in run.specs for one in rules.list_claims(spec) if (one[0] == "data") == is_data
+        }
         after = {("service", spec["Name"].lower()): rules.list_claims(spec) for spec in self.list_specs()}
         after.update({key: set() for key in pruned | self.removed})
         others = after.keys() & self.objects.keys() - self.members[run.entry.key]
@@ -125,6 +129,16 @@ class Plan:
                         f"{old.label}. Remove that first, by pruning or with state: absent, "
                         "or declare it again"
                     )
+
+    def list_empty_starts(self, undeclared: list[SwarmObject]) -> Iterator[str]:
+        """Refuse a new service that needs a kept volume where a dropped one has its own, as in a rename."""
+        dropped = [*undeclared, *(self.objects[key] for key in sorted(self.removed & self.objects.keys()))]
+        new = [run.created for run in self.runs if run.created and run.entry.key not in self.objects]
+        declared = self.list_specs()
+        for old in (one for one in dropped if one.kind == "service"):
+            for spec in new:
+                if problem := _kept_volumes.describe_empty_start(spec, old.spec, declared):
+                    yield f"service {spec['Name']}: {problem}"
 
     def _find_problem(self, run: EntryRun, record: Record, pruned: set[Key]) -> str:
         if run.entry.kind == "config" and run.entry.name.lower().startswith(RECORD_PREFIX):

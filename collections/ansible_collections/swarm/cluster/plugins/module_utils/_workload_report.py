@@ -8,6 +8,7 @@ from collections.abc import Collection
 from typing import Any
 
 from ansible.module_utils.common.parameters import remove_values
+from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import describe_remains
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import SwarmObject
 
@@ -73,6 +74,7 @@ class Report:
 
     def add_removal(self, one: SwarmObject) -> None:
         self.changes.append(f"remove {one.label}")
+        self._warnings += describe_remains(one.spec) if one.kind == "service" else []
         headers = {"before_header": one.label, "after_header": one.label}
         self._diffs.append({"before": {one.kind: one.name}, "after": {}, **headers})
 

@@ -16,6 +16,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import get_first_volume
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
     STACK_LABEL,
     Key,
@@ -121,7 +122,9 @@ def list_claims(service: Json) -> set[tuple[str, str]]:
             claims |= {("host", host.lower()) for host in re.findall(r"[^,\s]+", value)}
     mounts = _get_container(service).get("Mounts") or ()
     return claims | {
-        ("data", one["Source"]) for one in mounts if one.get("Source") and not one.get("ReadOnly")
+        ("data", get_first_volume(one["Source"]))
+        for one in mounts
+        if one.get("Source") and not one.get("ReadOnly")
     }
 
 

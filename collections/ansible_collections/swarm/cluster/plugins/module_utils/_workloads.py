@@ -106,6 +106,7 @@ class Workloads:
         """Report the plan's problems, and return whether it has none."""
         problems = list(plan.list_problems(record, {one.key for one in obstacles}))
         problems += plan.list_second_writers([one for one in undeclared if one not in obstacles])
+        problems += plan.list_empty_starts(undeclared)
         if problems:
             self.report.errors += [*problems, summary]
         return not problems

@@ -1,0 +1,134 @@
+"""A service that takes the place of another one in a stack, and a rollback across a switch of defaults."""
+
+import re
+
+import pytest
+
+from swarm_agent.objects.image_facts import ImageFacts
+from tests.unit.api import test_stacks
+from tests.unit.api.test_stack_defaults import DOCKER, FILE, RECOMMENDED, find, list_labels
+
+shop = test_stacks.shop
+
+IMAGE = "registry.test/blog:1"
+ROUTE = "deploy: {labels: {swarm-agent.http.hosts: blog.internal, swarm-agent.http.port: '80'}}"
+GLOBAL = "deploy: {mode: global}"
+
+
+def write(s, name, *fields, volume=""):
+    s.home.backend.registry.setdefault(IMAGE, ImageFacts(volumes=("/html",)))
+    body = ", ".join([f"image: {IMAGE}", *fields, *(["volumes: ['old:/html']"] if volume else [])])
+    volumes = f'volumes: {{old: {{name: "{volume}"}}}}' if volume else ""
+    s.write("compose.yaml", f"{RECOMMENDED}services: {{{name}: {{{body}}}}}\n{volumes}")
+
+
+def list_sources(s, name):
+    return [one.source for one in find(s, name).spec.task_template.container_spec.mounts]
+
+
+async def refuse(s, *options):
+    """Return the volume that the refusal suggests."""
+    index = s.home.backend.store.index
+    output = await s.ctl("deploy", "shop", "-d", *options)
+    assert ("would start without" in output, s.home.backend.store.index) == (True, index), output
+    return re.search('name: "(.*)" at /html', output)[1]
+
+
+@pytest.mark.parametrize("options", [(), ("--prune",)])
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_rename_is_refused_until_the_volume_is_mounted(shop, options, is_readable):
+    async def story(s):
+        write(s, "blog", ROUTE)
+        await s.deploy()
+        sources = list_sources(s, "blog")
+        if not is_readable:
+            s.home.backend.registry[IMAGE] = None
+        write(s, "wp", ROUTE)
+        write(s, "wp", ROUTE, volume=await refuse(s, *options))
+        output = await s.ctl("deploy", "shop", "-d", "--prune")
+        assert (list_sources(s, "wp"), "no longer mounted" in output) == (sources, False), output
+        assert list_labels(s, "wp")["volume-affinity"] == "require"
+
+    shop(story)
+
+
+def test_renamed_service_starts_empty_on_a_new_volume_and_the_old_one_is_named(shop):
+    async def story(s):
+        write(s, "blog")
+        await s.deploy()
+        write(s, "wp", volume="fresh")
+        output = await s.ctl("deploy", "shop", "-d", "--prune")
+        assert "/html is no longer mounted: it stays in volume shop_blog_html-" in output
+        assert list_sources(s, "wp") == ["fresh"]
+
+    shop(story)
+
+
+@pytest.mark.parametrize(("before", "after"), [((), (GLOBAL,)), ((GLOBAL,), ())])
+def test_change_of_mode_names_the_volume_that_keeps_the_data(shop, before, after):
+    async def story(s):
+        write(s, "blog", *before)
+        await s.deploy()
+        first = list_sources(s, "blog")[0].replace("{{.Task.Slot}}", "1")
+        write(s, "blog", *after)
+        write(s, "blog", *after, volume=await refuse(s))
+        await s.home.ask("DELETE", "/services/shop_blog")
+        await s.deploy()
+        assert (list_sources(s, "blog"), await s.deploy()) == ([first], ["nothing has changed"])
+
+    shop(story)
+
+
+@pytest.mark.parametrize("claim", [ROUTE, "ports: ['8080:80']"])
+def test_conflict_with_a_dropped_service_suggests_pruning(shop, claim):
+    async def story(s):
+        async def deploy(*names):
+            services = ", ".join(f"{name}: {{image: {IMAGE}, {claim}}}" for name in names)
+            s.write("compose.yaml", f"services: {{{services}}}")
+            return await s.ctl("deploy", "shop", "-d")
+
+        await deploy("blog")
+        assert re.search("already in use by service 'shop_blog'.* remove it with --prune", await deploy("wp"))
+        output = await deploy("blog", "wp")
+        assert ("already in use" in output, "--prune" in output) == (True, False)
+
+    shop(story)
+
+
+def test_service_keeps_waiting_after_a_rollback_of_the_switch(shop):
+    async def story(s):
+        for choice in (DOCKER, RECOMMENDED):
+            s.write("compose.yaml", choice + FILE)
+            await s.deploy()
+        await s.run("rollback", "shop", "-d")
+        waiting = {"defaults": "docker", "volume-affinity": "require"}
+        assert (list_labels(s, "db"), list_labels(s, "web")) == (waiting, {})
+        assert await s.ctl("diff", "shop") == "shop is as it was deployed\n"
+        s.write("compose.yaml", DOCKER + FILE)
+        await s.deploy()
+        assert list_labels(s, "db") == waiting
+
+    shop(story)
+
+
+@pytest.mark.parametrize(
+    ("choice", "source", "image", "is_created"),
+    [
+        (RECOMMENDED, "data", "other:1", False),
+        (RECOMMENDED, "/srv/data", "db:2", False),
+        (DOCKER, "data", "db:1", False),
+        (DOCKER, "data", "other:1", True),
+    ],
+)
+def test_rename_without_pruning_is_refused_as_a_second_writer(shop, choice, source, image, is_created):
+    async def story(s):
+        text = choice + FILE.replace('"data:', f'"{source}:')
+        s.write("compose.yaml", text)
+        await s.deploy()
+        s.write("compose.yaml", text.replace("  db:", "  sql:").replace("db:1", image))
+        assert "second writer" not in await s.ctl("plan", "shop", "--prune")
+        output = await s.ctl("deploy", "shop", "-d")
+        assert re.search("second writer: .*data is already in use by service 'shop_db'.*--prune", output)
+        assert ("shop_sql created" in output) == is_created
+
+    shop(story)

@@ -89,6 +89,7 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     of this volume alone takes it by default. ``Host``: where it was made, in that list and in ``Restored``.
     ``OtherSwarm``: in that list, whether neither this swarm made it nor one that it was restored from.
     ``ShrunkFrom``, ``FormerSize``: if it has suddenly shrunk, the last backup that had not, and its size.
+    ``Empty``: in a list of backups, whether it is a dump of a few bytes whose size nobody has accepted.
     """
 
     id: str = msgspec.field(name="ID")
@@ -101,6 +102,7 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     other_swarm: bool = False
     shrunk_from: str = ""
     former_size: int = 0
+    empty: bool = False
 
 
 class BackupHealthView(ApiAnswer, frozen=True, kw_only=True):
@@ -217,6 +219,7 @@ def show_backup(backup: VolumeBackup) -> VolumeBackupView:
         host=backup.host,
         shrunk_from=backup.shrunk_from,
         former_size=backup.former_size,
+        empty=backup.is_empty,
     )
 
 

@@ -213,8 +213,9 @@ def _bound_backup(backup: VolumeBackup) -> VolumeBackup:
 
 def _limit_to_level(step: VolumeStep, backup: VolumeBackup) -> VolumeBackup:
     """Below feature level 11, where a step has no owner, a record must not show that a backup has shrunk."""
-    is_stored = step.action != "list-backups"
-    return replace(backup, shrunk_from="", former_size=0) if is_stored and not step.owner else backup
+    if step.action == "list-backups" or step.owner:
+        return backup
+    return replace(backup, shrunk_from="", former_size=0, is_empty=False)
 
 
 def _list_step_ids(volume: ManagedVolume | None) -> set[str]:

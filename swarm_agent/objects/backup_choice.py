@@ -98,7 +98,7 @@ def describe_shrinking(backup: VolumeBackup) -> str:
 
 
 def check_default(name: str, backup: VolumeBackup) -> None:
-    """Raise AmbiguousBackup if the backup that a restore would take by default has suddenly shrunk.
+    """Raise AmbiguousBackup if the backup that a restore would take by default has shrunk or is empty.
 
     Either choice could lose data: the backup may be incomplete, or the earlier one may be outdated.
     """
@@ -106,6 +106,11 @@ def check_default(name: str, backup: VolumeBackup) -> None:
         raise AmbiguousBackup(
             f"the latest backup of volume {name} may be incomplete: {describe_shrinking(backup)}. Choose one "
             f"of them, as in: swarmctl volume restore {name} --backup {backup.shrunk_from}"
+        )
+    if backup.is_empty:
+        raise AmbiguousBackup(
+            f"the latest backup of volume {name}, {backup.id}, is a dump of only {backup.size} bytes, so its "
+            f"command has probably failed. Choose one from swarmctl volume backups {name} with --backup"
         )
 
 

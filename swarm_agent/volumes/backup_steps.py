@@ -9,12 +9,14 @@ import stat
 import subprocess
 import tempfile
 import time
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, NamedTuple
 
 from swarm_agent.agent.engine.engine_client import EngineClient, EngineError
 from swarm_agent.backup_methods import recipes
+from swarm_agent.backup_methods.error_output import hide_secrets
 from swarm_agent.backup_methods.exclusions import PathExclusion
 from swarm_agent.backup_methods.methods import STOP
 from swarm_agent.config import IMAGE_FOLDER
@@ -41,7 +43,7 @@ from swarm_agent.volumes.restic import (
     WrongPassword,
     list_earlier,
 )
-from swarm_agent.volumes.shrinking import DUMP_SIZE
+from swarm_agent.volumes.shrinking import DUMP_SIZE, EMPTY, is_tiny_accepted
 from swarm_agent.volumes.storage import VolumeStorage
 from swarm_agent.volumes.transfers import Progress
 
@@ -49,6 +51,7 @@ RESTORE_MOUNT = "/volume"
 VIEWS = "_views"  # in the folder of the volumes' state; no volume can have this name
 ALTERNATIVES = 5  # earlier backups that a failed restore names
 _EXEC_WHILE_FROZEN = b"cannot exec in a paused container"  # runc's error; docker exec prints it to stdout
+_NO_OUTPUT = "the dump command wrote nothing to its standard output"
 
 
 class _Source(NamedTuple):
@@ -224,7 +227,7 @@ class _Runner:
             owner = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
             # Through a pipe, restic would store the partial output of a command that fails.
             with tempfile.TemporaryFile(dir=self._storage.folder, buffering=0) as dump:
-                await self._write_dump(dump, self._step.container, self._policy.command)
+                await self._run_dump_command(dump)
                 yield _Source(dump.fileno(), os.fstat(dump.fileno()).st_size, {"root": owner})
 
     @contextlib.asynccontextmanager
@@ -248,6 +251,8 @@ class _Runner:
                 command = recipes.build_command(recipes.RECIPES[database.recipe].dump)
                 try:
                     await self._write_dump(dump, database.container, command, database.variables)
+                    if not os.fstat(dump.fileno()).st_size:
+                        raise VolumeError(_NO_OUTPUT)
                 except VolumeError as error:
                     raise VolumeError(f"recipe {database.recipe}: {error}; correct that, or {STOP}") from None
                 dumped = os.fstat(dump.fileno()).st_size
@@ -261,13 +266,45 @@ class _Runner:
         work = self._storage.folder / VIEWS / self._step.volume
         return open_view(work, root, exclusions, inspects=inspects)
 
+    async def _run_dump_command(self, dump: IO[bytes]) -> None:
+        """Run the user's command. In a pipe, it can fail with exit code 0 and leave a few bytes."""
+        try:
+            errors = await self._write_dump(dump, self._step.container, self._policy.command)
+        except VolumeError as error:
+            cause, separator, output = str(error).partition(": ")
+            raise VolumeError(cause + separator + await self._hide_secrets(output)) from None
+        size = os.fstat(dump.fileno()).st_size
+        if size > EMPTY or (size and await self._accepts_tiny_dump()):
+            return
+        too_small = (
+            f"the dump has only {size} bytes, like compressed empty output, and was not stored. If that size "
+            f"is right, run: swarmctl volume backup {self._step.volume} --accept-size"
+        )
+        output = f"; the dump command's error output: {await self._hide_secrets(errors)}" if errors else ""
+        raise VolumeError((too_small if size else _NO_OUTPUT) + output)
+
+    async def _accepts_tiny_dump(self) -> bool:
+        """Below feature level 11, where a step has no owner, the user could not accept it."""
+        if self._step.accepts_size or not self._step.owner:
+            return True
+        earlier = {one.id: one.tags for one in await self.repository.list_snapshots()}
+        return is_tiny_accepted(self._step.cluster_id, earlier)
+
+    async def _hide_secrets(self, output: str) -> str:
+        try:
+            container = await self._storage.engine.call("GET", f"/containers/{self._step.container}/json")
+        except SwarmError as error:
+            return output and f"not shown, because the container cannot be inspected ({error})"
+        return await asyncio.to_thread(hide_secrets, output, self._policy.command, container)
+
     async def _write_dump(
         self, dump: IO[bytes], container: str, command: Sequence[str], env: Mapping[str, str] | None = None
-    ) -> None:
+    ) -> str:
+        """Return the command's error output."""
         argv = ("exec", *(f"--env={name}" for name in env or ()), container, *command)
         async with files.guard_disk(self._storage.folder):
             try:
-                await self._run_docker("the dump command", *argv, stdout=dump.fileno(), env=env)
+                errors = await self._run_docker("the dump command", *argv, stdout=dump.fileno(), env=env)
             except VolumeError:
                 if _EXEC_WHILE_FROZEN not in os.pread(dump.fileno(), 512, 0):
                     raise
@@ -275,10 +312,9 @@ class _Runner:
                 async with processes.lock(self._storage.open_pool(self._step.volume).snapshots):
                     dump.seek(0)
                     dump.truncate()
-                await self._run_docker("the dump command", *argv, stdout=dump.fileno(), env=env)
-        if not dump.tell():
-            raise VolumeError("the dump command wrote nothing to its standard output")
+                errors = await self._run_docker("the dump command", *argv, stdout=dump.fileno(), env=env)
         dump.seek(0)
+        return errors
 
     async def forget(self) -> VolumeReport:
         """Check the repository if that is due, and apply the retention policy unless it is damaged."""
@@ -439,15 +475,19 @@ class _Runner:
         stdout: int,
         stdin: int | None = None,
         env: Mapping[str, str] | None = None,
-    ) -> None:
-        """Through the CLI, so that the data bypasses the agent's event loop."""
+    ) -> str:
+        """Return the end of the error output. With the CLI, the data bypasses the agent's event loop."""
         processes.require("docker")
         assert isinstance(self._storage.engine, EngineClient)
         host = f"--host=unix://{self._storage.engine.socket_path}"
+        errors: deque[str] = deque(maxlen=processes.ERROR_LINES)
         try:
-            await processes.run(["docker", host, *argv], stdin=stdin, stdout=stdout, env=env)
+            await processes.run(
+                ["docker", host, *argv], stdin=stdin, stdout=stdout, env=env, on_error=errors.append
+            )
         except VolumeError as error:
             text = what + str(error).removeprefix("docker").rstrip(": ")
             if text.endswith(("code 126", "code 127")):  # docker exec prints this cause to stdout
                 text += ": the program was not found, or is not executable"
             raise VolumeError(text) from None
+        return "; ".join(line[: processes.ERROR_WIDTH] for line in errors)

@@ -114,6 +114,7 @@ class ResticSnapshot(NamedTuple):
             since=_read_number(self.tags, "since"),
             shrunk_from=shrunk_from,
             former_size=former_size,
+            is_empty=shrinking.is_empty_dump(self.tags),
         )
 
     def summarize(self) -> VolumeBackup:

@@ -10,6 +10,8 @@ The result is stored in the backup's tags, so it outlasts leaders, nodes and the
    as a spool does. A recipe's dump is also compared on its own, because the volume's files could hide it.
 4. The sizes of files and of a dump are not comparable, nor are those of two histories. There, only an
    ``EMPTY`` backup has shrunk. But a new history does not end a series of shrunken backups.
+5. The ``EMPTY`` output of a user's dump command needs no comparison: it is no backup, unless the user has
+   accepted a tiny dump, and all dumps since have stayed ``TINY``.
 """
 
 from __future__ import annotations
@@ -19,16 +21,20 @@ from collections.abc import Mapping
 
 ACCEPTED = "size-accepted"
 SHRUNK_FROM = "shrunk-from"  # the short id and the size of the last backup that had not shrunk
+STILL_TINY = "tiny-accepted"  # passes the acceptance of a tiny dump on to the next one
 DUMP_SIZE = "dump-size"  # of a recipe's dump, which ``size`` includes
 CACHES = ("redis", "valkey")
 SMALL = 1024 * 1024
 EMPTY = 64  # bytes; gzip, bzip2, xz and zstd write at most 32 for no input
+TINY = 10 * EMPTY
 
 Tags = Mapping[str, str]
 
 
 def mark_shrunk(tags: Tags, earlier: Mapping[str, Tags]) -> Tags:
     """Return the tags of a volume's new backup. ``earlier``: the tags of the others by id, oldest first."""
+    if _is_tiny(tags) and is_tiny_accepted(tags.get("swarm", ""), earlier):
+        return {**tags, STILL_TINY: "true"}
     own = [id_ for id_, other in earlier.items() if other.get("swarm") == tags.get("swarm")]
     history = [id_ for id_ in own if earlier[id_].get("history") == tags.get("history")]
     if not own or ACCEPTED in tags or "consistency" not in tags:
@@ -47,6 +53,25 @@ def mark_shrunk(tags: Tags, earlier: Mapping[str, Tags]) -> Tags:
     if has_shrunk or (is_comparable and _has_dump_shrunk(tags, earlier, reference)):
         return {**tags, SHRUNK_FROM: f"{reference}:{former}"}
     return tags
+
+
+def is_tiny_accepted(swarm: str, earlier: Mapping[str, Tags]) -> bool:
+    """Return whether a swarm's next dump may be ``EMPTY``. ``earlier`` is as in ``mark_shrunk``."""
+    last = next((one for one in reversed(list(earlier.values())) if one.get("swarm") == swarm), {})
+    return _is_tiny(last) and _is_accepted(last)
+
+
+def is_empty_dump(tags: Tags) -> bool:
+    """Apply rule 5 to a stored backup. Below feature level 11, such dumps are stored."""
+    return _is_tiny(tags) and 0 < _read_size(tags) <= EMPTY and not _is_accepted(tags)
+
+
+def _is_tiny(tags: Tags) -> bool:
+    return _is_dump(tags) and "recipe" not in tags and _read_size(tags) <= TINY
+
+
+def _is_accepted(tags: Tags) -> bool:
+    return ACCEPTED in tags or STILL_TINY in tags
 
 
 def _is_far_below(size: int, former: int) -> bool:

@@ -181,7 +181,7 @@ async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:
         replace(
             show_backup(one),
             damaged=one.id in damaged,
-            latest=one in latest and not one.shrunk_from,
+            latest=one in latest and not (one.shrunk_from or one.is_empty),
             other_swarm=backup_choice.is_from_other_swarm(one, owner),
         )
         for one in found

@@ -120,6 +120,8 @@ def _explain_no_default(name: str, listed: list[Json]) -> str:
     cause = "several swarms have made backups"
     if normal := listed[-1].get("ShrunkFrom"):
         cause = f"the latest backup has suddenly shrunk since backup {normal}"
+    elif listed[-1].get("Empty"):
+        cause = f"the latest backup is a dump of only {listed[-1]['Size']} bytes"
     return f"{cause}: choose one from swarmctl volume backups {name}, and restore it with --backup"
 
 

@@ -16,7 +16,7 @@ from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.volumes.operations import FinishedOperation, add_operation_arguments, run_operation
 from swarm_agent.objects.units import format_bytes, format_shrinking
 
-_NOTES = {"Latest": "default", "OtherSwarm": "other-swarm", "ShrunkFrom": "shrunk"}
+_NOTES = {"Latest": "default", "OtherSwarm": "other-swarm", "ShrunkFrom": "shrunk", "Empty": "empty"}
 
 
 def _build_target(arguments: argparse.Namespace) -> str:
@@ -165,8 +165,8 @@ def print_restored(finished: FinishedOperation, volume: str) -> None:
         if backup := result.get("Restored"):  # feature level 11
             host = f" from host {backup['Host']}" if backup["Host"] else ""
             print(f"{name}: restored backup {backup['ID']} of {backup['At'][:19]}Z{host}")
-    for member in finished.volumes.values():
-        for migration in member.get("UndoneMigrations", ()):
+    for name in finished.results:
+        for migration in finished.volumes[name].get("UndoneMigrations", ()):
             print(f"warning: {migration['Message']}", file=sys.stderr)
     copies = finished.volumes[volume]["Kept"]
     if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
@@ -180,7 +180,7 @@ def register(verbs: Any) -> None:
         "--new-repository", action="store_true", help="create the repository again if it no longer exists"
     )
     verb.add_argument(
-        "--accept-size", action="store_true", help="the data has really shrunk: resume retention"
+        "--accept-size", action="store_true", help="the data has really shrunk, or the dump is really tiny"
     )
     verb = add_command(verbs, "backups", "list the backups in a volume's repository", list_backups)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")

@@ -14,6 +14,7 @@ MAX_LENGTH = 1000
 _BEFORE_OUTPUT = re.compile(
     rf"(?:{CHECK_FAILS}(?: \(exit code \d+\))?"
     r"|pre-start step: (?:non-zero exit \(-?\d+\)|not done within \S+ s)"
+    r"|the dump command's error output"
     r"|command failed with exit code -?\d+)(?=: )"
 )
 

@@ -51,6 +51,7 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     since: int = 0  # the ``order`` of its history's first backup; 0: its own, or unknown
     shrunk_from: str = ""  # Also in ``last_backup``, like the next. The id of the last backup of normal size.
     former_size: int = 0  # of that backup
+    is_empty: bool = False  # a dump of a few bytes whose size nobody has accepted
 
 
 class BackupHealth(_Part, frozen=True, kw_only=True):

@@ -84,3 +84,9 @@ def test_backup_warns_that_it_has_shrunk(monkeypatch, capsys):
     assert "backup 2 has only 20 B, after 2.5 MiB in backup 1" in capsys.readouterr().err
     volume_backups.back_up("", Namespace(volume="db", new_repository=False, accept_size=True))
     assert run_operation.call_args.args[-1] == {"AcceptSize": True}
+
+
+def test_restore_names_only_the_migrations_of_its_own_volumes(capsys):
+    volumes = {name: {"Kept": [], "UndoneMigrations": [{"Message": name}]} for name in ("db", "notes")}
+    volume_backups.print_restored(Namespace(volumes=volumes, results={"db": {}}), "db")
+    assert capsys.readouterr().err == "warning: db\n"

@@ -76,7 +76,7 @@ def test_container_that_is_about_to_become_unhealthy_is_not_frozen(monkeypatch, 
 def test_dump_that_meets_a_freeze_is_repeated(tmp_path, monkeypatch):
     outputs = [b"OCI runtime exec failed: exec failed: cannot exec in a paused container", b"rows"]
 
-    async def run_docker(*_, stdout):
+    async def run_docker(*_, stdout, env):
         os.write(stdout, outputs.pop(0))
         if outputs:
             raise VolumeError("the dump command failed with exit code 126")
@@ -86,7 +86,7 @@ def test_dump_that_meets_a_freeze_is_repeated(tmp_path, monkeypatch):
     runner = backup_steps._Runner(step, BackupPolicy(repository="/backups", secret="password"), storage, None)
     monkeypatch.setattr(runner, "_run_docker", run_docker)
     with (tmp_path / "dump").open("w+b", buffering=0) as dump:
-        asyncio.run(runner._write_dump(dump))
+        asyncio.run(runner._write_dump(dump, "db", ("dump",)))
         assert dump.read() == b"rows"
 
 

@@ -63,6 +63,20 @@ def test_only_a_sudden_loss_of_size_is_marked(sizes, expected):
     assert "".join(one.describe().shrunk_from[-1:] or "." for one in store(*sizes)) == expected
 
 
+@pytest.mark.parametrize(
+    ("sizes", "expected"),
+    [
+        ((20, 64, 65), "EE."),
+        (((20, {shrinking.ACCEPTED: "true"}), 600, 20, 700, 20), "....E"),
+        (((MIB, {shrinking.ACCEPTED: "true"}), 20), ".E"),
+        (((20, {shrinking.ACCEPTED: "true", "swarm": "other"}), 20), ".E"),
+        (((20, LIVE), recipe("redis", 20)), ".."),
+    ],
+)
+def test_dump_of_a_few_bytes_is_empty_unless_it_was_accepted(sizes, expected):
+    assert "".join(".E"[one.describe().is_empty] for one in store(*sizes)) == expected
+
+
 def test_dump_that_shrinks_beside_large_files_is_named():
     latest = store(recipe("mysql", 90 * MIB, 900 * MIB), recipe("mysql", MIB, 900 * MIB))[-1]
     with pytest.raises(AmbiguousBackup, match="the dump in backup 00000001 has less than a tenth"):

@@ -56,6 +56,7 @@ options:
     description:
       - Accept the size of this backup, however much it has shrunk. This ends the finding
         C(VOLUME_BACKUP_SHRUNK) and resumes retention, so set it only once, after you have checked the data.
+      - It also allows a dump of at most 64 bytes, which otherwise fails the backup.
       - Needs O(name) and O(operation=backup).
     type: bool
     default: false

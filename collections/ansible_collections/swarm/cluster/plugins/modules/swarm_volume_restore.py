@@ -183,6 +183,8 @@ def check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
     if wanted == "latest" and not any(backup.get("Latest", True) for backup in backups):
         normal = backups[-1].get("ShrunkFrom")
         cause = f"the latest backup has suddenly shrunk since backup {normal}" if normal else SEVERAL_SWARMS
+        if backups[-1].get("Empty"):
+            cause = f"the latest backup is a dump of only {backups[-1]['Size']} bytes"
         raise ApiError(f"{cause}: set backup to an id from swarmctl volume backups")
 
 

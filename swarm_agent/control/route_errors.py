@@ -23,8 +23,10 @@ def get_errors(service: Service) -> RouteErrors | None:
 
 def is_fatal(service: Service) -> bool:
     """Whether the errors fail the release once they are confirmed."""
-    errors, label = get_errors(service), options(service.spec.labels).route_errors
-    return errors is not None and (label == "fail" or (not label and errors.rolls_back))
+    if (errors := get_errors(service)) is None:
+        return False
+    labels = (options(service.spec.labels).route_errors, errors.routed_label)
+    return "warn" not in labels and ("fail" in labels or errors.rolls_back)
 
 
 def get_decision_time(service: Service) -> int:
@@ -47,7 +49,8 @@ def _describe(service: Service) -> str:
     errors = get_errors(service)
     if errors is None or not errors.is_confirmed:
         return ""
+    owner = f" of {errors.routed_service}" if errors.routed_service else ""
     return (
         f"{errors.errors} of {errors.requests} requests to {errors.url} failed, which the previous release "
-        f"served (for a maintenance page, set the label {ROUTE_ERRORS} to ignore)"
+        f"served (for a maintenance page, set the label {ROUTE_ERRORS}{owner} to ignore)"
     )

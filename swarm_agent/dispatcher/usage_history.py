@@ -74,6 +74,12 @@ def _is_valid(streak: RequestStreak) -> bool:
     return 0 <= streak.errors <= streak.requests < 1 << 48 and all(0 <= x < _MAX_TRAFFIC for x in times)
 
 
+def _age(sample: NodeSample, age_s: float) -> NodeSample:
+    """Count the streaks' times from now, because they are compared with the time of a deployment."""
+    streaks = tuple(msgspec.structs.replace(one, idle_s=one.idle_s + age_s) for one in sample.streaks)
+    return msgspec.structs.replace(sample, streaks=streaks) if streaks else sample
+
+
 class UsageHistory:
     def __init__(self, view: View, now: float) -> None:
         self._view = view
@@ -119,7 +125,9 @@ class UsageHistory:
 
     def get_latest(self, now: float) -> dict[str, NodeSample]:
         """By node id, without the nodes that have stopped reporting."""
-        return {id_: sample for id_, (at, sample) in self._latest.items() if now - at < STALE_S}
+        return {
+            id_: _age(sample, now - at) for id_, (at, sample) in self._latest.items() if now - at < STALE_S
+        }
 
     def get_history(self, id_: str, now: float) -> tuple[UsagePoint, ...]:
         """Oldest first. Minutes without a sample are left out."""

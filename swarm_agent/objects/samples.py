@@ -60,6 +60,7 @@ class RequestStreak(msgspec.Struct, frozen=True, array_like=True, gc=False):
     duration_s: float = 0.0  # from the first to the last
     idle_s: float = 0.0  # since the last
     serves: bool = True  # most succeed, or only the last few have failed
+    follows_success: bool = False  # the task served the requests before these
 
 
 class NodeSample(msgspec.Struct, frozen=True, omit_defaults=True):

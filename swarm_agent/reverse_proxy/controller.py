@@ -153,14 +153,14 @@ class ReverseProxy:
         return unfinished
 
     async def _read_counters(self, driver: ProxyDriver, view: ProxyView, now: float) -> None:
-        """After a change of tasks, read theirs in every pass, because a release is judged within seconds."""
+        """Read the tasks' counters between the samples too, because a release is judged within seconds."""
         tasks = self.failing.tasks
         if now >= self._sample_at:
             statistics = await driver.api.send(STATISTICS_COMMAND, "# pxname,")
             self.meter.record(statistics, driver.pid, driver.backends, now)
             self._sample_at = now + SAMPLE_INTERVAL_S
         elif tasks.has_other_tasks(view) or (
-            tasks.is_watching(now) and now - self._read_at >= WATCH_INTERVAL_S
+            tasks.is_due(now, self._read_at) and now - self._read_at >= WATCH_INTERVAL_S
         ):
             statistics = await driver.api.send(SERVER_STATISTICS_COMMAND, "# pxname,")
         else:

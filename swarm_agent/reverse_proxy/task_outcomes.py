@@ -18,6 +18,7 @@ from swarm_agent.objects.samples import RequestStreak
 
 KEPT_S = 900.0
 WATCH_S = 180.0  # after a change of tasks, the counters are read more often
+TASKS_PER_S = 100  # at other times, the counters of more tasks are read less often
 STRAY_ERRORS = 2  # so few do not show that a task has stopped serving
 
 RouteTask = tuple[str, str]
@@ -43,13 +44,15 @@ class TaskOutcomes:
         self._ended_at: dict[RouteTask, float] = {}
         self._changed_at: dict[str, float] = {}  # by service id
         self._failed_at: dict[str, float] = {}
-        self.is_urgent = False  # in the last reading, a service that has just changed failed or recovered
+        self.is_urgent = False  # in the last reading, a task recovered, or showed a recent failure
 
     def has_other_tasks(self, view: ProxyView) -> bool:
         return _list_ready(view) != self._ready
 
-    def is_watching(self, now: float) -> bool:
-        return any(now - at < WATCH_S for at in self._changed_at.values())
+    def is_due(self, now: float, read_at: float) -> bool:
+        """A release of a backend changes no task of a route, so unchanged tasks are followed too."""
+        has_changed = any(now - at < WATCH_S for at in self._changed_at.values())
+        return has_changed or 0 < len(self._ready) <= (now - read_at) * TASKS_PER_S
 
     def record(self, view: ProxyView, counts: Iterable[tuple[RouteTask, int, int]], now: float) -> None:
         """``counts``: each task's successful and failed requests since the previous reading."""
@@ -79,6 +82,7 @@ class TaskOutcomes:
             self._failed_at[service_id] = new.last_at
             changed_at = self._changed_at.get(service_id)
             self.is_urgent |= changed_at is not None and new.last_at - changed_at < WATCH_S
+            self.is_urgent |= new.last_at - self._streaks[key].first_at < KEPT_S
 
     def list_streaks(self, now: float) -> tuple[RequestStreak, ...]:
         """Return the most recent ones if there are too many."""
@@ -92,6 +96,7 @@ class TaskOutcomes:
                 duration_s=one.last_at - one.first_at,
                 idle_s=now - one.last_at,
                 serves=not one.is_failing or (one.follows_success and one.errors <= STRAY_ERRORS),
+                follows_success=one.follows_success,
             )
             for (route_id, task_id), one in self._streaks.items()
             if get_service_id(route_id) in services

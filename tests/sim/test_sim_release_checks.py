@@ -40,7 +40,7 @@ def play(story):
         sim.run(run(sim.cluster))
 
 
-async def send_traffic(c):
+async def send_traffic(c, is_backend_down=lambda: False):
     """Stand in for clients and HAProxy's counters: each ready task gets two requests a second."""
     counts, now = {}, asyncio.get_running_loop().time
     while True:
@@ -48,7 +48,7 @@ async def send_traffic(c):
         proxy = c["m1"].process.daemon.member.workload.proxy
         for target in (one for one in proxy.view.targets if one.ready):
             result = await c["m1"].send_request(target.address, None)
-            counts.setdefault(target.task_id, [0, 0])[bool(result.failure)] += 2
+            counts.setdefault(target.task_id, [0, 0])[bool(result.failure) or is_backend_down()] += 2
         rows = [f"{BACKENDS[0]},{id_},1,0,{good},0,0,{bad},0,0," for id_, (good, bad) in counts.items()]
         backends = {route.id: BACKENDS[0] for route in proxy.view.routes}
         proxy.record_outcomes(proxy.view, "\n".join([HEADER, *rows]), backends, now())
@@ -264,3 +264,118 @@ def test_rollback_to_a_release_whose_path_always_fails_keeps_no_site_down(order,
         assert list_ready(c) == [ready]
 
     play(story)
+
+
+FAIL = {ERRORS: "fail"}
+
+
+def build_backend(image, name="shop_api", **more):
+    return service_spec(name, 1, image, Labels={"com.docker.stack.namespace": "shop"}, **more)
+
+
+def play_with_backend(first, labels, story):
+    """The route's service passes each request on to ``shop_api``, which has no route."""
+
+    async def run(c):
+        def is_down():
+            ready = {
+                task.id for task in c.store.tasks.all() if task.ready and task.service_name == "shop_api"
+            }
+            now = asyncio.get_running_loop().time()
+            return not any(
+                one.task_id in ready and one.responds_at <= now for one in c["m1"].engine.running()
+            )
+
+        await deploy(c, "web:1", labels, peers=[build_backend(first)])
+        traffic = asyncio.create_task(send_traffic(c, is_down))
+        await asyncio.sleep(200)  # the proxy no longer regards its tasks as new
+        try:
+            await story(c)
+        finally:
+            traffic.cancel()
+
+    play(run)
+
+
+@pytest.mark.parametrize(
+    ("labels", "guarded", "action", "state"),
+    [
+        (FAIL, False, "pause", "failed"),
+        ({}, True, "pause", "rolled back"),
+        (FAIL, False, "rollback", "rolled back"),
+    ],
+)
+def test_backend_that_fails_the_route_fails_the_deployment(labels, guarded, action, state):
+    async def story(c):
+        bad = build_backend("errors:1", UpdateConfig={"Parallelism": 1, "FailureAction": action})
+        for _attempt in range(2):
+            found, stack = await deploy(c, "web:1", labels, guarded=guarded, peers=[bad])
+            assert (found, stack["Outcome"]["Service"]) == (state, "shop_api")
+            assert "requests to https://shop.internal failed" in stack["Outcome"]["Message"]
+            assert ("errors:1" in list_ready(c)) == (state == "failed")
+        assert (await deploy(c, "web:1", labels, peers=[build_backend("warms:1")]))[0] == "succeeded"
+        entry = (await c.api("GET", "/swarm-agent/stacks/shop"))["Deployments"][1]
+        assert entry["State"] in ("failed", "rolled back")
+        assert "requests to https://shop.internal failed" in entry["Message"]
+
+    play_with_backend("web:1", labels, story)
+
+
+def test_backend_that_fails_the_route_gets_a_warning_until_it_recovers():
+    async def story(c):
+        state, stack = await deploy(c, "web:1", {}, peers=[build_backend("errors:1")])
+        (warning,) = stack["Services"][0]["Warnings"]
+        assert (state, stack["Deployments"][1]["Warning"]) == ("succeeded", warning)
+        assert f"the label {ERRORS} of shop_web" in warning
+        for container in c["m1"].engine.running():
+            container.responds_at = 0
+        await asyncio.sleep(5)
+        assert not any(service.route_errors for service in c.store.services.all())
+
+    play_with_backend("web:1", {}, story)
+
+
+def test_backend_fails_a_deployment_in_which_the_old_routed_task_fails_too():
+    async def story(c):
+        c["m1"].engine.registry["slow:1"] = Program(listens_after_s=10)
+        assert (await deploy(c, "slow:1", FAIL, peers=[build_backend("errors:1")]))[0] == "failed"
+
+    play_with_backend("web:1", FAIL, story)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "labels", "limit_s"),
+    [
+        ("web:1", "web:2", FAIL, 10),
+        ("web:1", "later:1", FAIL, 70),
+        ("errors:1", "errors:2", FAIL, 10),  # it failed before
+        ("web:1", "errors:1", {ERRORS: "ignore"}, 10),
+    ],
+)
+def test_other_errors_do_not_fail_or_delay_a_backend(first, second, labels, limit_s):
+    async def story(c):
+        async with asyncio.timeout(limit_s):
+            state, stack = await deploy(c, "web:1", labels, guarded=True, peers=[build_backend(second)])
+        assert (state, stack["Services"][0]["Warnings"]) == ("succeeded", [])
+
+    play_with_backend(first, labels, story)
+
+
+def test_outage_that_began_just_before_is_not_the_fault_of_a_backend():
+    async def story(c):
+        for container in c["m1"].engine.running():
+            container.responds_at = 1e9
+        await asyncio.sleep(3)
+        assert (await deploy(c, "web:1", FAIL, peers=[build_backend("web:2")]))[0] == "succeeded"
+
+    play_with_backend("web:1", FAIL, story)
+
+
+@pytest.mark.parametrize(("responds_after_s", "state"), [(160, "succeeded"), (1e9, "failed")])
+def test_backend_is_judged_soon_after_its_health_check_passes(responds_after_s, state):
+    async def story(c):
+        c["m1"].engine.registry["db:2"] = Program(healthy_after_s=150, responds_after_s=responds_after_s)
+        backend = build_backend("db:2", Container={"Healthcheck": {"Test": ["CMD", "true"]}})
+        assert (await deploy(c, "web:1", FAIL, peers=[backend]))[0] == state
+
+    play_with_backend("web:1", FAIL, story)

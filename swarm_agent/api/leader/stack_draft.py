@@ -148,7 +148,7 @@ class StackDraft:
         for service, _ in self.services:
             if (before := store.services.get(service.id)) is not None:
                 _check_route_kept(before, service)
-                self.warnings += stack_warnings.list_interruptions(before, service)
+                self.warnings += stack_warnings.list_interruptions(before, service, given)
         self._warn()
         noted = {(change["Kind"], change["Name"]) for change in self.changes}
         self.changes[:0] = [c for c in early if (c["Kind"], c["Name"]) not in noted]

@@ -9,25 +9,32 @@ used last served its own. The first rule that applies to a service decides:
 4. The route has failed ``MIN_REQUESTS`` over ``MIN_DURATION_S``, and the stack's other services have been
    running for that long: confirmed.
 5. Otherwise it is suspected, which delays the release's success. ``IDLE_S`` without a request ends that.
+
+A service may also be the backend of a route whose own tasks have not changed. Once a deployment has replaced
+all its tasks, all routes of the stack are therefore compared with the time before it. The
+record belongs to the updates that were still open then. Nothing shows when a backend without a health check
+has started, so it gets ``MAX_EXCUSE``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
 from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
 from swarm_agent.control.deployments.verdict import MIN_MONITOR
+from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.tasks import at_work
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.http_routes import HttpRoute, get_route_name
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.samples import RequestStreak
+from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL
-from swarm_agent.objects.stored.deployment_records import RouteErrors
+from swarm_agent.objects.stored.deployment_records import Deployment, RouteErrors
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import View
 
@@ -37,12 +44,37 @@ MIN_DURATION_S = 20.0  # many programs fail requests for a moment after they sta
 IDLE_S = 15.0
 MAX_EXCUSE = 2 * MINUTE  # for which other services that are starting postpone the decision
 
+Streaks = Mapping[str, Sequence[RequestStreak]]
+"""From all proxy hosts, by the id of the service that has the route."""
 
-def decide(view: View, service: Service, streaks: Sequence[RequestStreak], now: int) -> RouteErrors | None:
-    """Return the service's next ``route_errors``. ``streaks``: of its routes, from all proxy hosts."""
-    stored, chosen = route_errors.get_errors(service), options(service.spec.labels)
-    if chosen.route_errors == "ignore":
+
+def decide(view: View, service: Service, streaks: Streaks, now: int) -> RouteErrors | None:
+    """Return the service's next ``route_errors``."""
+    if options(service.spec.labels).route_errors == "ignore":
         return None
+    stored = route_errors.get_errors(service)
+    if stored is None or not stored.routed_service:
+        own = _decide_own(view, service, streaks.get(service.id, ()), now)
+        return own or _decide_as_backend(view, service, None, streaks, now)
+    routed = next(iter(view.services.by("name", stored.routed_service.lower())), None)
+    if routed is None or (chosen := options(routed.spec.labels)).route_errors == "ignore":
+        return None
+    reported = streaks.get(routed.id, ())
+    if stored.is_confirmed:
+        route = next((one for one in chosen.routes if one.name == stored.route), None)
+        ready = _select_ready(view, _select_route(route, reported)) if route is not None else []
+        has_ended = route is None or (ready and not _is_failing(ready))
+        return None if has_ended else replace(stored, routed_label=chosen.route_errors)
+    own = _decide_own(view, replace(service, route_errors=None), streaks.get(service.id, ()), now)
+    if own is not None or now >= route_errors.get_decision_time(service):
+        return own
+    return _decide_as_backend(view, service, stored, streaks, now) if reported else stored
+
+
+def _decide_own(
+    view: View, service: Service, streaks: Sequence[RequestStreak], now: int
+) -> RouteErrors | None:
+    stored, chosen = route_errors.get_errors(service), options(service.spec.labels)
     if stored is not None and stored.is_confirmed:
         route = next((one for one in chosen.routes if one.name == stored.route), None)
         new = _split(view, service, route, streaks)[0] if route is not None else []
@@ -75,10 +107,22 @@ def _judge_route(
         return None
     if min(streak.idle_s for streak in new) > IDLE_S:
         return None
-    worst = max(new, key=lambda streak: streak.errors)
     suspicion = route_errors.get_errors(service) or RouteErrors(
         revision_id=service.revision_id, since=now, rolls_back=_is_watched(view, service)
     )
+    return _confirm(view, service, suspicion, route, new, now)
+
+
+def _confirm(
+    view: View,
+    service: Service,
+    suspicion: RouteErrors,
+    route: HttpRoute,
+    new: Sequence[RequestStreak],
+    now: int,
+) -> RouteErrors:
+    """Return the suspicion, with its figures if the failing streaks ``new`` suffice."""
+    worst = max(new, key=lambda streak: streak.errors)
     requests, errors = sum(one.requests for one in new), sum(one.errors for one in new)
     lasts = max(one.duration_s + one.idle_s for one in new) - min(one.idle_s for one in new) >= MIN_DURATION_S
     if requests < MIN_REQUESTS or not lasts:
@@ -90,12 +134,112 @@ def _judge_route(
     )
 
 
+def _decide_as_backend(
+    view: View, service: Service, stored: RouteErrors | None, streaks: Streaks, now: int
+) -> RouteErrors | None:
+    """Judge all routes of the stack. ``stored``: the present suspicion about one of them."""
+    name = service.spec.labels.get(STACK_LABEL, "")
+    stack = view.stacks.get(name)
+    if stack is None or not stack.deployments or (stored is None and not is_open(view, service, now)):
+        return None
+    deployment = stack.deployments[-1]
+    since = stored.deployed_at if stored is not None else deployment.at
+    if stored is None and not _was_updated_by(deployment, service):
+        return None
+    broken = _list_broken(view, service, streaks, (now - since) / SECOND)
+    if not broken:
+        return None
+    updated = [one for one in history.list_services(view, name) if _was_updated_by(deployment, one)]
+    if any(_is_replacing_tasks(view, one) for one in updated):
+        return None
+    if len(updated) < 2:  # the comparison with its old tasks is the better one
+        broken = [one for one in broken if one[0].id != service.id]
+    tasks = [task for task in view.tasks.by("service", service.id) if task.ready]
+    if stored is None:  # errors that ended with the restart do not delay a success
+        age_s = (now - max((task.updated_at for task in tasks), default=0)) / SECOND
+        broken = [one for one in broken if min(streak.idle_s for streak in one[2]) < age_s]
+        stored = RouteErrors(
+            revision_id=service.revision_id,
+            since=now,
+            rolls_back=_is_watched(view, service),
+            deployed_at=since,
+        )
+    patience = MIN_DURATION_S * SECOND if all(map(_has_health_check, updated)) else MAX_EXCUSE
+    found = []
+    for routed, route, failing in broken:
+        label = options(routed.spec.labels).route_errors
+        errors = replace(stored, routed_service=routed.spec.name or "", routed_label=label)
+        if now - errors.since >= patience:
+            errors = _confirm(view, service, errors, route, failing, now)
+        found.append(replace(errors, task_id=tasks[0].id) if errors.is_confirmed and tasks else errors)
+    return max(found, key=lambda one: (one.is_confirmed, one.routed_label != "warn"), default=None)
+
+
+def _list_broken(
+    view: View, service: Service, streaks: Streaks, age_s: float
+) -> list[tuple[Service, HttpRoute, list[RequestStreak]]]:
+    """Return the stack's routes that fail now, and were served ``age_s`` ago."""
+    found = []
+    for routed in filter(None, map(view.services.get, sorted(streaks))):
+        if routed.spec.labels.get(STACK_LABEL) != service.spec.labels[STACK_LABEL]:
+            continue
+        chosen, own = options(routed.spec.labels), route_errors.get_errors(routed)
+        if chosen.route_errors == "ignore" or (own is not None and not own.routed_service):
+            continue
+        for route in chosen.routes:
+            reported = _select_route(route, streaks[routed.id])
+            ready = _select_ready(view, reported)
+            is_failing = _is_failing(ready) and min(streak.idle_s for streak in ready) <= IDLE_S
+            if is_failing and _was_served(reported, age_s):
+                found.append((routed, route, ready))
+    return found
+
+
+def _was_served(streaks: Sequence[RequestStreak], age_s: float) -> bool:
+    """Whether the last requests before that time succeeded. Of simultaneous ones, a failure decides."""
+    known = []
+    for streak in streaks:
+        if streak.idle_s + streak.duration_s > age_s:
+            known.append((max(streak.idle_s, age_s), streak.serves))
+        elif streak.follows_success or streak.serves:
+            known.append((age_s, True))
+    return bool(known) and min(known)[1]
+
+
+def _was_updated_by(deployment: Deployment, service: Service) -> bool:
+    deployed, status = deployment.services.get(service.spec.name or ""), service.update_status
+    if deployed is None or status is None or deployment.state == "rollback":
+        return False
+    return deployed.revision_id == service.revision_id and status.started_at >= deployment.at
+
+
+def _is_replacing_tasks(view: View, service: Service) -> bool:
+    if service.update_status is None or service.update_status.state != "updating":
+        return False
+    tasks = [task for task in view.tasks.by("service", service.id) if task.node_id and at_work(task)]
+    return not tasks or not all(task.ready and up_to_date(view, task) for task in tasks)
+
+
+def _has_health_check(service: Service) -> bool:
+    """Only nodes know that of an image."""
+    check = defaults.container(service.spec.task_template).healthcheck
+    return check is not None and bool(check.test) and "NONE" not in (check.test or ())[:1]
+
+
+def _select_route(route: HttpRoute, streaks: Sequence[RequestStreak]) -> list[RequestStreak]:
+    return [streak for streak in streaks if get_route_name(streak.route_id) == route.name]
+
+
+def _select_ready(view: View, streaks: Sequence[RequestStreak]) -> list[RequestStreak]:
+    return [one for one in streaks if (task := view.tasks.get(one.task_id)) is not None and task.ready]
+
+
 def _split(
     view: View, service: Service, route: HttpRoute, streaks: Sequence[RequestStreak]
 ) -> tuple[list[RequestStreak], list[RequestStreak]]:
     """Return the route's streaks of the release's ready tasks, and those of other revisions."""
     new, old = [], []
-    for streak in (one for one in streaks if get_route_name(one.route_id) == route.name):
+    for streak in _select_route(route, streaks):
         task = view.tasks.get(streak.task_id)
         if task is None or task.revision_id != service.revision_id:
             old.append(streak)

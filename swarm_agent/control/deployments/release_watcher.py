@@ -1,4 +1,4 @@
-"""Stores, on the leader, what ``release_traffic`` decides about the releases of services with routes."""
+"""Stores, on the leader, what ``release_traffic`` decides about routed services and those of stacks."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.http_routes import HOSTS_LABEL, get_service_id
 from swarm_agent.objects.samples import NodeSample, RequestStreak
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
 from swarm_agent.system import supervision
@@ -69,7 +70,7 @@ class ReleaseWatcher:
         status = service.update_status
         if service.route_errors is not None:
             return True
-        if status is None or HOSTS_LABEL not in service.spec.labels:
+        if status is None or service.spec.labels.keys().isdisjoint((HOSTS_LABEL, STACK_LABEL)):
             return False
         is_recent = status.state == "updating" or self._now() - status.completed_at < MIN_MONITOR
         return is_recent and self._store.feature_level >= features.LEVEL_11
@@ -85,9 +86,9 @@ class ReleaseWatcher:
                 del self._watched[service_id]
                 continue
             with supervision.contain():
-                await self._check(service, streaks[service_id])
+                await self._check(service, streaks)
 
-    async def _check(self, service: Service, streaks: list[RequestStreak]) -> None:
+    async def _check(self, service: Service, streaks: release_traffic.Streaks) -> None:
         errors = release_traffic.decide(self._store, service, streaks, self._now())
         if errors == service.route_errors:
             return

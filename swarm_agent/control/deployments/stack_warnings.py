@@ -121,10 +121,10 @@ def _uses_traefik(spec: ServiceSpec) -> bool:
     return given.get("traefik.enable") != "false" and any(key.startswith("traefik.") for key in given)
 
 
-def list_interruptions(before: Service, after: Service) -> list[str]:
+def list_interruptions(before: Service, after: Service, stack: Iterable[ServiceSpec]) -> list[str]:
     """Note an update that stops the only task behind a route before it starts the next."""
     spec, routes = after.spec, options(after.spec.labels).routes
-    if all(route.hold for route in routes) or http_routes.HOSTS_LABEL not in before.spec.labels:
+    if routes and (all(route.hold for route in routes) or http_routes.HOSTS_LABEL not in before.spec.labels):
         return []
     is_single = all(
         defaults.is_replicated(one) and defaults.replicas(one) == 1 for one in (before.spec, spec)
@@ -132,8 +132,31 @@ def list_interruptions(before: Service, after: Service) -> list[str]:
     stops_first = defaults.update(spec.update_config).order != "start-first"
     if not (is_single and stops_first and after.revision_id != before.revision_id):
         return []
+    if not routes:
+        return _list_backend_interruptions(spec, stack)
     note = (
         f"service {spec.name} has one replica and the order stop-first, so this update interrupts requests: "
         f"use the label {http_routes.PREFIX}hold or, if two tasks may run at once, the order start-first"
     )
     return [note]
+
+
+def _list_backend_interruptions(spec: ServiceSpec, stack: Iterable[ServiceSpec]) -> list[str]:
+    """A service that writes to a mount gets no note, because two of its tasks must not run at once."""
+    if any(not one.read_only for one in defaults.container(spec.task_template).mounts or ()):
+        return []
+    routed = [
+        one.name or ""
+        for one in stack
+        if http_routes.HOSTS_LABEL in one.labels
+        and any(
+            spec.name in names.meant(Service(id="", spec=one), wanted.service)
+            and wanted.condition != "completed"
+            for wanted in options(one.labels).depends_on
+        )
+    ]
+    note = (
+        f"service {spec.name} has one replica and the order stop-first, so this update interrupts requests "
+        f"of {', '.join(routed)}: if two tasks may run at once, use a health check and the order start-first"
+    )
+    return [note] if routed else []

@@ -61,6 +61,10 @@ class RouteErrors(Part, frozen=True, kw_only=True):
     revision_id: str
     since: int  # when the leader first suspected it
     rolls_back: bool = False  # its deployment was to roll back on failure
+    # These are set if it is judged as the backend of one of its stack's routes:
+    routed_service: str = ""  # the name of the service that has the route
+    routed_label: str = ""  # its value of ``update.route-errors``
+    deployed_at: int = 0  # the route was served until this deployment
     # These are set once it is confirmed:
     route: str = ""  # its name; "": the main route
     url: str = ""

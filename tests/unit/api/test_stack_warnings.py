@@ -118,6 +118,29 @@ def test_interrupting_update_is_noted(shop, more, is_noted):  # noqa: F811
 
 
 @pytest.mark.parametrize(
+    ("backend", "needs", "is_noted"),
+    [
+        ({}, ["api"], True),
+        ({}, [], False),
+        ({"deploy": {"update_config": {"order": "start-first"}}}, ["api"], False),
+        ({"volumes": ["/srv/data:/data"]}, ["api"], False),
+    ],
+)
+def test_interrupting_update_of_a_backend_is_noted(shop, backend, needs, is_noted):  # noqa: F811
+    async def story(s):
+        web = {"image": "web", "depends_on": needs, "deploy": {"labels": ROUTE}}
+        for image, expected in (("a", False), ("b", is_noted)):
+            s.write(
+                "compose.yaml", json.dumps({"services": {"web": web, "api": {"image": image, **backend}}})
+            )
+            output = await s.ctl("deploy", "shop", "-d")
+            assert "exit" not in output
+            assert ("this update interrupts requests of shop_web" in output) is expected
+
+    shop(story)
+
+
+@pytest.mark.parametrize(
     "typo",
     [
         {"deploy": {"labels": {key.replace("-", "_"): value for key, value in ROUTE.items()}}},

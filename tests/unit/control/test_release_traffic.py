@@ -29,7 +29,7 @@ def judge(streaks, state="updating", stored=None):
         update_status=UpdateStatus(state=state, message=""),
         route_errors=stored,
     )
-    errors = decide(SimpleNamespace(tasks={"new": new}, stacks={}), service, streaks, 1)
+    errors = decide(SimpleNamespace(tasks={"new": new}, stacks={}), service, {"web": streaks}, 1)
     return errors and ("confirmed" if errors.is_confirmed else "suspected")
 
 

@@ -41,6 +41,12 @@ def is_isolated(view: View) -> bool:
     return get_mode(view) == ISOLATED
 
 
+def is_production_node(view: View, node_id: str) -> bool:
+    """Return whether a node is only down in this rehearsal. No advice may be to switch it off."""
+    node = view.nodes.get(node_id)
+    return is_active(view) and (node is None or not node.status.addr)
+
+
 def refuse(view: View, action: str) -> None:
     """Raise FailedPrecondition in a rehearsal. ``action``: what it does not do."""
     if is_active(view):

@@ -108,6 +108,7 @@ def test_each_problem_is_named_beside_the_running_services(tmp_path):
     ]
     assert problems[3].startswith("The route https://shop.test/ is not ready: no proxy host is up")
     assert "service slow 1 of 1 tasks run" in output
+    assert "service broken NOT READY" in output
 
 
 def test_report_has_the_age_of_backups_and_the_nodes_that_were_not_replaced(tmp_path):
@@ -153,7 +154,11 @@ def test_volume_with_a_backup_is_never_given_up(tmp_path):
 
 def test_services_are_not_awaited_without_their_volumes(tmp_path):
     problems, polls, output = list_problems(tmp_path, ["broken"], cluster_volumes=False)
-    assert (problems, polls, "service broken NOT READY" in output) == ([], 1, True)
+    assert (problems, polls, "service broken NOT AWAITED" in output) == ([], 1, True)
+
+
+def test_service_is_not_called_unready_while_data_is_missing(tmp_path):
+    assert "service slow NOT AWAITED" in list_problems(tmp_path, ["slow"], [UPLOADS])[2]
 
 
 @pytest.mark.parametrize("failed", [False, True])

@@ -311,6 +311,33 @@ def test_rehearsal_does_not_act_as_production(mode):
 
 
 @slow
+def test_rehearsal_names_a_constraint_and_leaves_production_running():
+    async def story(cluster, world):
+        await start(cluster)
+        pinned = {"Placement": {"Constraints": ["node.hostname==w1"]}}
+        db = stacks.service("db", "web:1", LABELS, Container=mount("data"), TaskTemplate=pinned)
+        await deploy(cluster, db)
+        await operate(cluster, "backup")
+        await lose_all_hosts(cluster, world, rehearsal="isolated")
+        with pytest.raises(ApiError, match=r"shop_db.1 cannot run on m2: node.hostname .* requires w1"):
+            await operate(cluster, "restore", Force=True)
+        (found,) = await list_findings(cluster, "VOLUME_UNAVAILABLE")
+        assert "leave production's w1 as it is" in found["What"]
+        assert "bring" not in found["Do"]
+        assert "is off" not in str(await cluster.api("GET", "/swarm-agent/doctor"))
+        service = await cluster.api("GET", "/services/shop_db")
+        service["Spec"]["TaskTemplate"]["Placement"] = {}
+        version = f"version={service['Version']['Index']}"
+        await cluster.api("POST", "/services/shop_db/update", service["Spec"], version)
+        with pytest.raises(ApiError, match="leave that host as it is, and pass --force"):
+            await operate(cluster, "restore")
+        await operate(cluster, "restore", Force=True)
+        await cluster.until("start", lambda: "" if cluster.running("shop_db") else "waits", 90)
+
+    play(story)
+
+
+@slow
 @pytest.mark.parametrize("is_backed_up", [True, False])
 def test_stack_with_one_line_returns_on_blank_hosts(play_site, is_backed_up):
     async def story(site):

@@ -67,7 +67,7 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
     if not missing and volume.get("OwnerID") and volume["OwnerID"] not in nodes:
         missing = [(volume["Owner"], "-")]
     absence = "new" if volume.get("Lookup") and not volume["Epoch"] else "missing"
-    for node, service in missing:
+    for node, service in dict.fromkeys(missing):  # each replica has a claim
         yield name, node, absence, service, "-", last_backup, verified, activity
     for standby in volume.get("Standbys", ()):
         lag = "no snapshot yet" if standby["LagSeconds"] is None else f"{standby['LagSeconds']:.0f} s behind"

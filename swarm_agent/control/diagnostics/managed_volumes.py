@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from swarm_agent.control import rehearsal
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import lost_node
@@ -53,7 +55,7 @@ def list_reported(view: View, service: Service) -> list[ManagedVolume]:
 def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
     for volume in list_reported(view, service):
         for code, text in (*_check_target(view, service, volume), *_list_problems(view, volume, now)):
-            yield finding(
+            found = finding(
                 code,
                 volume.hostname,
                 f"volume {volume.id}",
@@ -63,6 +65,9 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 service=service.spec.name or "",
                 name=volume.id,
             )
+            if code == "VOLUME_UNAVAILABLE" and rehearsal.is_production_node(view, volume.owner):
+                found = replace(found, do=f"run the command that swarmctl why {found.service} shows")
+            yield found
 
 
 def _is_first_replication(view: View, volume: ManagedVolume, code: str, now: int) -> bool:

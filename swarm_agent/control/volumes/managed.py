@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from operator import attrgetter
 from typing import NamedTuple
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import at_work, live, lost_node, stopped
 from swarm_agent.control.volumes import backups, claims
@@ -427,11 +428,17 @@ def format_recovery(view: View, volume: ManagedVolume) -> str:
     return "".join(errors) + _format_remedy(view, volume)
 
 
+def _format_precaution(view: View, volume: ManagedVolume) -> str:
+    if rehearsal.is_production_node(view, volume.owner):
+        return f"leave production's {volume.hostname} as it is, and in this rehearsal run"
+    return f"make sure that {volume.hostname} is off, and run"
+
+
 def _format_remedy(view: View, volume: ManagedVolume) -> str:
     policy, standbys = find_policy(view, volume.id), rank_standbys(view, volume)
     automatic = policy is not None and policy.failover == "auto"
     force = "" if automatic or is_stopped(view, volume) else " --force"
-    run = f"make sure that {volume.hostname} is off, and run" if force else "run"
+    run = _format_precaution(view, volume) if force else "run"
     if standbys and volume.lost_at:
         loss = estimate_loss(volume, standbys[0])
         text = (
@@ -467,7 +474,7 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
 
 def _format_copy_restore(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
     force = "" if is_stopped(view, volume) else " --force"
-    run = f"make sure that {volume.hostname} is off, and run" if force else "run"
+    run = _format_precaution(view, volume) if force else "run"
     at = datetime.fromtimestamp((copy.snapshot or copy.at) // SECOND, UTC).strftime("%FT%TZ")
     what = f"the snapshot of {at}" if copy.snapshot else f"the data that was set aside at {at}"
     # by id, because a host that has rejoined shares its name with its former node

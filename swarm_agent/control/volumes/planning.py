@@ -506,7 +506,12 @@ class VolumePlanner:
         nodes += sorted(fitting, key=lambda n: volume is None or n.description.hostname != volume.hostname)
         if not nodes:
             tools = "restic and a btrfs pool" if pooled else "restic"
-            raise FailedPrecondition(f"no active node has {tools} and can run the tasks of volume {name}")
+            text = f"no active node has {tools} and can run the tasks of volume {name}"
+            users, rows = managed.list_users(self._view, name), self._usage.rows.values()
+            equipped = (n for n in rows if takes_tasks(n) and "restic" in n.description.volume_tools)
+            if misfit := min(filter(None, (self._find_misfit(users, n) for n in equipped)), default=""):
+                text = f"no node can take volume {name}: {misfit}. Change the service or the node, and repeat"
+            raise FailedPrecondition(text)
         return nodes[0]
 
     def _classify_existing(self, volume: ManagedVolume, target: Node) -> str:
@@ -578,6 +583,11 @@ class VolumePlanner:
             and lost_node(self._view.nodes.get(volume.owner))
             and not managed.is_stopped(self._view, volume)
         ):
+            if rehearsal.is_production_node(self._view, volume.owner):
+                raise FailedPrecondition(
+                    f"volume {volume.id} is on production's {volume.hostname}, which this rehearsal does not "
+                    "affect: leave that host as it is, and pass --force"
+                )
             raise FailedPrecondition(
                 f"a task may still be writing to volume {volume.id} on {volume.hostname}, which is down "
                 "but not fenced: make sure that the host is off, then pass --force"

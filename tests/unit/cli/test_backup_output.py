@@ -10,6 +10,7 @@ import pytest
 from swarm_agent.cli import backups
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.volumes import backups as volume_backups
+from swarm_agent.cli.volumes.commands import _list_rows
 from swarm_agent.volumes import state_archive
 
 
@@ -90,3 +91,9 @@ def test_restore_names_only_the_migrations_of_its_own_volumes(capsys):
     volumes = {name: {"Kept": [], "UndoneMigrations": [{"Message": name}]} for name in ("db", "notes")}
     volume_backups.print_restored(Namespace(volumes=volumes, results={"db": {}}), "db")
     assert capsys.readouterr().err == "warning: db\n"
+
+
+def test_missing_volume_of_two_replicas_has_one_row():
+    claims = [{"Node": "a", "NodeID": "1", "Service": "web", "Slot": slot} for slot in (1, 2)]
+    rows = _list_rows({"Name": "files", "Copies": [], "Claims": claims}, {})
+    assert [row[:4] for row in rows] == [("files", "a", "missing", "web")]

@@ -205,7 +205,7 @@ def report(module: AnsibleModule) -> Json:
     _client.require_manager(client)
     deadline = time.monotonic() + (0 if module.check_mode else module.params["wait_timeout"])
     problems = wait_for_nodes(client, deadline)
-    data, checks = client.get(PATH), list[Check]()
+    data, checks, lost = client.get(PATH), list[Check](), list[Json]()
     missing = [dict(item, State="missing") for item in data["Items"] if has_no_backup(client, item)]
     excluded = [item["Name"] for item in missing if item["OptedOut"] and module.params["skip_excluded"]]
     names = [item["Name"] for item in missing if can_replace(item)] if skips else excluded
@@ -220,8 +220,9 @@ def report(module: AnsibleModule) -> Json:
         ]
         problems += [] if lost else failed  # without that data, the services were not awaited
     rows = [_restore_report.build_row(item) for item in data["Items"]]
+    unready = "NOT AWAITED" if lost or not module.params["wait_timeout"] else "NOT READY"
     rows += [
-        (kind, name, text.partition(";")[0] if works else "NOT READY", "-", "-", "-")
+        (kind, name, text.partition(";")[0] if works else unready, "-", "-", "-")
         for kind, name, works, text in checks
     ]
     return {

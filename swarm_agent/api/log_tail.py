@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing
+from datetime import datetime
 from typing import NamedTuple
 
 from swarm_agent.api import views
@@ -12,9 +13,10 @@ from swarm_agent.control.tasks import lost_node
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.json_types import Json
-from swarm_agent.objects.stored.records import Task
+from swarm_agent.objects.stored.records import Service, Task
 
 LOG_LINES = 10
+MAX_SHUTDOWN_LINES = 200  # that are searched for the start of a rollback
 LOG_TIMEOUT_S = 2.0
 MAX_LINE_LENGTH = 500  # characters that are shown of a line
 
@@ -51,14 +53,35 @@ async def read_tail(backend: Reader, task: Task, count: int, timeout_s: float) -
 
 async def describe_log(backend: Reader, task: Task) -> Json:
     """Return an ``answers.CrashLogView``."""
-    tail = await read_tail(backend, task, LOG_LINES, LOG_TIMEOUT_S)
+    until = _find_rollback_time(backend.store.services.get(task.service_id), task)
+    tail = await read_tail(backend, task, MAX_SHUTDOWN_LINES if until else LOG_LINES, LOG_TIMEOUT_S)
+    lines = ([line for line in tail.lines if _is_before(line, until)] or tail.lines)[-LOG_LINES:]
     return {
         "TaskID": task.id,
         "Slot": task.slot or None,
         "Node": views.host_name(backend.store, task.node_id),
-        "Lines": [shorten_line(line.text.decode(errors="replace").rstrip("\r\n")) for line in tail.lines],
+        "Lines": [shorten_line(line.text.decode(errors="replace").rstrip("\r\n")) for line in lines],
         "Error": tail.error,
     }
+
+
+def _find_rollback_time(service: Service | None, task: Task) -> int:
+    """Return when a rollback began to stop the task, or 0. Its shutdown's output would hide the error."""
+    if service is None or service.update_status is None or task.revision_id == service.revision_id:
+        return 0
+    status = service.update_status
+    return (
+        status.started_at
+        if status.state.startswith("rollback") and task.created_at < status.started_at
+        else 0
+    )
+
+
+def _is_before(line: LogLine, until: int) -> bool:
+    try:
+        return datetime.fromisoformat(line.stamp.decode()).timestamp() < until / 1e9
+    except ValueError:
+        return False
 
 
 def describe_gap(line: LogLine) -> str:

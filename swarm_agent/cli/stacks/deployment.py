@@ -28,11 +28,20 @@ class _StackReader:
     def __init__(self, path: str, name: str) -> None:
         self._path, self._target = path, to_stack_path(name)
         self._urls: dict[str, list[str]] = {}
+        self._services: list[str] = []
 
     def read(self, query: str = "") -> Json:
         stack: Json = call(self._path, "GET", self._target + query)
         self._urls = stack.get("URLs", {})
+        self._services = [service["Name"] for service in stack.get("Services", ())]
         return stack
+
+    def warn_of_dropped(self, project: Json) -> None:
+        declared = {service["Name"].lower() for service in project["Spec"].get("Services") or ()}
+        if dropped := [name for name in self._services if name.lower() not in declared]:
+            sys.stdout.flush()
+            warning = f"not in the files, but still in the stack: {', '.join(dropped)}; --prune removes them"
+            print(plain(f"warning: {warning}"), file=sys.stderr)
 
     def print_summary(self, began: float) -> None:
         """Print to standard error, because scripts read the last line of the standard output."""
@@ -87,6 +96,7 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
             wait_for_services(
                 lambda: reader.read()["Services"], done=done, timeout=arguments.timeout, changed=changed
             )
+    reader.warn_of_dropped(project)
     reader.print_summary(began)
 
 

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from swarm_agent.cli.stacks import deployment
 from swarm_agent.objects.image_facts import ImageFacts
 from tests.unit.api import test_stacks
 from tests.unit.api.test_stack_defaults import DOCKER, FILE, RECOMMENDED, find, list_labels
@@ -130,5 +131,18 @@ def test_rename_without_pruning_is_refused_as_a_second_writer(shop, choice, sour
         output = await s.ctl("deploy", "shop", "-d")
         assert re.search("second writer: .*data is already in use by service 'shop_db'.*--prune", output)
         assert ("shop_sql created" in output) == is_created
+
+    shop(story)
+
+
+def test_deployment_names_a_dropped_service_that_stays(shop, monkeypatch):
+    monkeypatch.setattr(deployment, "_wait", lambda reader, *_: bool(reader.read()))
+
+    async def story(s):
+        s.write("compose.yaml", FILE)
+        assert "still in the stack" not in await s.ctl("deploy", "shop")
+        s.write("compose.yaml", FILE.replace("  web:", "  www:"))
+        assert "still in the stack: shop_web; --prune" in await s.ctl("deploy", "shop")
+        assert "still in the stack" not in await s.ctl("deploy", "shop", "--prune")
 
     shop(story)

@@ -311,6 +311,24 @@ def test_rehearsal_does_not_act_as_production(mode):
 
 
 @slow
+def test_backed_up_volume_of_a_removed_service_is_listed():
+    async def story(cluster, world):
+        await start(cluster)
+        await deploy(cluster, database())
+        await operate(cluster, "backup")
+        await deploy(cluster, stacks.service("web", "web:1"))
+        assert await list_states(cluster) == {}
+        await lose_all_hosts(cluster, world)
+        assert await list_states(cluster) == {"data": "unused"}
+        await operate(
+            cluster, "restore", Force=True, Repository=LABELS[f"{PREFIX}backup.repository"], Secret="password"
+        )
+        assert await list_states(cluster) == {}
+
+    play(story)
+
+
+@slow
 def test_rehearsal_names_a_constraint_and_leaves_production_running():
     async def story(cluster, world):
         await start(cluster)

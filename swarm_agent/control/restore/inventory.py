@@ -12,6 +12,8 @@ Each volume, data folder, host path and uploaded image has the first of these st
     It was lost, and its tasks have started, or will start, without its data.
 ``present``
     A host has it.
+
+A lost volume that has a backup, but no longer a service, is ``unused``. Nothing restores it or waits for it.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from swarm_agent.objects.stored.records import VolumeClaim
 from swarm_agent.objects.volumes import has_copy, is_within
 from swarm_agent.store import View
 
-DataState = Literal["restorable", "missing", "restored", "empty", "present"]
+DataState = Literal["restorable", "missing", "restored", "empty", "present", "unused"]
 
 
 class DataItem(NamedTuple):
@@ -68,6 +70,14 @@ def _list_volumes(view: View) -> Iterator[DataItem]:
             item = DataItem(kind, path or name, state, services, *((backup.at, backup.id) if backup else ()))
             is_excluded = any(backups.is_excluded(user.service, name, user.mounts[name]) for user in users)
             yield item._replace(volume=name, is_excluded=is_excluded and not managed.find_backup(view, name))
+        elif not services:
+            yield from _list_unused(view, name)
+
+
+def _list_unused(view: View, name: str) -> Iterator[DataItem]:
+    volume = view.volumes.get(name)
+    if volume and (backup := volume.last_backup) and lost_node(view.nodes.get(volume.owner)):
+        yield DataItem("volume", name, "unused", (), backup.at, backup.id, name)
 
 
 def _judge_volume(view: View, name: str) -> DataState | None:

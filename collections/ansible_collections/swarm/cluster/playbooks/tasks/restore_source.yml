@@ -12,8 +12,8 @@
          | map('regex_replace', '^', ' from ') | join }}
     cluster_source_time: "{{ cluster_source | regex_findall(' of ([0-9-]+T[0-9:]+)') | first | default('') }}"
     cluster_source_age: >-
-      {{ '. It is ' ~ ((now(utc=true).replace(tzinfo=none) - cluster_source_time | to_datetime('%Y-%m-%dT%H:%M:%S')).total_seconds()
-                          // 60) | int ~ ' min old' if cluster_source_time else '' }}
+      {{ '. It was ' ~ ((now(utc=true).replace(tzinfo=none) - cluster_source_time | to_datetime('%Y-%m-%dT%H:%M:%S')).total_seconds()
+                          // 60) | int ~ ' min old at the start' if cluster_source_time else '' }}
     cluster_source_file: "{{ cluster_scratch | ansible.builtin.dirname }}/restored-from"
     cluster_was_running: "{{ cluster_before.state not in ['absent', 'inactive'] }}"
     cluster_former_source: "{{ cluster_recorded.content | default('') | ansible.builtin.b64decode }}"

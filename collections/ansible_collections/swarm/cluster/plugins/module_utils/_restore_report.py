@@ -20,6 +20,7 @@ _STATES = {
     "restored": "restored",
     "empty": "STARTED EMPTY",
     "present": "present",
+    "unused": "unused, not restored",
 }
 
 

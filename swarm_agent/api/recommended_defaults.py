@@ -18,7 +18,7 @@ from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.images import is_uploaded
-from swarm_agent.objects.labels.options import DEFAULTS
+from swarm_agent.objects.labels.options import DEFAULTS, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.objects.spec.stack_errors import name_errors
@@ -65,6 +65,9 @@ def find_stored(view: View, spec: ServiceSpec) -> ServiceSpec | None:
 async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
     """Return the stack with the defaults that the labels of its services select."""
     stack = command.spec
+    for spec in stack.services:  # the steps below read all services' labels, and could not name the service
+        with name_errors("service", spec):
+            options(spec.labels)
     # Only a named volume can be backed up, so backups keep the volumes of images whatever the defaults.
     backed_up = {spec.name for spec in stack.services if stack.backup and not defaults.is_job(spec)}
     specs = [

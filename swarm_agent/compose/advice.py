@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
@@ -11,6 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.sources import Remark
 from swarm_agent.objects import kept_volumes
+from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.socket_mounts import USUAL_SOCKETS, normalise_path
@@ -63,7 +65,8 @@ def _drop_repeats(warnings: Iterable[Remark]) -> Iterable[Remark]:
 def add_advice(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> None:
     """Note anonymous volumes and the Docker socket. Both mappings have the services' keys."""
     for key, spec in specs.items():
-        _note_anonymous_volumes(services[key], key, spec)
+        with contextlib.suppress(InvalidSpec):  # the validation reports an invalid label, with its line
+            _note_anonymous_volumes(services[key], key, spec)
         _note_docker_socket(services[key], spec)
 
 

@@ -100,7 +100,7 @@ def with_fields(fields, name="web"):
 
 LABELS = "deploy:\n      labels:\n        a: b\n        "
 INVALID = {
-    "name": (with_fields("", "busybox1.24"), "3: services.busybox1.24: name must be valid"),
+    "name": (with_fields("", "busybox..24"), "3: services.busybox..24: name must be valid"),
     "long name": (with_fields("", "a" * 64), f"3: services.{'a' * 64}: name must be 63"),
     "constraint": (
         with_fields("""deploy: {placement: {constraints: ['node.labels.zone == "a"']}}"""),

@@ -178,7 +178,9 @@ _FEATURES = (
         + _NETWORK
         + _VOLUMES
         + _BACKUPS
-        + _daemon("backup_methods/ recommended/ compose/ control/deployments/ control/scheduler/ agent/tasks/"),
+        + _daemon(
+            "backup_methods/ recommended/ compose/ control/deployments/ control/scheduler/ agent/tasks/"
+        ),
     ),
     _cluster(
         "parity",

@@ -30,11 +30,14 @@ def choose_endpoint(arguments: argparse.Namespace) -> str:
         return str(host.removeprefix(_UNIX))
     if "SWARM_AGENT_SOCKET" in os.environ:
         return os.environ["SWARM_AGENT_SOCKET"]
-    local = AGENT_SOCKET
     # Scripts on a node mean its own agent, whichever context is current.
-    if os.environ.get("DOCKER_HOST") or any(map(os.path.exists, (AGENT_CONFIG, local))):
-        return local
+    if os.environ.get("DOCKER_HOST") or has_local_agent():
+        return AGENT_SOCKET
     return _read_context(os.environ.get("DOCKER_CONTEXT") or _read_current_context())
+
+
+def has_local_agent() -> bool:
+    return any(map(os.path.exists, (AGENT_CONFIG, AGENT_SOCKET)))
 
 
 def is_docker_endpoint(path: str) -> bool:

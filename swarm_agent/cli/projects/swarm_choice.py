@@ -11,7 +11,6 @@ import argparse
 import os
 import sys
 from http import HTTPStatus
-from pathlib import Path
 
 from swarm_agent.cli import contexts
 from swarm_agent.cli.client import Failed, call, is_remote
@@ -76,7 +75,7 @@ def _find_precedence(arguments: argparse.Namespace, path: str) -> str:
         return "DOCKER_HOST"
     if "SWARM_AGENT_SOCKET" in os.environ:
         return "SWARM_AGENT_SOCKET"
-    if any(Path(one).exists() for one in (contexts.AGENT_CONFIG, contexts.AGENT_SOCKET)):
+    if contexts.has_local_agent():
         return "this machine's agent"
     if docker_host:
         is_engine = docker_host.startswith("unix://") and not _is_agent(docker_host.removeprefix("unix://"))

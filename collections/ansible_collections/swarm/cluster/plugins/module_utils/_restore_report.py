@@ -44,7 +44,7 @@ def format_table(rows: Iterable[tuple[str, ...]]) -> list[str]:
 
 def build_row(item: Json) -> tuple[str, ...]:
     saved = f"{item['SavedAt'][:19]}Z" if item["SavedAt"] else "-"
-    state = _STATES.get(item["State"], item["State"])
+    state = _STATES.get(item["State"]) or str(item["State"])
     return item["Kind"], item["Name"], state, item["Backup"] or "-", saved, format_age(item["AgeSeconds"])
 
 

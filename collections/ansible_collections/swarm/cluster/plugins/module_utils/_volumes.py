@@ -50,7 +50,7 @@ class VolumeClient:
         """Act on the named volume, or on all ``wanted`` ones with backup labels, even if some fail."""
         names = [self.module.params["name"]]
         if names == [None]:
-            volumes = self.client.get(PATH) if self.level >= LEVEL else ()
+            volumes = self.client.get(PATH) if self.level >= LEVEL else []
             if self.module.params.get("stack") is not None:
                 volumes = self._select_stack(volumes, is_restore=is_restore)
             volumes = [self._wait_for_lookup(volume) for volume in volumes if volume["Backup"]]

@@ -40,8 +40,8 @@ def check_service(view: View, service: Service, stored: Service | None) -> None:
     if (taken := find_taken_route(view.services, service, stored)) is not None:
         route, holder = taken
         user = _describe_user(view, service, holder)
-        message = f"route {route} is already in use by {user}: choose another host or path"
-        raise AlreadyInUse(message, path, holder.id)
+        conflict = f"route {route} is already in use by {user}"
+        raise AlreadyInUse(conflict, path, holder.id, "choose another host or path")
     if exceeds_route_limit(view.services, service, stored):
         raise InvalidSpec(f"a swarm can have at most {MAX_ROUTES} routes", path)
     _check_certificate_source(view, service)

@@ -52,9 +52,9 @@ class InvalidSpec(UserError):
 class AlreadyInUse(InvalidSpec):
     """The service with the id ``holder`` has a port or route of a submitted spec."""
 
-    def __init__(self, message: str, path: str = "", holder: str = "") -> None:
-        super().__init__(message, path)
-        self.holder = holder
+    def __init__(self, conflict: str, path: str = "", holder: str = "", advice: str = "") -> None:
+        super().__init__(f"{conflict}: {advice}" if advice else conflict, path)
+        self.conflict, self.holder = conflict, holder
 
 
 class FailedPrecondition(UserError):

@@ -264,8 +264,8 @@ class StackDraft:
             holder = self.view.services.get(error.holder)
             name = (holder.spec.name or "") if holder else ""
             if name in self.before and name.lower() not in wanted:
-                conflict, advice = str(error).partition(": ")[0], "remove it with --prune"
-                error.args = (f"{conflict}: that service is no longer in the stack's files, so {advice}",)
+                advice = "that service is no longer in the stack's files, so remove it with --prune"
+                error.args = (f"{error.conflict}: {advice}",)
             raise
 
     def _follow(self, stack: Stack) -> None:

@@ -256,7 +256,9 @@
   vars:
     # A backup target is for the loss of all hosts, so a former node that is not in the inventory counts as off.
     # A rehearsal shares no data with the former nodes.
-    cluster_hosts_are_off: "{{ cluster_force | default(cluster_backup_target is defined or cluster_rehearsal | default(false)) | bool }}"
+    cluster_hosts_are_off: >-
+      {{ (cluster_force | bool) if cluster_force is defined
+         else (cluster_backup_target is defined or cluster_rehearsal | default(false) | bool) }}
   tasks:
     - name: Renew the silence of notifications
       ansible.builtin.include_role:

@@ -299,12 +299,12 @@ def test_senseless_values_are_refused_with_their_path(path: str, params: dict[st
     assert caught.value.path == path
 
 
-@pytest.mark.parametrize("name", ["web", "web-1", "Web_2", "a" * 63])
+@pytest.mark.parametrize("name", ["web", "web-1", "Web_2", "web.1", "a" * 63])
 def test_names(name: str) -> None:
     _service.check_name(name)
 
 
-@pytest.mark.parametrize("name", ["", "a b", "-web", "web-", "a" * 64, "wéb", "web.1", "a" * 60 + ".v2"])
+@pytest.mark.parametrize("name", ["", "a b", "-web", "web-", "a" * 64, "wéb", "web..1", "web.", "a" * 61 + ".v2"])
 def test_bad_names(name: str) -> None:
     with pytest.raises(Invalid):
         _service.check_name(name)

@@ -30,7 +30,11 @@ def run_plays(folder, plays, *options):
     output = subprocess.run(
         [Path(sys.executable).with_name("ansible-playbook"), "-i", "hosts.ini", "play.json", *options],
         cwd=folder,
-        env={**os.environ, "ANSIBLE_COLLECTIONS_PATH": str(ROOT / "collections")},
+        env={
+            **os.environ,
+            "ANSIBLE_COLLECTIONS_PATH": str(ROOT / "collections"),
+            "ANSIBLE_CALLBACK_RESULT_FORMAT": "json",
+        },
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

@@ -304,7 +304,9 @@ def test_names(name: str) -> None:
     _service.check_name(name)
 
 
-@pytest.mark.parametrize("name", ["", "a b", "-web", "web-", "a" * 64, "wéb", "web..1", "web.", "a" * 61 + ".v2"])
+@pytest.mark.parametrize(
+    "name", ["", "a b", "-web", "web-", "a" * 64, "wéb", "web..1", "web.", "a" * 61 + ".v2"]
+)
 def test_bad_names(name: str) -> None:
     with pytest.raises(Invalid):
         _service.check_name(name)

@@ -59,10 +59,10 @@ def parse_logins(words: Sequence[str]) -> list[SshLogin]:
 
 def _format_host(login: SshLogin) -> str:
     user, host, port = login
-    words = [host, f"ansible_user={user}", "ansible_pipelining=true"]
+    words = [host, f"ansible_user={user}"]
     words += ["ansible_become=true"] if user != "root" else []
     words += [f"ansible_port={port}"] if port else []
-    return " ".join([*words, f"ansible_ssh_extra_args='{_KEEP_ALIVE}'"])
+    return " ".join(words)
 
 
 def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool, workers: int = 0) -> str:
@@ -78,6 +78,8 @@ def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool, workers:
         *(["workers"] if workers else []),
         "[all:vars]",
         "ansible_python_interpreter=auto_silent",
+        "ansible_pipelining=true",
+        f"ansible_ssh_extra_args={_KEEP_ALIVE}",
         "swarm_agent_open_ports=true",
         "swarm_defaults=recommended",
     ]

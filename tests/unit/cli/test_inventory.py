@@ -20,6 +20,8 @@ def folder(tmp_path, monkeypatch):
 
 def test_ansible_reads_the_inventory():
     main(["init", "--letsencrypt", "root@one.example.com", " ssh://admin@192.0.2.12:2222/"])
+    with open("hosts.ini", "a") as file:
+        file.write("[workers]\nadded.example.com ansible_user=root\n")
     command = [Path(sys.executable).with_name("ansible-inventory"), "-i", "hosts.ini", "--list"]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=True)
     listed = json.loads(done.stdout)
@@ -28,13 +30,15 @@ def test_ansible_reads_the_inventory():
     first, second = map(listed["_meta"]["hostvars"].get, listed["managers"]["hosts"])
     assert second == first | {"ansible_user": "admin", "ansible_become": "true", "ansible_port": 2222}
     assert first["ansible_ssh_extra_args"] == "-o ServerAliveInterval=5 -o ServerAliveCountMax=4"
+    assert first["ansible_pipelining"] == "true"
+    assert listed["_meta"]["hostvars"]["added.example.com"] == first
     assert first["swarm_defaults"] == "recommended"
     assert first["swarm_acme_directory"] == "https://acme-v02.api.letsencrypt.org/directory"
 
 
-def test_one_server_takes_eleven_lines(capsys):
+def test_one_server_takes_thirteen_lines(capsys):
     main(["init", "--letsencrypt", "admin@server:2222"])
-    assert len(Path("hosts.ini").read_text().splitlines()) <= 11
+    assert len(Path("hosts.ini").read_text().splitlines()) <= 13
     assert "ssh://admin@server:2222 sudo usermod -aG docker admin" in capsys.readouterr().out
 
 

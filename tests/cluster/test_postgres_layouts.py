@@ -106,7 +106,7 @@ def stack(tmp_path_factory, tmp_path):
 
 
 def test_dump_is_restored_on_a_blank_host_in_each_layout(stack):
-    recipe = re.search(rf"{PREFIX}command: (.*)", (ROOT / "docs/getting-started.md").read_text())[1]
+    recipe = re.search(rf"{PREFIX}command: (.*pg_basebackup.*)", (ROOT / "docs/backups.md").read_text())[1]
     stack.declare("role", env={"POSTGRES_USER": "app"}, dump=recipe)
     stack.declare("nested", env=NESTED)
     stack.declare("versioned", f"versioned:{HOME}", "versioned", user="65534:65534")

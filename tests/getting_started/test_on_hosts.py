@@ -59,11 +59,11 @@ def test_page_leads_from_one_bare_server_to_three(tmp_path):
         output = follow("Serve it over HTTPS")
         assert "Notes\n- buy milk" in output
         assert not re.findall(r"^(?:warning:|\[.*WARNING\]).*", output, re.MULTILINE)
-        wait_for("the report", lambda: "notes: 1" in world.run("swarmctl logs notes_report"), timeout=60)
+        wait_for("the report", lambda: "notes: 1" in world.run("swarmctl logs report"), timeout=60)
 
         with expect_no_failed_request(world):
             assert follow("Deploy a change").endswith(SITE)
-            output = follow("Roll back a bad release", failing="swarmctl stack deploy")
+            output = follow("Roll back", failing="swarmctl stack deploy")
             assert "No such file or directory: 'title.txt'" in output
             assert "rolled back" in output
             follow("Back up")

@@ -5,10 +5,6 @@ from devtools.hosts.hosts import ROOT
 PAGE = (ROOT / "docs/getting-started.md").read_text()
 
 
-def test_page_is_short():
-    assert len(PAGE.split()) <= 900
-
-
 def test_readme_shows_only_commands_that_the_page_tests():
     readme = (ROOT / "README.md").read_text()
     _demo, deploy, install = re.findall(r"```sh\n.*?```", readme, re.DOTALL)

@@ -24,6 +24,7 @@ from typing import Any, TypeVar
 from urllib.parse import parse_qsl, quote, urlencode
 
 from swarm_agent.cli.client import (
+    OUTCOME_UNKNOWN,
     ApiConnection,
     Failed,
     LeaderMissing,
@@ -106,7 +107,7 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
     }
     target = f"/swarm-agent/tasks/{running[0]['ID']}/exec"
     command = f"{target}/{call(path, 'POST', target, {k: v for k, v in wanted.items() if v})['Id']}"
-    sock, answer = open_stream(path, f"{command}/start", {"Tty": has_terminal})
+    sock, answer = open_stream(path, f"{command}/start", {"Tty": has_terminal}, f"\n{OUTCOME_UNKNOWN}")
     with sock, answer:
         sys.exit(relay(path, command, sock, answer, has_terminal=has_terminal))
 
@@ -215,19 +216,30 @@ def _allow(path: str, *, allowed: bool) -> None:
     print(f"swarmctl exec is {'allowed' if allowed else 'forbidden'} in the whole swarm")
 
 
-def open_stream(path: str, target: str, body: Json | None) -> tuple[socket.socket, http.client.HTTPResponse]:
-    """A connection that the command has taken over, for its input, and an answer whose ``fp`` has its output."""
-    connection = ApiConnection(path)
+def open_stream(
+    path: str, target: str, body: Json | None, doubt: str = ""
+) -> tuple[socket.socket, http.client.HTTPResponse]:
+    """A connection that the command has taken over, for its input, and an answer whose ``fp`` has its output.
+
+    ``doubt``: the remark for a lost response, if this request is the one that starts the command.
+    """
+    connection, is_sent = ApiConnection(path), False
     headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp"}
-    try:
-        connection.request("POST", target, None if body is None else json.dumps(body), headers)
-        sock: socket.socket = connection.sock
-        answer = http.client.HTTPResponse(sock, method="POST")
-        answer.begin()
-        if answer.status >= 400:
-            raise Failed(describe_refusal(answer.status, answer.read()))
-    except (OSError, http.client.HTTPException) as err:
-        raise Failed(f"the command was not started: {err}") from err
+    with contextlib.ExitStack() as on_failure:
+        on_failure.callback(connection.close)
+        try:
+            connection.request("POST", target, None if body is None else json.dumps(body), headers)
+            sock: socket.socket = connection.sock
+            is_sent = True
+            answer = on_failure.enter_context(http.client.HTTPResponse(sock, method="POST"))
+            answer.begin()
+            if answer.status >= 400:
+                raise Failed(describe_refusal(answer.status, answer.read()))
+        except (OSError, http.client.HTTPException) as err:
+            if is_sent and doubt:
+                raise explain_failure(path, err, doubt) from err
+            raise Failed(f"the command was not started: {err}") from err
+        on_failure.pop_all()
     sock.settimeout(None)
     return sock, answer
 
@@ -243,27 +255,40 @@ def _type(sock: socket.socket) -> None:
 
 @contextlib.contextmanager
 def _terminal(path: str, command: str) -> Iterator[None]:
-    """Pass on every key, and each new size of the window."""
+    """Pass on every key, and each new size of the window.
 
-    def tell_size(*_: object) -> None:
+    A thread sends the sizes. A signal handler could interrupt itself while it holds a lock of the link.
+    """
+    changes = queue.SimpleQueue[bool]()  # False ends the thread
+
+    def send_size() -> bool:
         width, height = os.get_terminal_size(sys.stdout.fileno())  # not what the environment says of another
-        deadline = time.monotonic() + SIZE_S
-        while time.monotonic() < deadline:
-            with contextlib.suppress(Failed):  # it does not run yet, or has ended
-                call(path, "POST", f"{command}/resize?h={height}&w={width}")
-                return
-            if call(path, "GET", f"{command}/json")["ExitCode"] is not None:
-                return
-            time.sleep(PAUSE_S)
+        try:
+            call(path, "POST", f"{command}/resize?h={height}&w={width}")
+        except Failed:  # it does not run yet, or has ended
+            return False
+        return True
+
+    def follow_size() -> None:
+        with contextlib.suppress(OSError):  # the terminal is gone
+            while changes.get():
+                if changes.empty():
+                    send_size()
 
     before = termios.tcgetattr(sys.stdin)
-    signal.signal(signal.SIGWINCH, tell_size)
+    signal.signal(signal.SIGWINCH, lambda *_: changes.put(True))
     try:
         tty.setraw(sys.stdin, termios.TCSADRAIN)  # keeps what was typed already
-        tell_size()
+        deadline = time.monotonic() + SIZE_S
+        while not send_size() and time.monotonic() < deadline:
+            if call(path, "GET", f"{command}/json")["ExitCode"] is not None:
+                break
+            time.sleep(PAUSE_S)
+        threading.Thread(target=follow_size, daemon=True).start()
         yield
     finally:
         signal.signal(signal.SIGWINCH, signal.SIG_DFL)
+        changes.put(False)
         termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
 
 

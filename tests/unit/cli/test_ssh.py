@@ -112,18 +112,20 @@ def test_timeouts_of_the_user_are_kept(tmp_path, configuration, expected):
     )
 
 
-def test_exec_that_loses_its_link_does_not_report_the_exit_code(tmp_path, monkeypatch, capsys):
+@pytest.mark.parametrize(
+    ("response", "remark"),
+    [(r"HTTP/1.1 101 UPGRADED\r\n\r\n", "output is incomplete"), ("HTTP/", client.OUTCOME_UNKNOWN)],
+)
+def test_exec_that_loses_its_link_has_an_unknown_outcome(tmp_path, monkeypatch, capsys, response, remark):
     """The command may have succeeded meanwhile, but its output is truncated."""
-    (tmp_path / "ssh").write_text(
-        "#!/bin/sh\nread -r request\nprintf 'HTTP/1.1 101 UPGRADED\\r\\n\\r\\n'\nsleep 0.2\nexit 255\n"
-    )
+    (tmp_path / "ssh").write_text(f"#!/bin/sh\nread -r request\nprintf '{response}'\nsleep 0.2\nexit 255\n")
     (tmp_path / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setattr(tasks, "find_tasks", lambda *_: [{"ID": "task", "Status": {"State": "running"}}])
     monkeypatch.setattr(tasks, "call", lambda *_: {"Id": "exec", "ExitCode": 0})
     with pytest.raises(SystemExit) as exited:
         cli.main(["-H", "root@manager.test", "exec", "-T", "db", "pg_dump"])
-    assert (exited.value.code, "output is incomplete" in capsys.readouterr().err) == (4, True)
+    assert (exited.value.code, remark in capsys.readouterr().err) == (4, True)
 
 
 def test_context_that_goes_silent_is_lost(tmp_path, monkeypatch):

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import http.client
+import os
+import queue
+import signal
 import socket
+import termios
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -139,3 +143,32 @@ def test_exit_code_outlasts_an_election_but_no_other_failure(monkeypatch):
     assert tasks.read_exit_code("", "") == 3
     with pytest.raises(Failed, match="interrupted"):
         tasks.read_exit_code("", "")
+
+
+def test_window_that_is_dragged_sends_one_size_at_a_time(monkeypatch):
+    sizes, is_dragging, is_released = queue.SimpleQueue(), threading.Event(), threading.Event()
+
+    def resize(path, method, target):
+        sizes.put(target.partition("?")[2])
+        if is_dragging.is_set():
+            assert threading.current_thread() is not threading.main_thread()
+            is_released.wait(20)
+
+    def drag(width):
+        termios.tcsetwinsize(terminal, (24, width))
+        signal.raise_signal(signal.SIGWINCH)
+
+    monkeypatch.setattr(tasks, "call", resize)
+    window, line = os.openpty()
+    with open(window, "rb"), open(line, "w") as terminal, monkeypatch.context() as patch:
+        patch.setattr("sys.stdin", terminal)
+        patch.setattr("sys.stdout", terminal)
+        drag(80)
+        with tasks._terminal("", ""):
+            is_dragging.set()
+            drag(81)
+            assert [sizes.get(timeout=20) for _ in range(2)] == ["h=24&w=80", "h=24&w=81"]
+            for width in range(82, 100):
+                drag(width)
+            is_released.set()
+            assert sizes.get(timeout=20) == "h=24&w=99"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import base64
 import sys
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -20,10 +21,24 @@ def set_version(path: str, arguments: argparse.Namespace) -> None:
     except OSError as err:
         raise Failed(f"cannot read {arguments.file}: {err.strerror}") from err
     body = {"Data": base64.b64encode(data).decode()}
+    if arguments.create and _create(path, arguments.kind, {"Name": arguments.name, **body}):
+        print(f"{arguments.name}: created")
+        return
     answer = call(path, "POST", _versions(arguments), body)
     for warning in answer.get("Warnings", ()):
         print(f"warning: {warning}", file=sys.stderr)
     print(f"{arguments.name}: version {answer['Number']}")
+
+
+def _create(path: str, kind: str, spec: dict[str, str]) -> bool:
+    """Return False if the name is taken."""
+    try:
+        call(path, "POST", f"/{kind}s/create", spec)
+    except Failed as err:
+        if err.status != HTTPStatus.CONFLICT:
+            raise
+        return False
+    return True
 
 
 def versions(path: str, arguments: argparse.Namespace) -> None:
@@ -56,6 +71,7 @@ def register(commands: Any) -> None:
             default="-",
             help="the content; - (the default) reads standard input",
         )
+        verb.add_argument("--create", action="store_true", help=f"create the {kind} if it does not exist")
         verb.set_defaults(kind=kind)
         verb = add_command(verbs, "versions", "list versions and the services that use them", versions)
         verb.add_argument("name", metavar="NAME", help=f"name or id of the {kind}")

@@ -409,3 +409,18 @@ def test_a_scale_leaves_no_finished_update_in_view_and_keeps_the_way_back_of_one
         assert "UpdateStatus" not in await home.get("/services/web")
 
     play(tmp_path, story)
+
+
+@pytest.mark.parametrize("kind", ["secret", "config"])
+def test_set_creates_only_on_request(tmp_path, capsys, kind):
+    (tmp_path / "file").write_text("content")
+
+    async def scenario(home):
+        command = ["--socket", home.path, kind, "set", "key", str(tmp_path / "file")]
+        assert await asyncio.to_thread(pytest.raises, SystemExit, cli.main, command)
+        assert f"{kind} key not found" in capsys.readouterr().err
+        for expected in ("key: created\n", "key: version 2\n"):
+            await asyncio.to_thread(cli.main, [*command, "--create"])
+            assert capsys.readouterr().out == expected
+
+    play(tmp_path, scenario)

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from swarm_agent.cli.client import ApiConnection, Failed, call
+from swarm_agent.cli.links.ssh import skip_firewall_wait
 
 ANSWER_S: Final = 8.0  # managers answer within five seconds, also while they elect a leader
 _SWARM = "/swarm?noTokens=1"  # which every identity may read
@@ -43,7 +44,8 @@ class ManagerChoice:
     def find(self) -> str:
         """Return the first manager, or another one if that does not answer. Raises Failed, with the first one's reason, if none does."""
         try:
-            self._swarm = call(self._current, "GET", _SWARM)["ID"]
+            with skip_firewall_wait(len(self._paths) > 1):
+                self._swarm = call(self._current, "GET", _SWARM)["ID"]
         except Failed:
             if not self.replace(self._current):
                 raise
@@ -119,7 +121,7 @@ class ManagerChoice:
 
 def _ask(path: str) -> _Answer:
     try:
-        with contextlib.closing(ApiConnection(path, ANSWER_S)) as connection:
+        with skip_firewall_wait(), contextlib.closing(ApiConnection(path, ANSWER_S)) as connection:
             connection.request("GET", _SWARM)
             answer = connection.getresponse()
             said = json.loads(answer.read())

@@ -287,6 +287,14 @@ def test_wait_that_cannot_reconnect_is_no_failed_release(laptop, manager):
     assert (process.returncode, "was lost" in errors, "may continue" in errors) == (4, True, True)
 
 
+def test_sixth_quick_command_waits_for_the_firewall(laptop):
+    for _ in range(5):
+        socket.create_connection(("127.0.0.1", laptop.link.port)).close()
+    code, output, errors = laptop.run("logs", "web")
+    assert (code, output.count("first"), laptop.link.logins, laptop.link.limited) == (0, 3, 7, 1), errors
+    assert ("ufw limit ssh" in errors, "key" in errors) == (True, False)
+
+
 def test_write_with_an_unknown_outcome_is_not_repeated(laptop, manager):
     manager.held = "/deploy"
     process = laptop.start("stack", "deploy", "--resolve-image=never", "shop")

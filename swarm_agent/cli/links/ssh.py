@@ -7,6 +7,9 @@ The master is the first of these:
 3. None, if ``ssh`` is not OpenSSH. Each channel is then a login.
 
 A channel that exceeds sshd's MaxSessions also gets a login of its own.
+
+If the host rejects the first connection, a firewall may be limiting logins, and each further attempt would
+prolong that. The link therefore waits for the limit's whole window, and then tries once more.
 """
 
 from __future__ import annotations
@@ -21,6 +24,8 @@ import tempfile
 import threading
 import time
 from collections import deque
+from collections.abc import Iterator
+from contextvars import ContextVar
 from pathlib import Path
 
 from swarm_agent.cli.links import ssh_options
@@ -39,7 +44,25 @@ _LOCAL_TIMEOUT_S = 60.0  # "Match exec" may run any program
 _SSH_FAILED = 255  # any other exit code is the remote command's
 _NOT_FOUND = 127
 _REFUSAL = re.compile(r"Permission denied \(|Too many authentication failures|Host key verification failed")
+# A relay, such as a forwarded port, closes the connection instead of refusing it.
+_REJECTION = re.compile(r"Connection refused|kex_exchange_identification")
+_LIMIT = 'A firewall rule such as "ufw limit ssh" does that after five logins within 30 s'
+_MAY_WAIT = ContextVar("may_wait", default=True)
 _SHORT_FOLDER = re.compile(r"[\w/.-]{1,56}", re.ASCII)  # ssh expands other characters
+
+
+class ConnectionRejected(LinkError):
+    """The host has rejected the connection before any key was offered."""
+
+
+@contextlib.contextmanager
+def skip_firewall_wait(is_skipped: bool = True) -> Iterator[None]:
+    """Let a rejected connection fail at once, for a caller that can try another host."""
+    token = _MAY_WAIT.set(not is_skipped)
+    try:
+        yield
+    finally:
+        _MAY_WAIT.reset(token)
 
 
 class SshLink(AgentLink):
@@ -58,6 +81,7 @@ class SshLink(AgentLink):
         self._is_unused = False  # whether the master has had no session yet
         self._logins = deque[float](maxlen=_MAX_LOGINS)  # their times
         self._next_login_at = 0.0
+        self._has_waited = False  # for a firewall
         self._failure: LinkError | None = None  # of the last login
 
     def check_stray_output(self, output: bytes) -> None:
@@ -119,7 +143,7 @@ class SshLink(AgentLink):
                 self._settings = ssh_options.parse_settings(self._query("-G") or "")
             options = ssh_options.list_options(self._settings)
             if self._settings:
-                options += [*_SESSION_OPTIONS, "-S", self._find_master(self._settings)]
+                options += [*_SESSION_OPTIONS, "-S", self._wait_for_master(self._settings)]
                 if self._may_share and not ssh_options.has_keep_alive(self._settings):
                     self._start_monitor(remote_socket)
             else:
@@ -156,6 +180,22 @@ class SshLink(AgentLink):
         except subprocess.TimeoutExpired:
             raise LinkError(f"ssh {' '.join(words)} did not finish within {_LOCAL_TIMEOUT_S:g} s") from None
         return None if done.returncode else done.stdout.decode(errors="replace")
+
+    def _wait_for_master(self, settings: ssh_options.SshSettings) -> str:
+        """Return a master's control socket, after waiting once for a firewall's limit if necessary."""
+        try:
+            return self._find_master(settings)
+        except ConnectionRejected:
+            # Behind a proxy, the same error follows when the jump host has refused the key.
+            if self._has_waited or not _MAY_WAIT.get() or settings.keys() & {"proxyjump", "proxycommand"}:
+                raise
+            self._has_waited = True
+            notice = f"{self._destination[-1]} has rejected the SSH connection. {_LIMIT}"
+            print(f"{notice}; trying again in {_LIMIT_WINDOW_S:g} s", file=sys.stderr, flush=True)
+            if self._closed.wait(_LIMIT_WINDOW_S):
+                raise
+        self._next_login_at = 0.0
+        return self._find_master(settings)
 
     def _find_master(self, settings: ssh_options.SshSettings) -> str:
         """Log in unless a master runs, and return its control socket."""
@@ -225,6 +265,9 @@ class SshLink(AgentLink):
             return LinkLost(
                 errors.rpartition("\n")[2].rstrip(".") or "the host has closed it, or does not respond"
             )
+        if _REJECTION.search(errors):
+            advice = "Otherwise check the address, the port, and that sshd runs"
+            return ConnectionRejected(f"the SSH connection was rejected. {_LIMIT}. {advice}: {errors}")
         return LinkError(f"ssh failed. Check the address and the network{f': {errors}' if errors else ''}")
 
     def _start_monitor(self, remote_socket: str) -> None:

@@ -3,6 +3,7 @@
 1. The manager that worked last comes first, so that only one command waits for a host that is down.
 2. The first manager that has a leader is chosen.
 3. Otherwise it is the first that responded at all, so that ``doctor`` can name the cause.
+4. If none responded, it is the first that rejected the connection, which a firewall may do for a while.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from http import HTTPStatus
 from pathlib import Path
 
 from swarm_agent.cli.client import Failed, make_failure, send_request
+from swarm_agent.cli.links.ssh import ConnectionRejected, skip_firewall_wait
 from swarm_agent.cli.terminal import plain
 
 _TIMEOUT_S = 30.0
@@ -23,16 +25,18 @@ _PROBE = ("GET", "/swarm?noTokens=1")  # which every identity may read
 
 
 def choose_manager(urls: Sequence[str]) -> str:
-    """Raises Failed if none responds."""
+    """Raises Failed if none responds or rejects the connection."""
     if len(urls) == 1:
         return urls[0]
     last = _read_last(urls)
-    responding = []
+    responding, rejecting = [], []
     for url in sorted(urls, key=lambda one: one != last):
         try:
-            problem = _find_problem(url)
+            with skip_firewall_wait():
+                problem = _find_problem(url)
         except Failed as err:
             problem = str(err)
+            rejecting += [url] if isinstance(err.__cause__, ConnectionRejected) else []
         else:
             responding.append(url)
         if not problem:
@@ -40,9 +44,9 @@ def choose_manager(urls: Sequence[str]) -> str:
                 _record(urls, url)
             return url
         print(f"warning: {plain(' '.join(problem.splitlines()))}", file=sys.stderr, flush=True)
-    if not responding:
+    if not responding and not rejecting:
         raise Failed(f"none of the project's {len(urls)} managers can be reached")
-    return responding[0]
+    return [*responding, *rejecting][0]
 
 
 def _find_problem(url: str) -> str:

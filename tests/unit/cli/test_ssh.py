@@ -12,7 +12,8 @@ import pytest
 
 from swarm_agent import cli
 from swarm_agent.cli import client, contexts, tasks
-from swarm_agent.cli.links import link, ssh_options
+from swarm_agent.cli.links import link, ssh, ssh_options
+from swarm_agent.cli.projects.failover import choose_manager
 from swarm_agent.config import AgentConfig
 from tests.unit.api.backend_double import House, play
 
@@ -144,3 +145,32 @@ def test_context_that_goes_silent_is_lost(tmp_path, monkeypatch):
 
 def test_default_socket_is_that_of_the_agent():
     assert AgentConfig().socket == client.AGENT_SOCKET
+
+
+@pytest.mark.parametrize(
+    ("hosts", "setting", "attempts", "waits"),
+    [("a", "", "aa", 1), ("ab", "", "aba", 1), ("a", "proxyjump jump", "a", 0)],
+)
+def test_rejected_connection_is_tried_once_more_after_the_other_managers(
+    tmp_path, monkeypatch, capsys, hosts, setting, attempts, waits
+):
+    (tmp_path / "ssh").write_text(f"""#!/bin/sh
+        if [ "$1" = -G ]; then printf 'controlmaster no\\n{setting}'; exit; fi
+        for host; do :; done
+        printf $host >>attempts
+        echo "ssh: connect to host $host port 22: Connection refused" >"$3"
+        exit 255""")
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setattr(ssh, "_LIMIT_WINDOW_S", 0.01)
+    try:
+        url = choose_manager([f"ssh://{host}" for host in hosts])
+        with pytest.raises(client.Failed, match=r"ufw limit ssh.*Connection refused") as failed:
+            client.call(url, "GET", "/nodes")
+    finally:
+        client.close_links()
+    errors = capsys.readouterr().err
+    assert ((tmp_path / "attempts").read_text(), errors.count("trying again")) == (attempts, waits)
+    assert "key" not in f"{errors}{failed.value}"

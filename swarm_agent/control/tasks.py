@@ -75,7 +75,7 @@ def make(
 
 
 def aim(p: Transaction, task: Task, desired: TaskState) -> Task:
-    """Change a task's desired state. Once it is SHUTDOWN or later, it only increases. A task that never had a node has then ended at once, as no
+    """Change a task's desired state. Once it is SHUTDOWN or later, only ``reinstatement`` lowers it. A task that never had a node has then ended at once, as no
     node will report on it."""
     if task.desired_state == desired or (
         task.desired_state >= TaskState.SHUTDOWN and desired < task.desired_state

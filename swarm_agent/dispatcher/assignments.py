@@ -8,6 +8,7 @@ import msgspec
 
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
+from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.service_logins import get_service_login
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -80,9 +81,10 @@ def _is_worth_waiting_for(new: Task, old: Task) -> bool:
 
 
 def may_be_placed(task: Task) -> bool:
-    """Whether a task without a node waits only for the scheduler, or for a node to return."""
+    """Whether a task without a node waits only for the scheduler, or for a node to return or check a path."""
     codes = {reason.code for reason in task.reasons}
-    return not codes or ("ready" in codes and codes.isdisjoint({*FREED_BY_THE_OLD, "affinity"}))
+    is_temporary = "ready" in codes or codes == {HOST_PATH, "volume"}  # the node with its data
+    return not codes or (is_temporary and codes.isdisjoint({*FREED_BY_THE_OLD, "affinity"}))
 
 
 def told(store: Store, task: Task) -> Task:

@@ -223,6 +223,18 @@ async def reboot_within_the_grace_period(world):
     assert world.owner == source
 
 
+async def return_with_a_running_container(world):
+    source, _ = await world.deploy(REPLICATED)
+    (task,) = world.cluster.running("db")
+    await world.cluster[source].kill()
+    await world.until("the node is marked down", lambda: not world.cluster.running("db"))
+    await asyncio.sleep(10)
+    world.cluster[source].start()
+    await world.settle()
+    assert [one.id for one in world.cluster.running("db")] == [task.id]
+    assert await world.run("move", Node=world.other) == ""
+
+
 async def back_up_and_restore(world):
     source, target = await world.deploy(BACKED_UP)
     await world.until("the scheduled backup", lambda: world.record.last_backup)
@@ -290,6 +302,7 @@ async def delete_the_owners_copy(world):
         pytest.param(lose_the_targets_engine, marks=slow),
         pytest.param(lose_an_unfenced_owner, marks=slow),
         pytest.param(reboot_within_the_grace_period, marks=slow),
+        pytest.param(return_with_a_running_container, marks=slow),
         pytest.param(adopt_redeploy_and_remove, marks=slow),
         pytest.param(delete_the_owners_copy, marks=slow),
     ],

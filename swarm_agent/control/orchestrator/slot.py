@@ -14,6 +14,7 @@ from swarm_agent.control.names import names_itself
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.constraint_enforcer import misplaced
 from swarm_agent.control.orchestrator.recovery import carry_recovery, pass_to_replacement
+from swarm_agent.control.orchestrator.reinstatement import reinstate
 from swarm_agent.control.orchestrator.restart import (
     PlannedRestart,
     attempt_of,
@@ -447,7 +448,7 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
 
     1. Its restart delay is not over.
     2. It has no node. The task before it may be running again by the time this one gets a node.
-    3. An update is about to replace it.
+    3. An update is about to replace it, or the task before it is reinstated on its returned node.
     4. Stop-first: another task of its slot is still meant to run.
     5. A dependency is not met, or the backup before a migration is not complete.
     6. Stop-first: a task whose node has returned serves until this one is prepared.
@@ -457,6 +458,8 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
     if _wait_until(p, task, task.start_after) or not task.node_id or _is_superseded(p, service, task):
         return
     others = [t for t in tasks if t.id != task.id]
+    if reinstate(p, service, task, others):
+        return
     stops_first = not starts_first(service, task)
     if stops_first and any(at_work(t) and t.desired_state != TaskState.READY for t in others):
         return

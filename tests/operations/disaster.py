@@ -8,8 +8,8 @@ from tests.operations.on_hosts import PLAYBOOK
 from tests.operations.on_services import check_revoked_key
 
 STATE_DELAY_S = 300  # the bucket has every change after this time
-_RESTORE = (
-    f"{PLAYBOOK}.restore -e cluster_backup_target=offsite -e cluster_force=true "
+RESTORE = (
+    f"{PLAYBOOK}.restore -e cluster_backup_target=offsite "
     "-e cluster_backup_password_file=$PWD/state.password -e cluster_backup_env_file=$PWD/s3.env"
 )
 
@@ -44,7 +44,7 @@ def disaster(user):
     snapshot, stored = check_newest_backup(lab)
     state.loss_since = min(state.loss_since, snapshot.at)
     lab.rent(state.hosts)
-    user.begin(_RESTORE)
+    user.begin(f"{RESTORE} -e cluster_force=true")
     user.record_repair()
     user.claim(health.compare_processes(lab) + health.compare_nodes(lab))
     missing = set(stored) - set(user.probes.read_rows(state.hosts))

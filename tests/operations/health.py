@@ -4,6 +4,7 @@ import json
 import time
 
 from devtools.hosts.shell import Failure, say
+from tests.operations.inventory import STATUS_HOST, STATUS_REPLICAS
 from tests.operations.verdicts import Report
 
 SETTLE_S = 300
@@ -66,18 +67,36 @@ def compare_database_task(lab):
     return [] if desired == ["Running/Running"] else [f"the database's tasks are {states}"]
 
 
-def compare_pages(lab, titles=None):
+def compare_pages(lab, titles=None, proxies=()):
     """Each proxy host serves one of the titles."""
-    titles = titles or lab.state.expected.titles
-    served = {lab.hosts.name(number): lab.clients.read_title(number) for number in lab.clients.proxies}
+    titles, proxies = titles or lab.state.expected.titles, proxies or lab.clients.proxies
+    served = {lab.hosts.name(number): lab.clients.read_title(number) for number in proxies}
     return [f"{name} serves {title!r}" for name, title in served.items() if title not in titles]
 
 
-def compare_processes(lab):
-    expected, found = lab.state.expected, lab.probes.list_processes(lab.state.hosts)
+def compare_status_pages(lab, proxies=()):
+    """Each proxy host serves the version that the inventory declares."""
+    if not (page := lab.state.expected.status):
+        return []
+    served = {n: lab.clients.read_title(n, STATUS_HOST) for n in proxies or lab.clients.proxies}
+    return [
+        f"{lab.hosts.name(number)} serves {line!r} as {STATUS_HOST}"
+        for number, line in served.items()
+        if not line.startswith(f"web {page.version} ")
+    ]
+
+
+def compare_status_processes(lab, numbers=()):
+    page, found = lab.state.expected.status, lab.probes.list_processes(numbers or lab.state.hosts, "status")
+    running, wanted = [(one.title, one.token) for one in found], [page] * STATUS_REPLICAS if page else []
+    return [] if running == wanted else [f"the status pages are {running}, not {wanted}"]
+
+
+def compare_processes(lab, numbers=()):
+    expected, found = lab.state.expected, lab.probes.list_processes(numbers or lab.state.hosts)
     web = [one for one in found if one.service == "web"]
     titles, tokens = {one.title for one in web}, {one.token for one in web}
-    others = sorted(one.service for one in found if one not in web)
+    others = sorted(one.service for one in found if one.service not in ("web", "status"))
     checks = {
         f"{len(web)} web servers run, not {expected.replicas}": len(web) in expected.replicas,
         f"they have the titles {titles}, not {expected.titles}": len(titles) == 1
@@ -85,7 +104,9 @@ def compare_processes(lab):
         f"they have the tokens {tokens}, not {expected.token!r}": tokens == {expected.token},
         f"beside them run {others}": others == ["db", "worker"],
     }
-    return [problem for problem, holds in checks.items() if not holds]
+    return [problem for problem, holds in checks.items() if not holds] + compare_status_processes(
+        lab, numbers
+    )
 
 
 def list_critical_findings(lab):
@@ -116,7 +137,9 @@ def settle(lab):
     """Wait for the declared site on a healthy swarm, and note which of two concurrent commands has won."""
 
     def list_problems():
-        problems = compare_processes(lab) or compare_pages(lab) or compare_nodes(lab)
+        problems = (
+            compare_processes(lab) or compare_pages(lab) or compare_status_pages(lab) or compare_nodes(lab)
+        )
         if not (problems := problems or compare_database_task(lab) or list_critical_findings(lab)):
             web[:] = lab.probes.list_processes(lab.state.hosts, "web")
         return problems or compare_processes(lab)

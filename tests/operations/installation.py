@@ -6,8 +6,15 @@ from devtools.hosts.images import notes
 from tests.getting_started.world import DOMAIN
 from tests.operations.on_data import KEYS
 from tests.operations.on_hosts import PLAYBOOK, resolve_commit, switch_checkout
-from tests.operations.on_services import format_deployment, issue_key
+from tests.operations.on_services import DEPLOY, issue_key
 from tests.operations.probes import POSTGRES_IMAGE
+
+SECRETS = ("s3.env", "volumes.password", "state.password", "token")
+# The release's own example builds only with buildx. The operation ``defaults`` adds the deleted line again.
+COPY_EXAMPLE = (
+    f"cp -r {ROOT}/examples/notes/. {ROOT}/tests/operations/compose.override.yaml .; "
+    "sed -i /^x-swarm-defaults/d compose.yaml"
+)
 
 
 def _prepare_laptop(user):
@@ -16,7 +23,7 @@ def _prepare_laptop(user):
     (lab.laptop.home / "postgres.tar").write_bytes(notes.build()[0].archive(POSTGRES_IMAGE))
     user.ask("unset DOCKER_HOST; docker load -i ~/postgres.tar")  # for the checks of backups
     switch_checkout(user, resolve_commit(state.commit) if state.model.is_upgraded else released.LATEST)
-    user.type(f"cp -r {ROOT}/examples/notes/. {ROOT}/tests/operations/compose.*.yaml .")
+    user.type(COPY_EXAMPLE)
     user.type(f"printf 'DOMAIN={DOMAIN}\\nDB_PASSWORD=%s\\n' $(openssl rand -hex 16) >.env")
     user.type(f"{KEYS} YOUR_SECRET >s3.env; echo '{state.expected.token}' >token")
     user.type("openssl rand -hex 32 >volumes.password; openssl rand -hex 32 >state.password")
@@ -30,14 +37,14 @@ def _install_hosts(user):
 
 def _store_secrets(user):
     existing = user.ask("docker secret ls --format '{{.Name}}'").split()
-    for name in ("s3.env", "volumes.password", "state.password", "token"):
+    for name in SECRETS:
         if name not in existing:
             user.type(f"docker secret create {name} {name}")
 
 
 def _deploy(user):
-    user.type(format_deployment(user))
-    user.state.deployed_files = format_deployment(user)
+    user.type(DEPLOY)
+    user.state.has_deployed_project = True
 
 
 def _back_up(user):

@@ -9,10 +9,10 @@ import time
 from devtools.hosts import registry
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.images import notes
-from devtools.hosts.readme import REGISTRY
 from devtools.hosts.shell import Failure, say
 from tests.faults.fault_lab import FaultLab
 from tests.getting_started.world import DOMAIN, build_lab_variables
+from tests.operations import inventory
 from tests.operations.clients import Clients
 from tests.operations.laptop import Laptop
 from tests.operations.outside import serve_outside
@@ -104,10 +104,10 @@ class Lab:
         self.hosts.down()
         shutil.rmtree(f"/run/{self.hosts.prefix}-ssh", ignore_errors=True)
 
-    def save_journals(self, name):
+    def save_journals(self, name, numbers=()):
         folder = self.logs / name
         folder.mkdir(parents=True, exist_ok=True)
-        for number in self.state.hosts:
+        for number in numbers or self.state.hosts:
             with contextlib.suppress(Failure):
                 journal = self.machines.run(number, "journalctl -S -20min -o short-precise")
                 (folder / f"{self.hosts.name(number)}.log").write_text(journal)
@@ -119,13 +119,8 @@ class Lab:
         self.clients.proxies = list(numbers)
 
     def format_inventory_command(self):
-        groups = {"managers": self.state.managers, "workers": self.state.workers}
-        lines = [
-            word
-            for group, numbers in groups.items()
-            for word in (f"'[{group}]'", *map(self.hosts.name, numbers))
-        ]
-        return f"printf '%s\\n' {' '.join(lines)} '[swarm_proxies:children]' managers >hosts.ini"
+        managers, workers = (map(self.hosts.name, one) for one in (self.state.managers, self.state.workers))
+        return inventory.format_inventory_command(managers, workers, "hosts.ini")
 
     def write_variables(self):
         outside = self.outside
@@ -137,13 +132,6 @@ class Lab:
             "schedule": "*/15 * * * *",
             "keep": "last=3",
         }
-        policy = {
-            "images": [f"{REGISTRY}/postgres"],
-            "hosts": [DOMAIN],
-            "secrets": ["token"],
-            "backup_targets": ["offsite"],
-            "labels": {"swarm-agent.volume.*": "*"},
-        }
         variables = build_lab_variables(self.hosts, outside.acme_directory, outside.acme_ca_cert) | {
             "ansible_user": "root",
             "swarm_acme_agree_to_terms": True,
@@ -154,7 +142,8 @@ class Lab:
             "swarm_notification_urls": {"hook": outside.webhook},
             "swarm_identities": {"ci": {"role": "deployer", "stacks": ["notes"], "expires": "2090-01-01"}},
             "swarm_backup_targets": {"offsite": target},
-            "swarm_stack_policies": {"notes": policy},
+            "swarm_stack_policies": {"notes": inventory.POLICY},
+            **inventory.build_later_variables(self.state),
         }
         (self.laptop.project / "group_vars").mkdir(exist_ok=True)
         (self.laptop.project / "group_vars/all.json").write_text(json.dumps(variables, indent=1))

@@ -24,14 +24,14 @@ def check_newest_backup(lab):
     return snapshot, rows
 
 
-def backup(user):
+def backup(user, command="swarmctl volume backup notes_data"):
     start = time.time()
     user.effects.append(VOLUME_BUSY)
-    user.begin("swarmctl volume backup notes_data")
+    user.begin(command)
     snapshot, _ = check_newest_backup(user.lab)
     user.claim([] if snapshot.at >= int(start) else ["the bucket has no new backup of the volume"])
-    if user.state.model.is_upgraded:
-        back_up_state(user)
+    back_up_state(user)
+    return snapshot
 
 
 def back_up_state(user):
@@ -97,19 +97,12 @@ def restore(user):
     user.disturb(stops_database=True, max_outage_s=verdicts.RECOVERY_S)
     user.effects.append(VOLUME_BUSY)
     user.begin("swarmctl volume restore notes_data")
-    _wait_for_released_database(user)
     present = user.probes.read_rows(user.state.hosts)
     if violations := verdicts.judge_restored_rows(before, stored, present):
         # A scheduled backup may have come first.
         stored = user.probes.read_backed_up_rows(newer := user.probes.find_newest_backup())
         user.claim(violations if newer == snapshot else verdicts.judge_restored_rows(before, stored, present))
     _prune(user, f"{_PRUNE} --force")
-
-
-def _wait_for_released_database(user):
-    """The release reports a restore or a failover before the database has started."""
-    if not user.state.model.is_upgraded:
-        health.wait_for_database(user.lab)
 
 
 def _claim_owner(user, is_right):
@@ -149,7 +142,6 @@ def failover(user):
         user.state.loss_since = min(user.state.loss_since, start - seconds)
         lab.save()
         user.type(f"{command} --accept-loss {loss}")
-        _wait_for_released_database(user)
         _claim_owner(user, lambda number: number != owner)
     finally:
         user.note(f"start {lab.hosts.name(owner)}")

@@ -34,24 +34,29 @@ def switch_checkout(user, commit):
 
 
 @contextlib.contextmanager
-def _keeping_processes(user):
-    """Agents may restart, but no task does."""
+def keeping_processes(user, ignored=""):
+    """No task restarts, except those of the service ``ignored``."""
     service = "db" if user.partner and user.partner.operation.kind != "doctor" else None
-    before = user.probes.list_processes(user.state.hosts, service)
-    user.effects.append(AGENT_RESTARTED)
+    before = [one for one in user.probes.list_processes(user.state.hosts, service) if one.service != ignored]
     yield
     replaced = set(before) - set(user.probes.list_processes(user.state.hosts))
     user.claim([f"it replaced {replaced}"] if replaced else [])
 
 
+def restarting_agents(user):
+    """Agents may restart, but no task does."""
+    user.effects.append(AGENT_RESTARTED)
+    return keeping_processes(user)
+
+
 def site(user):
-    with _keeping_processes(user):
+    with restarting_agents(user):
         user.begin(f"{PLAYBOOK}.site")
 
 
 def upgrade(user):
     switch_checkout(user, resolve_commit(user.state.commit))
-    with _keeping_processes(user):
+    with restarting_agents(user):
         user.begin(f"{PLAYBOOK}.upgrade -e cluster_engine=false")
     wanted = user.ask("swarmctl --version").split()[-1]
     running = {user.lab.machines.run(number, _RUNNING_VERSION).strip() for number in user.state.hosts}
@@ -64,7 +69,7 @@ def rotate_ca(user):
         return {user.probes.read_file(number, _ROOT_CERTIFICATE) for number in user.state.hosts}
 
     old = min(read_roots())
-    with _keeping_processes(user):
+    with restarting_agents(user):
         user.begin(f"{PLAYBOOK}.rotate_ca")
     health.wait_until_empty(
         "the hosts to drop the old root", lambda: ["a host trusts it" for one in read_roots() if old in one]

@@ -9,13 +9,8 @@ from tests.operations import health, verdicts
 from tests.operations.user import WEB_CHANGED
 
 REPLICAS = 3  # in the project's files
+DEPLOY = "swarmctl stack deploy notes"
 _COPY_PROJECT = "rm -rf ~/copy; cp -r ~/notes ~/copy; cd ~/copy"
-
-
-def format_deployment(user, client="swarmctl"):
-    model, files = user.state.model, " -c compose.yaml -c compose.override.yaml -c compose.release.yaml"
-    files += " -c compose.healthcheck.yaml" * model.avoids_known_faults
-    return f"{client} stack deploy{files * (not model.is_upgraded)} notes"
 
 
 def _list_web_servers(user):
@@ -45,9 +40,8 @@ def deploy(user):
     user.expected.previous_title = min(user.expected.titles)
     user.declare(titles=title, replicas=REPLICAS)
     user.effects.append(WEB_CHANGED)
-    client = "swarmctl --context ci" if user.option == "ci" else "swarmctl"
-    user.begin(enter + format_deployment(user, client))
-    user.state.deployed_files = format_deployment(user)
+    user.begin(enter + ("swarmctl --context ci stack deploy notes" if user.option == "ci" else DEPLOY))
+    user.state.has_deployed_project = True
     _claim_title(user, title)
 
 
@@ -55,12 +49,12 @@ def redeploy(user):
     """Deploy the files as they are. If the swarm already matches them, no process is replaced."""
     title, enter = (user.lab.laptop.project / "app/title.txt").read_text().strip(), _enter_project(user)
     is_unchanged = (user.expected.titles, user.expected.replicas) == ({title}, {REPLICAS})
-    is_unchanged &= user.state.deployed_files == format_deployment(user) and not user.partner
+    is_unchanged &= user.state.has_deployed_project and not user.partner
     before = user.probes.list_processes(user.state.hosts)
     user.declare(titles=title, replicas=REPLICAS)
     user.effects.append(WEB_CHANGED)
-    user.begin(enter + format_deployment(user))
-    user.state.deployed_files = format_deployment(user)
+    user.begin(enter + DEPLOY)
+    user.state.has_deployed_project = True
     _claim_title(user, title)
     if is_unchanged:
         after = user.probes.list_processes(user.state.hosts)
@@ -75,7 +69,7 @@ def bad_deploy(user):
     if user.option == "wrong_port":
         mistake, cause = "sed -i s/8000/8001/ app/notes.py", "port 8000"
     user.type(f"{_COPY_PROJECT}; {mistake}; echo {user.take_serial()} >app/release.txt")
-    command = f"cd ~/copy; {format_deployment(user)}"
+    command = f"cd ~/copy; {DEPLOY}"
     user.scene.has_begun.set()
     if user.option != "manual":
         user.fail(f"{command} --rollback-on-failure", cause, codes=(3,))
@@ -94,7 +88,7 @@ def rollback(user):
         user.declare(replicas=REPLICAS)
         return
     user.declare(titles=title, replicas=REPLICAS)
-    user.state.deployed_files = ""
+    user.state.has_deployed_project = False
     user.begin("swarmctl stack rollback --yes notes")
     _claim_title(user, title)
 

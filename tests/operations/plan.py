@@ -8,9 +8,12 @@ It also chooses the moment of Ctrl-C, and that at which a second operation start
 1. A run starts on the latest release, and is upgraded within its first ``UPGRADE_WITHIN`` steps.
 2. Until then, it uses no command that the release lacks and nothing that the release is known to get wrong.
 3. A run that stays on the release draws those known faults too.
-4. All hosts are lost once: after the upgrade, or at the end of a run on the release, which cannot recover.
-5. A rollback needs a successful deployment as the stack's last change.
-6. The swarm has three hosts, or four.
+4. All hosts are lost once, after any upgrade.
+5. If there are enough steps after the upgrade, the swarm switches to the recommended defaults, and then the
+   inventory declares a service. Its two kinds of edit, a rehearsal and the loss of all hosts follow in any
+   order, and then its removal. Other steps come in between.
+6. A rollback needs a successful deployment as the stack's last change.
+7. The swarm has three hosts, or four.
 """
 
 import random
@@ -59,6 +62,9 @@ KINDS = {
     "remove_host": Kind(3),
     "site": Kind(2, is_interruptible=True),
     "fault": Kind(10, tuple(FAULTS)),
+    "workloads": Kind(3, ("add", "release", "secret", "remove"), is_interruptible=True),
+    "defaults": Kind(0),
+    "rehearsal": Kind(0),
     "upgrade": Kind(0, is_interruptible=True),
     "disaster": Kind(0, ("sudden", "announced"), is_interruptible=True),
 }
@@ -72,15 +78,19 @@ _DURATIONS_S = {
     "add_host": 45,
     "remove_host": 30,
     "site": 25,
+    "workloads": 20,
     "upgrade": 130,
     "disaster": 170,
     **dict.fromkeys(("revoke", "rotate_secret", "renew_certificate", "doctor"), 2),
 }
-_MISSING_IN_RELEASE = ("one_off", "rotate_password:state", "disaster:announced")
-_FAULTY_IN_RELEASE = ("bad_deploy", "rollback", "refused_backup", "fault:engine_crash_loop")
+_MISSING_IN_RELEASE = ("workloads", "defaults", "rehearsal")
+# It can quote a task's shutdown instead of its error, and does not test the runtime of an idle host.
+_FAULTY_IN_RELEASE = ("bad_deploy", "fault:runc_missing")
+_DRAWN_ONCE = ("workloads:add", "workloads:remove")
+_ALONE = ("disaster", "failover", "defaults", "rehearsal")
 # Their checks assume that nothing else changes the stack, the bucket's keys or the laptop's tools.
 _ONLY_WITH_DOCTOR = ("bad_deploy", "rollback", "refused_backup", "upgrade")
-_DEPLOYMENTS = ("deploy", "redeploy", "bad_deploy", "rollback")
+_DEPLOYMENTS = ("deploy", "redeploy", "bad_deploy", "rollback", "defaults")
 _WORD = re.compile(r"(\^?)(\w+)(?::(\w+))?(?:@(\d+))?")
 
 
@@ -109,6 +119,8 @@ class Model(NamedTuple):
     stays_on_release: bool = False
     hosts: int = 3
     can_roll_back: bool = False
+    is_recommended: bool = False
+    has_workloads: bool = False
 
     @property
     def avoids_known_faults(self):
@@ -138,7 +150,7 @@ def parse_step(word):
 
 
 def can_overlap(first, second):
-    if first.kind in ("disaster", "failover") or second.is_interrupted or not KINDS[second.kind].is_light:
+    if first.kind in _ALONE or second.is_interrupted or not KINDS[second.kind].is_light:
         return False
     if second.option == "ci" and first.kind in ("fault", "reboot", "remove_host", "revoke"):
         return False  # the deployer has one key, and the address of one manager
@@ -162,6 +174,16 @@ def find_obstacle(model, step):
             return "remove_host needs add_host before it"
         if operation.kind == "upgrade" and model.stays_on_release:
             return "this run stays on the release"
+        if obstacle := _find_inventory_obstacle(model, operation):
+            return obstacle
+    return ""
+
+
+def _find_inventory_obstacle(model, operation):
+    if operation.kind == "defaults" and model.is_recommended:
+        return "the swarm already has the recommended defaults"
+    if operation.kind == "workloads" and model.has_workloads == (operation.option == "add"):
+        return "they are already declared" if model.has_workloads else "it needs workloads:add before it"
     return ""
 
 
@@ -172,8 +194,11 @@ def advance(model, step):
         # Otherwise the history may have an entry more or less.
         is_plain = len(step) == 1 and deployments[0].kind == "deploy" and not deployments[0].is_interrupted
         model = model._replace(can_roll_back=is_plain)
+    if step[0].kind == "workloads":
+        model = model._replace(has_workloads=step[0].option != "remove")
     return model._replace(
         is_upgraded=model.is_upgraded or "upgrade" in kinds,
+        is_recommended=model.is_recommended or "defaults" in kinds,
         hosts=model.hosts + kinds.count("add_host") - kinds.count("remove_host"),
     )
 
@@ -183,14 +208,17 @@ def _draw_kind(rng, names):
 
 
 def _draw_operation(rng, name=None):
-    name = name or _draw_kind(rng, list(KINDS))
-    return Operation(name, rng.choice(KINDS[name].options), rng.randrange(RANKS))
+    """``name``: a kind, with or without its option."""
+    kind, _, option = (name or _draw_kind(rng, list(KINDS))).partition(":")
+    return Operation(kind, option or rng.choice(KINDS[kind].options), rng.randrange(RANKS))
 
 
 def _draw_step(rng, model, name):
     is_paired, is_interrupted = rng.random() < PAIR_SHARE, rng.random() < INTERRUPTED_SHARE
     while True:
         first = _draw_operation(rng, name)
+        if first.is_among(_DRAWN_ONCE) and not name:
+            continue
         if model.avoids_known_faults and not name:
             if not first.is_among(_FAULTY_IN_RELEASE) and not find_obstacle(model, (first,)):
                 return (first,)
@@ -206,13 +234,21 @@ def _draw_step(rng, model, name):
             return step
 
 
+def _draw_required(rng, model, room):
+    """Return the operations of rules 4 and 5 in their order, for so many steps."""
+    first = ["defaults"] * (not model.is_recommended) + ["workloads:add"] * (not model.has_workloads)
+    middle = ["workloads:release", "workloads:secret", "rehearsal", "disaster"]
+    rng.shuffle(middle)
+    names = [*first, *middle, "workloads:remove"]
+    return ["disaster"][:room] if model.stays_on_release or room < len(names) else names
+
+
 def draw_steps(seed, count, model):
-    rng, fixed, steps = random.Random(seed), {}, []
+    rng, steps = random.Random(seed), []
     upgrade = rng.randrange(min(UPGRADE_WITHIN, (count + 1) // 2)) if model.avoids_known_faults else -1
-    if model.stays_on_release:
-        fixed[count - 1] = "disaster"
-    elif upgrade + 1 < count:
-        fixed[rng.randrange(upgrade + 1, count)] = "disaster"
+    later = range(upgrade + 1, count)
+    required = _draw_required(rng, model, len(later))
+    fixed = dict(zip(sorted(rng.sample(later, len(required))), required, strict=True))
     fixed[upgrade] = "upgrade"
     for position in range(count):
         steps.append(_draw_step(rng, model, fixed.get(position)))

@@ -17,6 +17,8 @@ _COMMANDS = {
     b"python3\0notes.py\0work\0": "worker",
     b"postgres\0-h\0*\0-c\0jit=off\0": "db",
 }
+_STATUS_COMMAND = re.compile(rb"/server\0web\0(\w+)\0\d+\0")
+_CONTROL_FILE = "var/lib/postgresql/data/global/pg_control"
 _ROWS = "select substr(text, 5) from notes where text like 'row %'"
 _START_BACKUP = f"""
 mkdir -p /tmp/data /var/run/postgresql; cd /tmp/data; tar -x; chown -R postgres . /var/run/postgresql
@@ -43,7 +45,7 @@ class Process(NamedTuple):
     host: int
     pid: int  # in the host's namespace
     service: str
-    title: str = ""  # of a web server; the token likewise
+    title: str = ""  # of a web server, or the version of a status page; both have a token
     token: str = ""
 
 
@@ -53,7 +55,11 @@ class Snapshot(NamedTuple):
 
 
 def _read_process(number, folder):
-    service = _COMMANDS.get((folder / "cmdline").read_bytes())
+    command = (folder / "cmdline").read_bytes()
+    if found := _STATUS_COMMAND.fullmatch(command):
+        token = (folder / "root/run/secrets/status-token").read_text()
+        return Process(number, int(folder.name), "status", found[1].decode(), token)
+    service = _COMMANDS.get(command)
     if service == "db":
         # A new backend has the server's command line for a moment.
         return Process(number, int(folder.name), service) if _is_init(folder) else None
@@ -93,6 +99,14 @@ class Probes:
         if len(found) != 1:
             raise Failure(f"{len(found)} databases run")
         return found[0]
+
+    def read_database_id(self, database):
+        """Return the system identifier, or "" if it cannot be read. Only ``initdb`` makes a new one."""
+        with contextlib.suppress(OSError, Failure):
+            path = self._machines.find_root(database.host) / f"proc/{database.pid}/root" / _CONTROL_FILE
+            with path.open("rb") as file:
+                return file.read(8).hex()
+        return ""
 
     def query(self, numbers, statement):
         database = self.find_database(numbers)

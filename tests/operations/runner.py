@@ -5,19 +5,31 @@ import threading
 import time
 
 from devtools.hosts.shell import Failure
-from tests.operations import disaster, health, installation, on_data, on_hosts, on_services, plan, verdicts
+from tests.operations import (
+    disaster,
+    health,
+    installation,
+    on_data,
+    on_hosts,
+    on_inventory,
+    on_services,
+    plan,
+    rehearsal,
+    verdicts,
+)
 from tests.operations.outside import choose_ports
 from tests.operations.state import RunState
 from tests.operations.user import Scene, User
 
-_MODULES = (on_services, on_data, on_hosts, disaster)
+_MODULES = (on_services, on_data, on_hosts, on_inventory, disaster, rehearsal)
 OPERATIONS = {kind: next(getattr(m, kind) for m in _MODULES if hasattr(m, kind)) for kind in plan.KINDS}
 STARTS = {
     "release": plan.Model(),
     "release-only": plan.Model(stays_on_release=True),
     "head": plan.Model(is_upgraded=True),
 }
-_DECLARING = ("deploy", "rollback", "rotate_secret", "rotate_password", "revoke")
+_DECLARING = ("deploy", "rollback", "rotate_secret", "rotate_password", "revoke", "workloads", "defaults")
+_RESTORING = ("restore", "disaster")
 RESOLUTION_S = 420
 MONITOR_PERIOD_S = 5
 
@@ -63,6 +75,7 @@ class Runner:
     def __init__(self, lab):
         self._lab, self._state = lab, lab.state
         self._judged_at = lab.state.changed_at  # notifications until then are judged
+        self._databases = {}  # the host of each system identifier since the last check
 
     def run(self, minutes):
         """Start no step after ``minutes``. Violations go to the state."""
@@ -71,7 +84,7 @@ class Runner:
         with lab.open(), contextlib.ExitStack() as stack:
             try:
                 self._start()
-                stack.enter_context(lab.clients.run(lambda: lab.probes.list_processes(state.hosts, "db")))
+                stack.enter_context(lab.clients.run(self._list_databases))
                 if not state.is_in_step:
                     self._check()
                 while state.remaining and time.monotonic() < deadline:
@@ -80,6 +93,15 @@ class Runner:
                     self._finish()
             except Failure as error:
                 self._report([f"{error}\nThe run cannot go on."])
+
+    def _list_databases(self):
+        lab, state = self._lab, self._state
+        found = lab.probes.list_processes(state.hosts, "db")
+        for database in found:
+            if identifier := lab.probes.read_database_id(database):
+                state.database_id = state.database_id or identifier
+                self._databases[identifier] = lab.hosts.name(database.host)
+        return found
 
     def _create_user(self, operation=None, scene=None):
         return User(self._lab, operation or plan.Operation("site"), scene or Scene())
@@ -151,8 +173,11 @@ class Runner:
         with contextlib.suppress(Failure):  # the checks after the step report what remains
             if "Drain" in "".join(health.compare_nodes(lab)):
                 user.type(f"{on_hosts.PLAYBOOK}.drain -e cluster_availability=active")
+        with contextlib.suppress(Failure):
+            if health.compare_status_processes(lab):
+                user.type(on_inventory.CONVERGE)
         if health.compare_processes(lab) or health.compare_pages(lab):
-            self._state.deployed_files = ""
+            self._state.has_deployed_project = False
             self._operate(user)
 
     @contextlib.contextmanager
@@ -173,8 +198,6 @@ class Runner:
             yield
         finally:
             over.set()
-        if self._state.model.avoids_known_faults:
-            violations.pop("MANAGERS_DIFFER", None)  # the release reports any manager that restarts
         self._report(list(violations.copy().values()))
 
     def _overlap(self, user):
@@ -212,11 +235,13 @@ class Runner:
         acknowledged = state.acknowledged.copy()
         present = lab.probes.read_rows(state.hosts)
         requests, reports = lab.clients.take_requests(), state.reports[:]
+        databases, self._databases = self._databases.copy(), {}
         new_reports = [one for one in reports if one.at > self._judged_at]
         self._judged_at = max((one.at for one in new_reports), default=self._judged_at)
         self._report(
             verdicts.judge_rows(acknowledged, present, state.given_up, state.loss_since)
             + verdicts.judge_writers(lab.clients.take_sightings())
+            + verdicts.judge_databases(state.database_id, databases)
             + verdicts.judge_requests(requests, state.disturbances)
             + verdicts.judge_critical_reports(new_reports, state.disturbances)
         )
@@ -245,8 +270,16 @@ class Runner:
         highest = {name: max(one[name] for one in levels.values()) for name in verdicts.LEVELS if levels}
         lab.log(f"    levels: {highest}")
 
+    def _repeat_migration(self):
+        """A restore can undo the last migration, which the doctor reports until the next deployment."""
+        done = [operation for word in self._state.done for operation in plan.parse_step(word)]
+        is_reported = any(one.code == "MIGRATION_UNDONE" for one in health.list_findings(self._lab))
+        if is_reported and any(operation.is_among(_RESTORING) for operation in done):
+            self._operate(self._create_user(plan.Operation("redeploy")))
+
     def _finish(self):
         lab, state = self._lab, self._state
+        self._repeat_migration()
         last_fault = max(one.end for one in state.disturbances)
 
         def list_open_problems():

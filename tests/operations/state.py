@@ -1,9 +1,16 @@
 """What a run remembers, so that it can continue on the same hosts."""
 
+from typing import NamedTuple
+
 import msgspec
 
 from tests.operations.plan import Model
 from tests.operations.verdicts import NEVER, Disturbance, Report
+
+
+class StatusPage(NamedTuple):
+    version: str
+    token: str
 
 
 class Expected(msgspec.Struct):
@@ -13,6 +20,7 @@ class Expected(msgspec.Struct):
     replicas: set[int] = msgspec.field(default_factory=lambda: {3})
     token: str = "token 0"
     previous_title: str = ""  # before the last deployment
+    status: StatusPage | None = None  # in the inventory's lists
 
 
 class RunState(msgspec.Struct):
@@ -31,7 +39,10 @@ class RunState(msgspec.Struct):
     managers: list[int] = msgspec.field(default_factory=lambda: [1, 2, 3])
     workers: list[int] = []
     deployer_host: int = 0  # of the context ci
-    deployed_files: str = ""  # the command of the last deployment, if its files are the project's
+    has_deployed_project: bool = False  # the stack's last deployment had the project's files
+    swarm_defaults: str = ""  # in the inventory
+    has_lists: bool = False  # the inventory has lists of workloads, even if they are empty
+    database_id: str = ""  # the system identifier of the first database
     changed_at: float = 0  # the end of the last step
     declared_at: float = 0  # the start of the last step that has changed a service, secret or identity
     serial: int = 0  # makes titles, secrets and names unique

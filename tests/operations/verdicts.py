@@ -124,6 +124,14 @@ def find_error_line(output):
     return (errors or lines or ["no output"])[-1][:300]
 
 
+def judge_unchanged_run(output):
+    """A playbook's recap shows no change on any host."""
+    counts = re.findall(r"^(\S+) +: ok=\d+ +changed=(\d+)", output, re.MULTILINE)
+    if not counts:
+        return ["the playbook has printed no recap"]
+    return [f"a second run has changed {count} tasks on {host}" for host, count in counts if int(count)]
+
+
 # Rows
 
 
@@ -161,6 +169,29 @@ def judge_writers(sightings):
         return ["the watch for a second database has not seen the first"]
     wrong = [(at, hosts) for at, hosts in sightings if len(hosts) > 1]
     return [f"databases ran on {hosts} at {_format_time(at)}" for at, hosts in wrong[:1]]
+
+
+def judge_databases(first, seen):
+    """``seen``: the host of each system identifier. A start on an empty volume makes a new one."""
+    if first not in seen:
+        return ["the watch has not seen a database with the original data"]
+    return [f"a database started on an empty volume on {host}" for one, host in seen.items() if one != first]
+
+
+# Rehearsals
+
+
+def judge_rehearsal_traffic(counts):
+    """``counts``: the packets that the spare host has sent, by the counters of ``rehearsal.py``."""
+    forbidden = {
+        "writes": "requests that write to the bucket",
+        "production": "packets to production's hosts",
+        "outside": "packets to the ACME server or the webhook",
+    }
+    violations = [
+        f"the rehearsal sent {counts[key]} {text}" for key, text in forbidden.items() if counts[key]
+    ]
+    return violations + ["the watch has not seen the rehearsal read the bucket"] * (not counts["reads"])
 
 
 # Requests

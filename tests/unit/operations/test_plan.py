@@ -39,12 +39,31 @@ def test_run_has_one_upgrade_and_then_one_disaster(count):
         assert [kind for kind in kinds if kind in ("upgrade", "disaster")] == ["upgrade", "disaster"]
 
 
+@pytest.mark.parametrize(("count", "model"), [(70, Model()), (17, Model()), (7, Model(is_upgraded=True))])
+def test_run_has_every_operation_of_the_newest_release_after_the_upgrade(count, model):
+    for seed in range(40):
+        steps = plan.draw_steps(seed, count, model)
+        names = [str(step[0]._replace(rank=0, is_interrupted=False)) for step in steps]
+        start, switch = names.index("upgrade") if "upgrade" in names else -1, names.index("defaults")
+        added, removed = names.index("workloads:add"), names.index("workloads:remove")
+        assert (start >= 0) != model.is_upgraded
+        assert start < switch < added < removed
+        assert {"workloads:release", "workloads:secret", "rehearsal"} <= set(names[added:removed])
+        assert "disaster" in list_kinds(steps[added:removed])
+
+
+def test_further_steps_repeat_neither_the_switch_nor_the_declaration():
+    model = Model(is_upgraded=True, is_recommended=True, has_workloads=True)
+    steps = plan.draw_steps(1, 30, model)
+    assert plan.parse_steps(" ".join(map(plan.format_step, steps)), model) == steps
+
+
 def test_known_faults_of_the_release_are_drawn_only_if_the_run_stays_on_it():
     before = {kind for kinds in map(list_kinds, RUNS) for kind in kinds[: kinds.index("upgrade")]}
     staying = set(list_kinds(plan.draw_steps(1, 300, Model(stays_on_release=True))))
-    assert before.isdisjoint({"one_off", "bad_deploy", "rollback"})
+    assert before.isdisjoint({"bad_deploy", "workloads", "defaults", "rehearsal"})
     assert staying >= {"bad_deploy", "rollback", "disaster"}
-    assert staying.isdisjoint({"one_off", "upgrade"})
+    assert staying.isdisjoint({"workloads", "defaults", "rehearsal", "upgrade"})
 
 
 def test_word_has_option_rank_and_interruption():
@@ -58,7 +77,11 @@ def test_word_has_option_rank_and_interruption():
         ("fault", "needs one of the options"),
         ("^doctor", "cannot be interrupted"),
         ("move+restore", "cannot run at the same time"),
-        ("one_off", "the release has no"),
+        ("rehearsal", "the release has no"),
+        ("upgrade workloads:release", "needs workloads:add"),
+        ("upgrade workloads:add workloads:add", "already declared"),
+        ("upgrade defaults defaults", "already has the recommended"),
+        ("upgrade deploy defaults rollback", "needs a deploy"),
         ("deploy redeploy rollback", "needs a deploy"),
         ("remove_host", "needs add_host"),
         ("add_host:worker add_host:manager", "already has four"),

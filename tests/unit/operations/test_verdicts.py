@@ -196,3 +196,28 @@ def test_error_line_of_a_playbook_is_found():
     output = "TASK [Look]\n[ERROR]: Task failed: no node\nfatal: [m1]\nPLAY RECAP\nm1 : failed=1\n"
     assert verdicts.find_error_line(output) == "[ERROR]: Task failed: no node"
     assert verdicts.find_error_line("one\ntwo\n\n") == "two"
+
+
+RECAP = "lab-{}                      : ok=9    changed={}    unreachable=0    failed=0    skipped=4\n"
+
+
+@pytest.mark.parametrize(
+    ("output", "count"),
+    [(RECAP.format(1, 0) + RECAP.format(2, 0), 0), (RECAP.format(1, 0) + RECAP.format(2, 10), 1), ("", 1)],
+)
+def test_second_run_needs_a_recap_without_changes(output, count):
+    assert len(verdicts.judge_unchanged_run(output)) == count
+
+
+def test_database_with_another_identifier_has_started_empty():
+    assert not verdicts.judge_databases("a1", {"a1": "lab-1"})
+    assert "empty volume on lab-2" in verdicts.judge_databases("a1", {"a1": "lab-1", "b2": "lab-2"})[0]
+    assert verdicts.judge_databases("a1", {"b2": "lab-2"})
+    assert verdicts.judge_databases("", {})
+
+
+@pytest.mark.parametrize("change", [{"writes": 1}, {"production": 1}, {"outside": 1}, {"reads": 0}])
+def test_rehearsal_must_only_read(change):
+    counts = {"reads": 37, "writes": 0, "production": 0, "outside": 0}
+    assert not verdicts.judge_rehearsal_traffic(counts)
+    assert len(verdicts.judge_rehearsal_traffic(counts | change)) == 1

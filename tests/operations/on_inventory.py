@@ -1,0 +1,118 @@
+"""Operations that edit the inventory: its lists of workloads, and the swarm's defaults."""
+
+import contextlib
+import json
+
+from tests.operations import health, verdicts
+from tests.operations.installation import SECRETS
+from tests.operations.inventory import STATUS_REPLICAS
+from tests.operations.on_hosts import PLAYBOOK, keeping_processes, restarting_agents
+from tests.operations.on_services import redeploy
+from tests.operations.state import StatusPage
+from tests.operations.user import AGENT_RESTARTED
+
+CONVERGE = f"{PLAYBOOK}.site --tags workloads"
+# It deletes the settings that the defaults replace, so that later steps depend on the defaults.
+SWITCH_FILE = (
+    "sed -i '/update_config/d; /volume-affinity/d; /^x-swarm-defaults/d' compose.yaml; "
+    "echo 'x-swarm-defaults: recommended' >>compose.yaml"
+)
+_STACK_SERVICES = ("notes_web", "notes_worker", "notes_report", "notes_migrate", "notes_db")
+_DECLARED = {("service", "status"), ("network", "status"), ("secret", "status-token")}
+_UNDECLARED = {
+    ("network", "notes_default"),
+    *(("service", name) for name in _STACK_SERVICES),
+    *(("secret", name) for name in SECRETS),
+}
+
+
+def _save_variables(user, text):
+    user.note(f"in group_vars/all.json, {text}")
+    user.lab.save()
+    user.lab.write_variables()
+
+
+def _inspect(user, *services):
+    return [one["Spec"] for one in json.loads(user.ask(f"docker service inspect {' '.join(services)}"))]
+
+
+def _read_defaults(user, *services):
+    return {spec["Labels"].get("swarm-agent.defaults", "") for spec in _inspect(user, *services)}
+
+
+def _list_objects(user):
+    return {
+        (kind, name)
+        for kind in ("service", "network", "secret")
+        for name in user.ask(f"docker {kind} ls --format '{{{{.Name}}}}'").split()
+    }
+
+
+def _list_declared_processes(user):
+    """An old task may still finish its requests."""
+    found = user.probes.list_processes(user.state.hosts, "status")
+    return [one for one in found if (one.title, one.token) == user.expected.status]
+
+
+def _edit_lists(user):
+    serial, page = user.take_serial(), user.expected.status
+    version = page.version if user.option == "secret" else f"v{serial}"
+    token = page.token if user.option == "release" else f"status token {serial}"
+    user.expected.status = None if user.option == "remove" else StatusPage(version, token)
+    user.state.has_lists = True
+    _save_variables(user, f"declare {user.expected.status or 'empty lists'}")
+
+
+def _claim_converged(user):
+    """Pruning removes only what the lists have made."""
+    wanted = _UNDECLARED | _DECLARED if user.expected.status else _UNDECLARED
+    found = _list_objects(user) & (_UNDECLARED | _DECLARED)
+    user.claim([] if found == wanted else [f"the swarm lacks {wanted - found}, and has {found - wanted}"])
+    if user.expected.status:
+        count = len(_list_declared_processes(user))
+        user.claim([] if count == STATUS_REPLICAS else [f"{count} status pages are as declared"])
+    if user.option == "add":
+        chosen = _read_defaults(user, "status")
+        user.claim(
+            [] if chosen == {user.state.swarm_defaults} else [f"the service has the defaults {chosen}"]
+        )
+    else:
+        user.claim(health.compare_status_pages(user.lab))
+
+
+def workloads(user):
+    """The edit reaches the service while it has visitors, and a second run changes nothing."""
+    command = CONVERGE
+    if user.option == "add":
+        command = f"{PLAYBOOK}.site"
+        user.effects.append(AGENT_RESTARTED)
+    is_serving = user.option in ("release", "secret")
+    _edit_lists(user)
+    visitors = user.lab.clients.visit_status() if is_serving else contextlib.nullcontext()
+    with keeping_processes(user, ignored="status"), visitors:
+        user.begin(command)
+        _claim_converged(user)
+        running = _list_declared_processes(user)
+        user.claim(verdicts.judge_unchanged_run(user.type(command)))
+        user.claim([] if _list_declared_processes(user) == running else ["a second run has replaced a task"])
+
+
+def defaults(user):
+    """The swarm's setting leaves the deployed stack alone. The line in its file switches it, in place."""
+    redeploy(user)  # so that the line is the only change
+    health.settle(user.lab)
+    before = _read_defaults(user, *_STACK_SERVICES)
+    user.state.swarm_defaults = "recommended"
+    _save_variables(user, "set swarm_defaults to recommended")
+    with restarting_agents(user):
+        user.type(f"{PLAYBOOK}.site")
+        redeploy(user)
+        kept = _read_defaults(user, *_STACK_SERVICES)
+        user.claim([] if kept == before else [f"the swarm's setting has changed the stack to {kept}"])
+        user.type(SWITCH_FILE)
+        user.type("swarmctl stack plan notes")
+        redeploy(user)
+    chosen, (web,) = _read_defaults(user, *_STACK_SERVICES), _inspect(user, "notes_web")
+    user.claim([] if chosen == {"recommended"} else [f"the stack has the defaults {chosen}"])
+    order = web.get("UpdateConfig", {}).get("Order")
+    user.claim([] if order == "start-first" else [f"the web servers have the order {order}"])

@@ -29,6 +29,10 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec import stack_checks, validate
 from swarm_agent.objects.spec.normalise import normalise
 from swarm_agent.objects.spec.specs import ServiceSpec
+from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
+from swarm_agent.objects.stored.records import Network
+from swarm_agent.policy import admission, settings
+from swarm_agent.store import PendingView, Store
 from tests.lib import manual
 
 PREFIX = "swarm.cluster."
@@ -203,14 +207,14 @@ def test_ansible_accepts_all_plays_tasks_and_inventories(tmp_path):
     command += [
         f"--inventory={write_file(f'{place}.ini', text)}" for place, text in manual.list_blocks("ini")
     ]
-    settings = {
+    environment = {
         "ANSIBLE_CONFIG": str(manual.ROOT / "ansible.cfg"),
         "ANSIBLE_INVENTORY_ANY_UNPARSED_IS_FAILED": "true",
     }
     done = subprocess.run(
         [*command, write_file("all.yml", yaml.safe_dump(imports))],
         cwd=tmp_path,
-        env=os.environ | settings,
+        env=os.environ | environment,
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
@@ -218,6 +222,34 @@ def test_ansible_accepts_all_plays_tasks_and_inventories(tmp_path):
         check=False,
     )
     assert done.returncode == 0, done.stderr
+
+
+def find_document(page, word):
+    return next(text for place, text in DOCUMENTS if place.startswith(f"docs/{page}:") and word in text)
+
+
+def test_policy_of_the_ci_recipe_admits_the_tutorials_project_with_a_standby():
+    project = yaml.safe_load((manual.ROOT / "examples/notes/compose.yaml").read_text())
+    for name, service in project["services"].items():
+        if service.pop("build", None):
+            service["image"] = f"swarm.internal/notes/{name}"
+    standby = yaml.safe_load(find_document("replication.md", "failover: auto"))
+    standby["services"]["db"]["deploy"]["labels"]["swarm-agent.volume.backup.target"] = "offsite"
+    contents = {
+        f"/{index}.yaml": yaml.safe_dump(one).encode() for index, one in enumerate((project, standby))
+    }
+    variables = {"DOMAIN": "notes.example.com", "DB_PASSWORD": "password"}
+    stack = read_stack(Sources(files=tuple(contents), contents=contents, environment=variables), "notes").spec
+    declared = yaml.safe_load(find_document("recipes.md", "swarm_stack_policies"))["swarm_stack_policies"]
+    policy = StackPolicy(id="notes", spec=settings.normalise(PolicySpec(**declared["notes"])))
+    view = PendingView(Store())
+    view.group("networks")
+    for network in stack.networks:
+        view.put(Network(id=network.name, spec=network))
+    assert len(stack.services) == len(project["services"])
+    for spec in stack.services:
+        check_service(spec)
+        assert not admission.list_spec_violations(view, policy, spec)
 
 
 @parametrize(manual.list_commands("swarmctl"))

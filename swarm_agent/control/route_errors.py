@@ -11,6 +11,7 @@ from swarm_agent.objects.stored.deployment_records import RouteErrors
 from swarm_agent.objects.stored.records import Service
 
 MAX_SUSPICION = 3 * defaults.MINUTE  # nothing waits longer, even if the leader never decides
+RELEASE, OUTAGE = "release", "outage"  # the values of ``RouteErrors.broken_by``
 
 
 def get_errors(service: Service) -> RouteErrors | None:
@@ -23,7 +24,7 @@ def get_errors(service: Service) -> RouteErrors | None:
 
 def is_fatal(service: Service) -> bool:
     """Whether the errors fail the release once they are confirmed."""
-    if (errors := get_errors(service)) is None:
+    if (errors := get_errors(service)) is None or errors.broken_by == OUTAGE:
         return False
     labels = (options(service.spec.labels).route_errors, errors.routed_label)
     return "warn" not in labels and ("fail" in labels or errors.rolls_back)
@@ -49,8 +50,11 @@ def _describe(service: Service) -> str:
     errors = get_errors(service)
     if errors is None or not errors.is_confirmed:
         return ""
+    figures = f"{errors.errors} of {errors.requests} requests to {errors.url} failed"
+    if errors.broken_by == OUTAGE:  # without the label, by which ``failed_releases`` knows a bad release
+        return f"{figures}, as they did before this release"
     owner = f" of {errors.routed_service}" if errors.routed_service else ""
-    return (
-        f"{errors.errors} of {errors.requests} requests to {errors.url} failed, which the previous release "
-        f"served (for a maintenance page, set the label {ROUTE_ERRORS}{owner} to ignore)"
+    past = (
+        "and the previous release had failed too" if errors.broken_by else "which the previous release served"
     )
+    return f"{figures}, {past} (for a maintenance page, set the label {ROUTE_ERRORS}{owner} to ignore)"

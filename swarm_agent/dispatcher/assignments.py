@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from swarm_agent.ca.join_server import ManagerAddress
+from swarm_agent.control.deployments.failed_releases import follows_failed_check
 from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
 from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.service_logins import get_service_login
@@ -151,12 +152,14 @@ def build_ready_check(store: Store, task: Task) -> readiness.ReadyCheck | None:
         and other.status.started_at
         and (not other.status.state.terminal or other.status.finished_at >= task.created_at)
     ]
-    if service.update_status is not None and service.update_status.state.startswith("rollback"):
+    is_rollback = service.update_status is not None and service.update_status.state.startswith("rollback")
+    is_retry = task.cause == "update" and not is_rollback and follows_failed_check(store, service)
+    if is_rollback:
         old = [other for other in old if other.ready]  # nothing follows a rollback that keeps the site down
     return readiness.ReadyCheck(
         tuple(one for one in requests if (one.port, one.protocol) in revision.listeners),
         is_stated=chosen.ready_path != readiness.AUTO,
-        replaces=bool(old),
+        replaces=bool(old) or is_retry,
         old_address=next((other.node_address for other in old if other.ready), ""),
     )
 

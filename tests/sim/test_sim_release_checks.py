@@ -20,6 +20,7 @@ CHECKED = {READY: "auto"}
 RELEASES = {
     "errors:1": Program(responds_after_s=1e9),
     "errors:2": Program(responds_after_s=1e9),
+    "errors:3": Program(responds_after_s=1e9),
     "warms:1": Program(responds_after_s=8),
     "later:1": Program(responds_after_s=60),
 }
@@ -209,7 +210,6 @@ def test_release_whose_requests_fail_gets_a_warning_by_default():
 @pytest.mark.parametrize(
     ("first", "second", "labels"),
     [
-        ("errors:1", "errors:2", {}),  # an outage
         ("web:1", "warms:1", {}),
         ("web:1", "errors:1", {ERRORS: "ignore", **CHECKED}),  # a maintenance page
     ],
@@ -220,6 +220,43 @@ def test_other_errors_do_not_fail_a_release(first, second, labels):
         assert (state, stack["Services"][0]["Warnings"], list_ready(c)) == ("succeeded", [], [second])
 
     play_with_traffic(first, story)
+
+
+def test_outage_that_hits_the_old_tasks_too_is_a_warning():
+    async def story(c):
+        for image in ("errors:2", "errors:3"):
+            state, stack = await deploy(c, image, {ERRORS: "fail"}, guarded=True)
+            assert (state, list_ready(c)) == ("succeeded", [image])
+            (warning,) = stack["Services"][0]["Warnings"]
+            assert "requests to https://shop.internal failed, as they did before" in warning
+
+    play_with_traffic("errors:1", story)
+
+
+@pytest.mark.parametrize("options", [{}, {"guarded": True}, {"update": {"FailureAction": "rollback"}}])
+def test_release_that_fails_like_the_one_before_fails_without_a_rollback(options):
+    async def story(c):
+        assert (await deploy(c, "errors:1", FAIL))[0] == "failed"
+        for image in ("errors:2", "errors:3"):
+            state, stack = await deploy(c, image, FAIL, **options)
+            assert (state, list_ready(c)) == ("failed", [image])
+            assert "the previous release had failed too" in stack["Outcome"]["Message"]
+        state, stack = await deploy(c, "warms:1", FAIL, **options)
+        assert (state, stack["Services"][0]["Warnings"]) == ("succeeded", [])
+
+    play_with_traffic("web:1", story)
+
+
+@pytest.mark.parametrize("guarded", [False, True])
+def test_release_must_pass_the_check_that_the_one_before_failed(guarded):
+    async def story(c):
+        await deploy(c, "web:1", CHECKED, order="stop-first")
+        assert (await deploy(c, "errors:1", CHECKED, order="stop-first"))[0] == "failed"
+        state, stack = await deploy(c, "errors:2", CHECKED, order="stop-first", guarded=guarded)
+        assert (state, list_ready(c), len(stack["Deployments"])) == ("failed", [], 3)
+        assert (await deploy(c, "warms:1", CHECKED, order="stop-first", guarded=guarded))[0] == "succeeded"
+
+    play(story)
 
 
 def test_outage_after_the_success_does_not_change_the_verdict():
@@ -319,6 +356,17 @@ def test_backend_that_fails_the_route_fails_the_deployment(labels, guarded, acti
         assert "requests to https://shop.internal failed" in entry["Message"]
 
     play_with_backend("web:1", labels, story)
+
+
+@pytest.mark.parametrize("guarded", [False, True])
+def test_backend_that_fails_like_the_one_before_fails_without_a_rollback(guarded):
+    async def story(c):
+        for image, option in (("errors:1", False), ("errors:2", guarded)):
+            state, _ = await deploy(c, "web:1", FAIL, guarded=option, peers=[build_backend(image)])
+            assert (state, list_ready(c)) == ("failed", [image, "web:1"])
+        assert (await deploy(c, "web:1", FAIL, peers=[build_backend("warms:1")]))[0] == "succeeded"
+
+    play_with_backend("web:1", FAIL, story)
 
 
 def test_backend_that_fails_the_route_gets_a_warning_until_it_recovers():

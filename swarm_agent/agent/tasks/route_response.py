@@ -2,7 +2,8 @@
 
 1. It has a health check, and its label names no path: ready.
 2. Each request has had a response with a status below 500: ready. Redirects are not followed.
-3. It replaces a task that did not fail these requests: it waits, and its update fails at the deadline.
+3. It replaces a task that did not fail these requests, or a release that this check has stopped: it waits,
+   and its update fails at the deadline.
 4. It waits for ``PATIENCE_S``, and is then ready. Its database may be late, or the path may always fail,
    and keeping it from traffic would protect no working release.
 """

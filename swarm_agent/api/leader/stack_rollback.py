@@ -9,7 +9,7 @@ from swarm_agent.api.leader.questions import MAX_TASKS
 from swarm_agent.api.leader.stack_draft import StackDraft
 from swarm_agent.api.leader.stack_writes import forecast_placements
 from swarm_agent.api.leader.writes import check_shared_data
-from swarm_agent.control.deployments import history, restoration
+from swarm_agent.control.deployments import failed_releases, history, restoration
 from swarm_agent.control.deployments.verdict import judge
 from swarm_agent.control.deployments.watcher import is_running
 from swarm_agent.http.server import HttpError, Response, json_response
@@ -79,6 +79,8 @@ async def _try_finish(backend: Leader, name: str) -> bool:
     verdict = judge(backend.store, stack, backend.now())
     if verdict.pending:
         return True
+    if useless := failed_releases.explain_useless_rollback(stack, verdict.service, verdict.failure):
+        return await _end(backend, stack, f"{verdict.failure}; {useless}")
     return await (_undo(backend, stack, verdict.failure) if verdict.failure else _end(backend, stack, ""))
 
 

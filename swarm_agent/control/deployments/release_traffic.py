@@ -14,6 +14,9 @@ A service may also be the backend of a route whose own tasks have not changed. O
 all its tasks, all routes of the stack are therefore compared with the time before it. The
 record belongs to the updates that were still open then. Nothing shows when a backend without a health check
 has started, so it gets ``MAX_EXCUSE``.
+
+After a failed release, a route need not have been served. If the old tasks failed it for another reason, the
+same rules record an *outage*, which only warns and gives way to any other record.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
+from swarm_agent.control.deployments.failed_releases import follows_failure
 from swarm_agent.control.deployments.verdict import MIN_MONITOR
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.tasks import at_work
@@ -52,6 +56,14 @@ def decide(view: View, service: Service, streaks: Streaks, now: int) -> RouteErr
     """Return the service's next ``route_errors``."""
     if options(service.spec.labels).route_errors == "ignore":
         return None
+    stored, blank = route_errors.get_errors(service), replace(service, route_errors=None)
+    is_outage = stored is not None and stored.broken_by == route_errors.OUTAGE
+    return _decide_release(view, blank if is_outage else service, streaks, now) or _decide_own(
+        view, service if is_outage else blank, streaks.get(service.id, ()), now, is_outage=True
+    )
+
+
+def _decide_release(view: View, service: Service, streaks: Streaks, now: int) -> RouteErrors | None:
     stored = route_errors.get_errors(service)
     if stored is None or not stored.routed_service:
         own = _decide_own(view, service, streaks.get(service.id, ()), now)
@@ -72,7 +84,7 @@ def decide(view: View, service: Service, streaks: Streaks, now: int) -> RouteErr
 
 
 def _decide_own(
-    view: View, service: Service, streaks: Sequence[RequestStreak], now: int
+    view: View, service: Service, streaks: Sequence[RequestStreak], now: int, *, is_outage: bool = False
 ) -> RouteErrors | None:
     stored, chosen = route_errors.get_errors(service), options(service.spec.labels)
     if stored is not None and stored.is_confirmed:
@@ -85,7 +97,8 @@ def _decide_own(
     if not is_suspected and not is_open(view, service, now):
         return None
     found = (_judge_route(view, service, route, streaks, now) for route in chosen.routes)
-    return max(filter(None, found), key=lambda errors: errors.is_confirmed, default=None)
+    wanted = (one for one in found if one and (one.broken_by == route_errors.OUTAGE) == is_outage)
+    return max(wanted, key=lambda errors: (errors.is_confirmed, not errors.broken_by), default=None)
 
 
 def is_open(view: View, service: Service, now: int) -> bool:
@@ -103,14 +116,20 @@ def _judge_route(
     view: View, service: Service, route: HttpRoute, streaks: Sequence[RequestStreak], now: int
 ) -> RouteErrors | None:
     new, old = _split(view, service, route, streaks)
-    if not old or not min(old, key=lambda streak: streak.idle_s).serves or not _is_failing(new):
+    if not _is_failing(new) or min(streak.idle_s for streak in new) > IDLE_S:
         return None
-    if min(streak.idle_s for streak in new) > IDLE_S:
+    if old and min(old, key=lambda streak: streak.idle_s).serves:
+        broken_by = ""
+    elif follows_failure(view, service):
+        broken_by = route_errors.RELEASE
+    elif old:
+        broken_by = route_errors.OUTAGE
+    else:
         return None
     suspicion = route_errors.get_errors(service) or RouteErrors(
         revision_id=service.revision_id, since=now, rolls_back=_is_watched(view, service)
     )
-    return _confirm(view, service, suspicion, route, new, now)
+    return _confirm(view, service, replace(suspicion, broken_by=broken_by), route, new, now)
 
 
 def _confirm(
@@ -164,12 +183,14 @@ def _decide_as_backend(
             rolls_back=_is_watched(view, service),
             deployed_at=since,
         )
-    patience = MIN_DURATION_S * SECOND if all(map(_has_health_check, updated)) else MAX_EXCUSE
+    grace = MIN_DURATION_S * SECOND if all(map(_has_health_check, updated)) else MAX_EXCUSE
     found = []
-    for routed, route, failing in broken:
+    for routed, route, failing, broken_by in broken:
         label = options(routed.spec.labels).route_errors
-        errors = replace(stored, routed_service=routed.spec.name or "", routed_label=label)
-        if now - errors.since >= patience:
+        errors = replace(
+            stored, routed_service=routed.spec.name or "", routed_label=label, broken_by=broken_by
+        )
+        if now - errors.since >= grace:
             errors = _confirm(view, service, errors, route, failing, now)
         found.append(replace(errors, task_id=tasks[0].id) if errors.is_confirmed and tasks else errors)
     return max(found, key=lambda one: (one.is_confirmed, one.routed_label != "warn"), default=None)
@@ -177,21 +198,24 @@ def _decide_as_backend(
 
 def _list_broken(
     view: View, service: Service, streaks: Streaks, age_s: float
-) -> list[tuple[Service, HttpRoute, list[RequestStreak]]]:
-    """Return the stack's routes that fail now, and were served ``age_s`` ago."""
+) -> list[tuple[Service, HttpRoute, list[RequestStreak], str]]:
+    """Return the stack's failing routes that were served ``age_s`` ago, or that a release had broken."""
     found = []
     for routed in filter(None, map(view.services.get, sorted(streaks))):
         if routed.spec.labels.get(STACK_LABEL) != service.spec.labels[STACK_LABEL]:
             continue
         chosen, own = options(routed.spec.labels), route_errors.get_errors(routed)
-        if chosen.route_errors == "ignore" or (own is not None and not own.routed_service):
+        is_judged = own is not None and not own.routed_service and own.broken_by != route_errors.OUTAGE
+        if chosen.route_errors == "ignore" or is_judged:
             continue
         for route in chosen.routes:
             reported = _select_route(route, streaks[routed.id])
             ready = _select_ready(view, reported)
             is_failing = _is_failing(ready) and min(streak.idle_s for streak in ready) <= IDLE_S
             if is_failing and _was_served(reported, age_s):
-                found.append((routed, route, ready))
+                found.append((routed, route, ready, ""))
+            elif is_failing and follows_failure(view, service):
+                found.append((routed, route, ready, route_errors.RELEASE))
     return found
 
 

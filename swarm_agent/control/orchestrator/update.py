@@ -213,6 +213,8 @@ def _is_held_by_errors(p: Transaction, service: Service, status: UpdateStatus | 
     errors = service.route_errors
     if errors is None or status is None or rules.back or rules.config.failure_action == "continue":
         return False
+    if errors.broken_by:
+        return False  # the old tasks are no better, and this update may be the fix
     if errors.routed_service and rules.config.failure_action == "pause":
         return False  # no task is left to replace, and the remedy may be a change of another service
     if detail := route_errors.describe_failure(service):

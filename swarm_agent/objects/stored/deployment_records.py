@@ -56,11 +56,13 @@ class Deployment(Part, frozen=True, kw_only=True):
 
 
 class RouteErrors(Part, frozen=True, kw_only=True):
-    """A release fails nearly all requests of a route that the last release served (feature level 11)."""
+    """A release fails nearly all requests of a route (feature level 11)."""
 
     revision_id: str
     since: int  # when the leader first suspected it
     rolls_back: bool = False  # its deployment was to roll back on failure
+    # If the route was not served before: "release" after a failed one, otherwise "outage".
+    broken_by: str = ""
     # These are set if it is judged as the backend of one of its stack's routes:
     routed_service: str = ""  # the name of the service that has the route
     routed_label: str = ""  # its value of ``update.route-errors``

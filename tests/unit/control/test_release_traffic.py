@@ -30,6 +30,8 @@ def judge(streaks, state="updating", stored=None):
         route_errors=stored,
     )
     errors = decide(SimpleNamespace(tasks={"new": new}, stacks={}), service, {"web": streaks}, 1)
+    if errors and errors.broken_by:
+        return errors.broken_by
     return errors and ("confirmed" if errors.is_confirmed else "suspected")
 
 
@@ -42,7 +44,7 @@ def judge(streaks, state="updating", stored=None):
         ([SERVED, RequestStreak("web", "new", 2, 2, 0, 16)], None),
         ([FAILS], None),  # the old release had no requests
         ([SERVED, FAILS, RequestStreak("web", "new", 40, 0, 25)], None),  # another proxy reaches the task
-        ([SERVED, FAILS, RequestStreak("web", "other", 9, 9, 5, serves=False)], None),  # an old one fails too
+        ([SERVED, FAILS, RequestStreak("web", "other", 9, 9, 5, serves=False)], "outage"),
         ([RequestStreak("web.api.81.http", "old", 9, 0), FAILS], None),  # another route
     ],
 )

@@ -299,3 +299,25 @@ def test_rollback_option_that_comes_too_late_has_a_warning(was_guarded):
         assert any("swarmctl stack rollback shop" in line for line in warnings) != was_guarded
 
     play(story)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("guarded", [False, True])
+@pytest.mark.parametrize("is_repaired", [False, True])
+def test_prune_alone_reports_on_the_release_before_it(is_repaired, guarded):
+    async def story(c):
+        await release(c, service("old", "web:1"))
+        new = service("new", "brief:1")
+        assert (await release(c, new))["State"] == "failed"
+        await asyncio.sleep(60)  # its next restart is not due at once
+        if is_repaired:  # as if the old service had locked its data
+            engine = c["m1"].engine
+            engine.registry["brief:1"] = engine.images["brief:1"] = Program()
+        body = {"Spec": {"Services": [new]}, "Prune": True, "RollbackOnFailure": guarded}
+        for _attempt in range(2):
+            outcome = await wait(c, (await c.api("POST", f"{STACK}/deploy", body))["Change"])
+            assert outcome["State"] == ("succeeded" if is_repaired else "failed")
+            assert outcome["Services"] == ["shop_old", "shop_new"]
+        assert [one.spec.name for one in c.store.services.all()] == ["shop_new"]
+
+    play(story)

@@ -9,6 +9,7 @@ decides:
 4. A success stays pending for a short time while a route's first certificate is being issued.
 
 A request that changed nothing repeats the latest deployment, so that a second try of a failed one fails too.
+One that creates or updates no service, such as a prune, likewise concerns the services of the last that did.
 """
 
 from __future__ import annotations
@@ -81,7 +82,8 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
     ):
         outcome = _supersede(subject, by)
     else:
-        released = _list_released(view, deployment, present)
+        repeated = _list_repeated(stack, deployment, present)
+        released = _list_released(view, deployment, present) + repeated
         judged = released if is_watched and deployment.state == "succeeded" else [*names, *released]
         own = [present[name] for name in judged if name in present]
         names += released
@@ -89,6 +91,8 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
             own = [one for one in own if not one.job or one.job.last_execution <= deployment.at + MIN_MONITOR]
         awaited = list_awaited(stack.id, (service.spec for service in present.values()))
         outcome = _judge(view, subject, own, awaited, (deployment.at, asked_at), now)
+        if outcome.service in repeated and _is_earlier_crash(outcome, deployment):
+            outcome = outcome._replace(state="pending", message="")
         changed = (present[name] for name in names if name in present)
         if deployment.state == "running" or (
             outcome.state == "succeeded" and certificates.are_pending(view, changed, deployment.at, now)
@@ -153,6 +157,25 @@ def _list_released(view: View, deployment: Deployment, present: dict[str, Servic
         changed.update(found)
         released += found
     return released
+
+
+def _list_repeated(stack: Stack, deployment: Deployment, present: dict[str, Service]) -> list[str]:
+    """Return the services of the release before a deployment that has released none itself."""
+    if deployment.state == "rollback":
+        return []
+    for one in reversed([one for one in stack.deployments if one.number <= deployment.number]):
+        if names := [name for name in list_changed(one) if not has_change(one, name, "remove")]:
+            jobs = {name: present[name].job for name in names if name in present and one is not deployment}
+            return [
+                name for name, job in jobs.items() if not job or job.last_execution <= one.at + MIN_MONITOR
+            ]
+    return []
+
+
+def _is_earlier_crash(outcome: ChangeOutcome, deployment: Deployment) -> bool:
+    """A removed service may have caused the crash loop, so the next attempt decides."""
+    is_loop = outcome.state == "failed" and outcome.reason == StateReason.CRASH_LOOP
+    return is_loop and outcome.task is not None and ended_at(outcome.task) < deployment.at
 
 
 def _get_change_time(view: View, service: Service) -> int:

@@ -64,20 +64,25 @@ def test_summary_names_the_swarm_and_the_next_step(tmp_path):
         {**SUMMARY, "vars": {"cluster_playbook": "scale"}},
         prepare({"set_fact": {"inventory_dir": str(tmp_path / "project")}}),
         SUMMARY,
+        prepare({"set_fact": {"inventory_dir": str(tmp_path / "other")}}),
+        SUMMARY,
         prepare(
             find(manager, build_node("two", "worker", "down")),
             {"fail": {}, "when": "inventory_hostname == 'two'"},
         ),
         SUMMARY,
     ]
-    (tmp_path / "project").mkdir()
-    (tmp_path / "project/swarmctl.toml").touch()
+    for folder, inventory in (("project", "hosts.ini"), ("other", "production/hosts.ini")):
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "swarmctl.toml").write_text(f'inventory = "{inventory}"')
     size = "The swarm has 1 manager and 1 worker."
     assert run_plays(tmp_path, plays) == [
         f"{size} All nodes are ready.",
         "Next, in a Compose project: swarmctl use admin@192.0.2.11:2222 && swarmctl stack deploy",
         f"{size} All nodes are ready.",
         "Next: swarmctl stack deploy, or swarmctl doctor to check the swarm.",
+        f"{size} All nodes are ready.",
+        "Next: swarmctl -H ssh://admin@192.0.2.11:2222 stack deploy (swarmctl.toml may name another swarm)",
         f"{size} Not ready: two.",
         "The run did not finish on two. Next: correct the errors above, and run this playbook again.",
     ]

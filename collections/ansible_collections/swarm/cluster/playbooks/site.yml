@@ -268,16 +268,21 @@
         cluster_next: >-
           {% set failed = ansible_play_hosts_all | reject('in', ansible_play_hosts) | list %}
           {% set manager = hostvars[swarm_manager_seed | default('', true) or q('swarm.cluster.swarm_hosts', 'managers') | first] %}
+          {% set address = manager.ansible_host | default(manager.inventory_hostname)
+            ~ (':' ~ manager.ansible_port if manager.ansible_port is defined else '') %}
+          {% set login = (manager.ansible_user ~ '@' if manager.ansible_user is defined else '') ~ address %}
+          {% set project = (inventory_dir | default('.', true)) ~ '/swarmctl.toml' %}
+          {% set names = ['@' ~ address ~ '"', '"' ~ (inventory_file | default(address, true) | basename) ~ '"'] %}
           {% if failed %}
           The run did not finish on {{ failed | join(', ') }}. Next: correct the errors above, and run this playbook again.
           {% elif ansible_check_mode %}
           Nothing was changed. Next: run this playbook without --check.
-          {% elif ((inventory_dir | default('.', true)) ~ '/swarmctl.toml') is exists %}
+          {% elif project is not exists %}
+          Next, in a Compose project: swarmctl use {{ login }} && swarmctl stack deploy
+          {% elif names | select('in', lookup('ansible.builtin.file', project, errors='ignore') or '') | list %}
           Next: swarmctl stack deploy, or swarmctl doctor to check the swarm.
           {% else %}
-          Next, in a Compose project: swarmctl use {{ manager.ansible_user ~ '@' if manager.ansible_user is defined else ''
-          }}{{ manager.ansible_host | default(manager.inventory_hostname)
-          }}{{ ':' ~ manager.ansible_port if manager.ansible_port is defined else '' }} && swarmctl stack deploy
+          Next: swarmctl -H ssh://{{ login }} stack deploy (swarmctl.toml may name another swarm)
           {% endif %}
       run_once: true
       when: cluster_playbook | default('site') == 'site'

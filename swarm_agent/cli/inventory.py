@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.cli.client import SSH, Failed, add_command
 from swarm_agent.cli.links.ssh_options import KEEP_ALIVE
-from swarm_agent.cli.projects.commands import add_stack_option, choose_stack, describe_project
+from swarm_agent.cli.projects.commands import add_stack_option, choose_stack, report_project
 from swarm_agent.cli.projects.project_file import ProjectFile, write_project
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
@@ -114,18 +114,18 @@ def _confirm(question: str) -> bool:
     return not reply.startswith("n")
 
 
-def _remember(project: ProjectFile) -> bool:
+def _remember(project: ProjectFile, path: str, arguments: argparse.Namespace) -> bool:
     """Return whether the project file was written. The inventory is useful without it."""
     try:
         write_project(project)
     except Failed as err:
         print(f"warning: {err}", file=sys.stderr)
         return False
-    print(describe_project(project))
+    report_project(project, path, arguments)
     return True
 
 
-def write_inventory(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
+def write_inventory(path: str, arguments: argparse.Namespace) -> None:
     logins, target = parse_logins(arguments.servers), Path(arguments.output)
     if target.suffix in (".yml", ".yaml", ".json", ".toml"):
         raise Failed(f"the inventory has the INI format: name it {target.with_suffix('.ini')}")
@@ -143,7 +143,7 @@ def write_inventory(path: str, arguments: argparse.Namespace) -> None:  # noqa: 
         print(f"It agrees to the terms of Let's Encrypt: {_TERMS}")
     else:
         print("Without --letsencrypt, certificates come from a private CA, which browsers do not trust.")
-    first, is_remembered = logins[0], _remember(project)
+    first, is_remembered = logins[0], _remember(project, path, arguments)
     print("\nInstall the swarm, and deploy the Compose project of the current directory:")
     print(f"  ansible-playbook swarm.cluster.site -i {shlex.quote(str(target))}")
     if first.user != "root":

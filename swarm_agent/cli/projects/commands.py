@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
+import sys
 from typing import Any
 
 from swarm_agent.cli.client import Failed, add_command
@@ -18,9 +19,10 @@ from swarm_agent.cli.projects.project_file import (
     write_project,
 )
 from swarm_agent.cli.projects.stack_name import suggest_name
+from swarm_agent.cli.projects.swarm_choice import find_precedence
 
 
-def use(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
+def use(path: str, arguments: argparse.Namespace) -> None:
     if arguments.managers and arguments.inventory:
         raise Failed("name either the managers or --inventory")
     if arguments.host not in (None, os.environ.get("DOCKER_HOST")) or arguments.context or arguments.socket:
@@ -38,16 +40,19 @@ def use(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
         urls = (parse_address(one, f"manager {number}") for number, one in enumerate(arguments.managers, 1))
         project = ProjectFile(project.stack, tuple(dict.fromkeys(urls)))
     write_project(project, replace=arguments.force)
-    print(describe_project(project))
+    report_project(project, path, arguments)
 
 
 def choose_stack(given: str | None, present: str = "") -> str:
     return present or suggest_name() if given is None else check_stack(given, "--stack")
 
 
-def describe_project(project: ProjectFile) -> str:
+def report_project(project: ProjectFile, path: str, arguments: argparse.Namespace) -> None:
+    """Print what was written, and warn if commands would use another swarm: that at ``path``."""
     swarm = f"the managers of {project.inventory}" if project.inventory else ", ".join(project.managers)
-    return f"Wrote {FILE}: here, swarmctl uses the stack {project.stack}{swarm and ' on '}{swarm}."
+    print(f"Wrote {FILE}: here, swarmctl uses the stack {project.stack}{swarm and ' on '}{swarm}.")
+    if swarm and path not in project.managers and (source := find_precedence(arguments, path)):
+        print(f"warning: {source} takes precedence over {FILE}, so commands use {path}", file=sys.stderr)
 
 
 def add_stack_option(command: argparse.ArgumentParser) -> None:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from swarm_agent.cli.client import SSH, Failed
 
 FILE = "swarmctl.toml"
+VARIABLE = "COMPOSE_PROJECT_NAME"
 _MAX_BYTES = 1 << 20
 _STACK = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]*")
 _NAME = r"\w[\w.-]{0,252}"

@@ -3,20 +3,42 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
+import os
 from collections.abc import Container
 from urllib.parse import urlencode
 
 from swarm_agent.cli.client import Failed, call
-from swarm_agent.cli.projects.project_file import FILE, read_project
+from swarm_agent.cli.projects.project_file import FILE, VARIABLE, read_project, read_small_file
 
 # The argument that names services or tasks, by command.
 _ARGUMENTS = {
-    **dict.fromkeys(("logs", "exec", "history"), "task"),
+    **dict.fromkeys(("logs", "exec", "history", "story"), "task"),
     **dict.fromkeys(("run", "why", "plan", "revisions", "rollback", "pause", "retry"), "service"),
-    **dict.fromkeys(("rebalance", "stats", "plot"), "service"),
+    **dict.fromkeys(("rebalance", "stats", "plot", "doctor", "volume"), "service"),
+    "route": "route",
 }
 _READ_FILES = ("plan", "deploy")  # the Compose files may name the stack
+
+
+def find_stack() -> str:
+    """Return the project's stack, or "". Raises Failed.
+
+    COMPOSE_PROJECT_NAME selects another stack for a deployment, so the other commands follow it too.
+    """
+    stack = read_project().stack
+    if not (stack and _may_set_variable()):
+        return stack
+    from swarm_agent.cli.projects.stack_name import suggest_name  # noqa: PLC0415 - slow to import
+
+    return suggest_name(stack)
+
+
+def _may_set_variable() -> bool:
+    with contextlib.suppress(Failed):
+        return VARIABLE in os.environ or VARIABLE in read_small_file(".env")
+    return False
 
 
 def complete_stack(arguments: argparse.Namespace) -> None:
@@ -24,7 +46,7 @@ def complete_stack(arguments: argparse.Namespace) -> None:
     if arguments.command != "stack" or vars(arguments).get("stack", "") is not None:
         return
     if arguments.verb not in _READ_FILES:
-        arguments.stack = read_project().stack
+        arguments.stack = find_stack()
         if not arguments.stack:
             raise Failed(f"name the stack, or write its name into {FILE} with swarmctl use --stack NAME")
 
@@ -33,7 +55,8 @@ def complete_services(path: str, arguments: argparse.Namespace) -> None:
     """Replace short names, with at most one request. Raises Failed."""
     key = _ARGUMENTS.get(arguments.command, "")
     given = vars(arguments).get(key)
-    if not given or not (stack := read_project().stack):
+    is_url = key == "route" and "." in str(given)
+    if not given or is_url or not (stack := find_stack()):
         return
     names = given if isinstance(given, list) else [given]
     # The filter matches the beginnings of names, so the part before a slot finds both readings.

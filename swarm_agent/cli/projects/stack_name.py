@@ -11,12 +11,10 @@ from pathlib import Path
 import yaml
 
 from swarm_agent.cli.client import Failed
-from swarm_agent.cli.projects.project_file import read_small_file
+from swarm_agent.cli.projects.project_file import VARIABLE, read_small_file
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.nodes import ComposeError
-
-VARIABLE = "COMPOSE_PROJECT_NAME"
 
 
 def find_declared_name(files: Iterable[bytes | str]) -> str:
@@ -31,8 +29,8 @@ def find_declared_name(files: Iterable[bytes | str]) -> str:
     return name
 
 
-def suggest_name() -> str:
-    """Return the name that a deployment would take from the files, or else that of the directory."""
+def suggest_name(default: str = "") -> str:
+    """Return the name that a deployment would take from the files, or ``default``, or the directory's."""
     from swarm_agent.cli.stacks.file_choice import list_compose_files  # noqa: PLC0415 - it imports this
 
     variables = dict(os.environ)
@@ -46,4 +44,5 @@ def suggest_name() -> str:
     for name in (find_declared_name(files), variables.get(VARIABLE, "")):
         if re.fullmatch(r"[a-zA-Z0-9][\w-]*", name, re.ASCII):
             return name
-    return re.sub(r"[^a-z0-9_-]", "", Path.cwd().name.lower()).lstrip("_-") or "app"  # as Compose does
+    folder = re.sub(r"[^a-z0-9_-]", "", Path.cwd().name.lower()).lstrip("_-")  # as Compose does
+    return default or folder or "app"

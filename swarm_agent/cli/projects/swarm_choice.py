@@ -23,9 +23,8 @@ _PROBE_TIMEOUT_S = 2.0
 _OFFLINE = ("init", "use", "completion", "fetch-backup")
 # The commands that can change a swarm. "" stands for a command without subcommands.
 CHANGING = {
-    **dict.fromkeys(
-        ("rollback", "pause", "retry", "rebalance", "run", "exec", "restore", "log-level"), ("",)
-    ),
+    **dict.fromkeys(("rollback", "pause", "retry", "rebalance", "run", "exec", "log-level"), ("",)),
+    **dict.fromkeys(("restore", "recover"), ("",)),
     "stack": ("deploy", "rollback", "rm", "backup", "restore"),
     "image": ("push", "rm", "restore"),
     "secret": ("set",),
@@ -51,7 +50,7 @@ def choose_swarm(arguments: argparse.Namespace) -> str:
     if arguments.command in _OFFLINE:
         return path
     if has_project():
-        if source := _find_precedence(arguments, path):
+        if source := find_precedence(arguments, path):
             remark = f" (from {source}, not from {FILE})"
         elif urls := _list_urls():
             path, remark = choose_manager(urls), f" (from {FILE})"
@@ -66,7 +65,7 @@ def _list_urls() -> tuple[str, ...]:
     return list_managers(project.inventory) if project.inventory else project.managers
 
 
-def _find_precedence(arguments: argparse.Namespace, path: str) -> str:
+def find_precedence(arguments: argparse.Namespace, path: str) -> str:
     """Return the setting that has chosen ``path``, or "" if it names no swarm."""
     docker_host = os.environ.get("DOCKER_HOST", "")
     if arguments.socket or arguments.context or arguments.host not in (None, "", docker_host):

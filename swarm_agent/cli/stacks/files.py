@@ -13,7 +13,8 @@ from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import build_images
 from swarm_agent.cli.projects import project_file
-from swarm_agent.cli.projects.stack_name import VARIABLE, find_declared_name
+from swarm_agent.cli.projects.short_names import find_stack
+from swarm_agent.cli.projects.stack_name import find_declared_name
 from swarm_agent.cli.stacks import file_choice
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
@@ -110,13 +111,13 @@ def _find_default_name(contents: dict[str, str | None], environment: dict[str, s
     """Return the project file's name if nothing else has one: other files may belong to another stack."""
     name = project_file.read_project().stack
     files = (base64.b64decode(content) for content in contents.values() if content)
-    return name if name and not (environment.get(VARIABLE) or find_declared_name(files)) else ""
+    return name if name and not (environment.get(project_file.VARIABLE) or find_declared_name(files)) else ""
 
 
 def _check_name(name: str, arguments: argparse.Namespace) -> None:
     if arguments.stack or arguments.compose_file:
         return
-    if (remembered := project_file.read_project().stack) not in ("", name):
+    if (remembered := find_stack()) not in ("", name):
         text = f"the Compose project is called {name}, but the other commands use {remembered}"
         print(f"note: {text}: change stack in {project_file.FILE}", file=sys.stderr)
 

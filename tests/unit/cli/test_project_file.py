@@ -9,7 +9,7 @@ import pytest
 from swarm_agent.cli import arguments_parser, contexts, main
 from swarm_agent.cli.client import AgentUnavailable, Failed
 from swarm_agent.cli.help import walk_commands
-from swarm_agent.cli.projects import failover, swarm_choice
+from swarm_agent.cli.projects import failover, short_names, swarm_choice
 from swarm_agent.cli.projects.ini_managers import list_managers
 from swarm_agent.cli.projects.project_file import FILE, ProjectFile, parse_project, read_project
 from swarm_agent.cli.projects.short_names import expand_name
@@ -183,6 +183,7 @@ def test_local_engine_without_an_agent_does_not_hide_the_file(tmp_path, monkeypa
         ("rebalance --apply", True),
         ("route fronts --headers=", True),
         ("migrate finish", True),
+        ("recover state.backup --key-file key", True),
         ("stack plan", False),
         ("stack rollback --dry-run", False),
         ("rebalance", False),
@@ -197,7 +198,7 @@ def test_changing_command_names_its_swarm(capsys, command, is_announced):
 
 
 def test_changing_commands_exist():
-    names = {parser.prog for parser in walk_commands(PARSER)}
+    names = {parser.prog for parser in walk_commands(PARSER)} | {"swarmctl recover"}
     listed = swarm_choice.CHANGING.items()
     assert {f"swarmctl {name} {verb}".strip() for name, verbs in listed for verb in verbs} <= names
 
@@ -252,3 +253,48 @@ def test_host_may_follow_the_command(command):
 def test_option_of_the_users_program_is_left_alone(command):
     arguments = PARSER.parse_args(command.split())
     assert (arguments.host, arguments.words[-3:]) == (PARSER.get_default("host"), ["curl", "-H", "X"])
+
+
+@pytest.mark.parametrize("command", ["use root@one.test", "init root@one.test"])
+@pytest.mark.parametrize("variable", ["", "ssh://root@old.test"])
+def test_new_file_that_is_overridden_gets_a_warning(monkeypatch, capsys, command, variable):
+    monkeypatch.setenv("DOCKER_HOST", variable)
+    main(command.split())
+    warning = f"warning: DOCKER_HOST takes precedence over {FILE}, so commands use {variable}\n"
+    assert capsys.readouterr().err == (variable and warning)
+
+
+def complete(monkeypatch, command):
+    services = [{"Spec": {"Name": name}} for name in ("shop_web", "staging_web")]
+    monkeypatch.setattr(short_names, "call", lambda *_: services)
+    arguments = PARSER.parse_args(command.split())
+    short_names.complete_stack(arguments)
+    short_names.complete_services("", arguments)
+    return arguments
+
+
+def test_commands_use_the_stack_that_the_variable_deploys(monkeypatch):
+    Path(FILE).write_text('stack = "shop"')
+    Path(".env").write_text("# COMPOSE_PROJECT_NAME=staging\n")
+    assert complete(monkeypatch, "stack rollback").stack == "shop"
+    Path(".env").write_text("COMPOSE_PROJECT_NAME=staging\n")
+    assert complete(monkeypatch, "stack rollback").stack == "staging"
+    Path(".env").unlink()
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "staging")
+    assert complete(monkeypatch, "run web -- migrate").service == "staging_web"
+    Path("compose.yaml").write_text("name: shop")
+    assert complete(monkeypatch, "run web -- migrate").service == "shop_web"
+
+
+@pytest.mark.parametrize(
+    ("command", "key", "full"),
+    [
+        ("route logs web", "route", "shop_web"),
+        ("route logs web.test", "route", "web.test"),
+        ("doctor unmute CODE --service web", "service", "shop_web"),
+        ("volume accept data --service web", "service", "shop_web"),
+    ],
+)
+def test_subcommands_take_short_names(monkeypatch, command, key, full):
+    Path(FILE).write_text('stack = "shop"')
+    assert vars(complete(monkeypatch, command))[key] == full

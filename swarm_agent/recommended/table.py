@@ -20,6 +20,7 @@ from swarm_agent.objects.labels.options import (
     PREFIX,
     PRIVILEGED,
     PROJECT_FILES,
+    RECOMMENDED_START_TIMEOUT,
     ROUTE_ERRORS,
     START_TIMEOUT,
     options,
@@ -68,7 +69,7 @@ def _connect_as_compose(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
     """Under Compose, health decides neither about a container's names nor whether its start may go on."""
     if STACK_LABEL not in spec.labels or defaults.is_job(spec):
         return spec
-    return _add_label(_add_label(spec, NAMES, "compose"), START_TIMEOUT, "5m")
+    return _add_label(_add_label(spec, NAMES, "compose"), START_TIMEOUT, RECOMMENDED_START_TIMEOUT)
 
 
 def _check_releases(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:

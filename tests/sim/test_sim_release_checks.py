@@ -21,6 +21,7 @@ RELEASES = {
     "errors:1": Program(responds_after_s=1e9),
     "errors:2": Program(responds_after_s=1e9),
     "errors:3": Program(responds_after_s=1e9),
+    "sick:1": Program(healthy_after_s=None),
     "warms:1": Program(responds_after_s=8),
     "later:1": Program(responds_after_s=60),
 }
@@ -97,6 +98,57 @@ def test_release_that_responds_with_500_gets_no_traffic(order, guarded, state, r
         found, stack = await deploy(c, "errors:1", CHECKED, order=order, guarded=guarded)
         assert (found, list_ready(c), seen) == (state, ready, {"web:1"})
         assert f"GET / gets status 500 (the label {READY}" in stack["Outcome"]["Message"]
+
+    play(story)
+
+
+STARTS = {**CHECKED, "swarm-agent.health.start-timeout": "5m"}
+CHECK = {"Test": ["CMD", "true"]}
+WITH_PERIOD = {"Healthcheck": {**CHECK, "StartPeriod": 10**9}}
+
+
+@pytest.mark.parametrize(
+    ("image", "container", "cause"),
+    [("errors:1", {}, "gets status 500"), ("sick:1", WITH_PERIOD, "unhealthy after its start period")],
+)
+@pytest.mark.parametrize("options", [{"guarded": True}, {"update": {"FailureAction": "rollback"}}])
+def test_release_that_keeps_its_slot_down_is_rolled_back_early(image, container, cause, options):
+    async def story(c):
+        await deploy(c, "web:1", STARTS, order="stop-first", Container=container, **options)
+        async with asyncio.timeout(55):
+            state, stack = await deploy(c, image, STARTS, order="stop-first", Container=container, **options)
+        assert (state, list_ready(c)) == ("rolled back", ["web:1"])
+        assert cause in stack["Outcome"]["Message"]
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    ("image", "labels", "options"),
+    [
+        ("later:1", {}, {"order": "start-first"}),
+        ("later:1", {"swarm-agent.update.progress-deadline": "90s"}, {}),
+        ("later:1", {}, {"peers": [service_spec("shop_db", 1, "db:2", Container={"Healthcheck": CHECK})]}),
+        ("later:1", {READY: "/"}, {"Container": {"Healthcheck": {**CHECK, "StartPeriod": 70 * 10**9}}}),
+        ("sick:1", {}, {"Container": {"Healthcheck": CHECK}}),
+        ("sick:1", {"swarm-agent.health.start-timeout": "8m"}, {"Container": WITH_PERIOD}),
+    ],
+)
+def test_release_that_may_still_be_starting_gets_its_time(image, labels, options):
+    async def story(c):
+        async def recover():
+            await asyncio.sleep(80)
+            for container in c["m1"].engine.running():
+                c["m1"].engine._judge(container, "healthy")
+
+        c["m1"].engine.registry["db:2"] = Program(healthy_after_s=50)
+        for peer in options.get("peers", ()):
+            peer["Labels"] = {"com.docker.stack.namespace": "shop"}
+        await deploy(c, "web:1", STARTS)
+        recovery = asyncio.create_task(recover())
+        state, _ = await deploy(c, image, STARTS | labels, **{"order": "stop-first", **options}, guarded=True)
+        recovery.cancel()
+        assert state == "succeeded"
 
     play(story)
 

@@ -81,6 +81,7 @@ class ContainerController:
         self.grace_s = defaults.stop_grace(spec) / defaults.SECOND
         self.report_detail: ReportDetail = lambda _detail, _code="": None  # for the status message
         self.report_not_listening: Callable[[str], None] = lambda _message: None
+        self.report_unhealthy: Callable[[bool], None] = lambda _is_unhealthy: None  # within its start timeout
         self._image = spec.image or ""
         self._donor = donor
         self._news = asyncio.Event()
@@ -214,6 +215,8 @@ class ContainerController:
                 return
             if (left_s := timeout.left_s) is None:
                 await self._check_health(state, timeout.error)
+            else:
+                self.report_unhealthy(await self._verdict.is_unhealthy(state.details))
             reporter.report(health_of(state.details))
             if healthy and self._route is not None:
                 await self._route.wait(state.pid, self._news, self.report_not_listening)

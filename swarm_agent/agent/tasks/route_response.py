@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import h11
 
-from swarm_agent.objects.labels.readiness import LABEL, ReadyCheck, ReadyRequest
+from swarm_agent.objects.labels.readiness import LABEL, ReadyCheck, ReadyRequest, format_status
 from swarm_agent.system import slowness
 
 RESPONSE_S = 10.0
@@ -50,7 +50,7 @@ async def send_request(address: str, request: ReadyRequest) -> ReadyResult:
     finally:
         if writer is not None:
             writer.transport.abort()  # closing TLS would wait for the server
-    return ReadyResult(f"gets status {status}" if status >= 500 else "")
+    return ReadyResult(format_status(status) if status >= 500 else "")
 
 
 def _build_tls_context() -> ssl.SSLContext:

@@ -76,6 +76,7 @@ class Runner:
         self._detail = self._detail_code = ""  # about its image
         controller.report_detail = self._set_detail
         controller.report_not_listening = lambda message: self._set_message(message, Cause.NOT_LISTENING)
+        controller.report_unhealthy = self._set_unhealthy
         self._changed = asyncio.Event()
         self._loop_task = asyncio.create_task(self._run(), name=f"task {controller.task.id}")
 
@@ -285,6 +286,11 @@ class Runner:
             step_code = "" if self.status.message_code == self._detail_code else self.status.message_code
             self._detail, self._detail_code = detail, code
             self._set_message(decoder.split_task_message(self.status.message)[0], step_code)
+
+    def _set_unhealthy(self, is_unhealthy: bool) -> None:
+        if is_unhealthy != (self.status.message_code == Cause.STILL_UNHEALTHY):
+            code = Cause.STILL_UNHEALTHY if is_unhealthy else ""
+            self._set_message(decoder.split_task_message(self.status.message)[0], code)
 
     def _set_message(self, message: str, code: str) -> None:
         self._move(self.status.state, message, self.status.err, code=code, err_code=self.status.err_code)

@@ -240,6 +240,9 @@ def _find_cause(p: Transaction, service: Service, task: Task, rules: Rules) -> U
         code, detail = Cause.NO_NODE, describe_unplaced(p, service, task)
     elif task.awaits_port:
         code, detail = Cause.NOT_LISTENING, f"task {task.id} is still {task.status.message}"
+    elif task.status.cause == Cause.STILL_UNHEALTHY:
+        text = f"task {task.id} is unhealthy after its start period"
+        code, detail = Cause.NO_PROGRESS, ": ".join(filter(None, (text, task.status.err)))
     else:
         code, detail = (
             Cause.NO_PROGRESS,

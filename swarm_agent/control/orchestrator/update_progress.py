@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from swarm_agent.control.orchestrator.early_failure import shorten_deadline
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
@@ -233,6 +234,7 @@ class Touched:
                 s.stalled_at = max(s.stalled_at, find_stop_time(p, s.fresh[0]) + rules.deadline)
             if s.stalled_at:
                 s.stalled_at = _get_earliest(s.stalled_at, get_listen_deadline(service, newest(s.fresh)))
+                s.stalled_at = shorten_deadline(p, service, newest(s.fresh), s.stalled_at)
                 stalls.append(s.stalled_at)
                 reached = s.stalled_at if s.stalled_at <= now else 0
             at.append(reached)
@@ -253,6 +255,7 @@ class Touched:
             if 0 < stall <= now:
                 stall = max(stall, find_stop_time(p, task) + rules.deadline)
             stall = _get_earliest(stall, get_listen_deadline(service, task))
+            stall = shorten_deadline(p, service, task, stall)
             if stall:
                 stalls.append(stall)
             if 0 < stall <= now:

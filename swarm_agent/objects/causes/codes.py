@@ -16,6 +16,7 @@ class Cause(StrEnum):
     NODE_FAULT = "node_fault"  # a condition of its node ended it; no failure of the revision
     NODE_UNFIT = "node_unfit"  # its node rejected it for a lasting reason, so other nodes are preferred
     NOT_LISTENING = "not_listening"  # it accepts no connections for its route yet; also of an update
+    STILL_UNHEALTHY = "still_unhealthy"  # it is unhealthy, but within its start timeout
     PULL_STALLED = "pull_stalled"
     # of a task's error
     CHECK_FAILED = "check_failed"  # its last health check

@@ -66,3 +66,8 @@ def list_requests(path: str, routes: Sequence[HttpRoute]) -> tuple[ReadyRequest,
 def _build_request(route: HttpRoute, path: str) -> ReadyRequest:
     host = min(route.hosts, key=lambda name: "*" in name).replace("*", "www")
     return ReadyRequest(route.port, route.protocol, host, path, route.path if route.strip_path else "")
+
+
+def format_status(status: int) -> str:
+    """Return the part of a waiting task's message by which the leader knows the status."""
+    return f"gets status {status}"

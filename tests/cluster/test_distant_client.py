@@ -230,6 +230,23 @@ def test_persistent_master_of_the_user_serves_the_next_command(laptop, own_maste
     assert laptop.link.logins == 1
 
 
+def test_commands_that_race_for_the_master_of_the_user_leave_only_that(laptop, own_master):
+    laptop.configure(*own_master)
+    laptop.link.rtt_s = 0.3
+    with ThreadPoolExecutor() as threads:
+        assert list(threads.map(lambda _: laptop.run("logs", "web")[0], range(2))) == [0, 0]
+    subprocess.run(["ssh", "-O", "exit", HOST], env=laptop.environment, check=True)
+    assert_nothing_is_left(laptop)
+
+
+def test_master_of_the_user_is_started_with_a_forced_command(laptop, sshd, own_master):
+    key = (laptop.folder / "key.pub").read_text()
+    (laptop.folder / "authorized_keys").write_text(f'restrict,command="exec {sshd.dial}" {key}')
+    sshd.configure("MaxSessions 1")
+    laptop.configure(*own_master)
+    assert (laptop.run("logs", "web")[0], laptop.link.logins) == (0, 1)
+
+
 @pytest.mark.parametrize("kind", ["defaults", "own keep-alive", "own master"])
 def test_followed_log_continues_after_silence(laptop, manager, own_master, kind):
     laptop.configure(*{"defaults": (), "own keep-alive": IMPATIENT, "own master": own_master}[kind])
@@ -336,6 +353,7 @@ def test_no_ssh_outlives_a_command_that_is_killed_during_the_login(laptop):
     ],
 )
 def test_error_names_its_cause_after_one_login(laptop, file, content, cause):
+    laptop.configure("LogLevel QUIET")
     (laptop.folder / file).write_text(content)
     code, _, errors = laptop.run("logs", "web")
     assert (code, cause in errors, laptop.link.logins) == (2, True, 1), errors

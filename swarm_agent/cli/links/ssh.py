@@ -204,7 +204,7 @@ class SshLink(AgentLink):
             if self._query("-O", "check") is not None:
                 return settings["controlpath"]
             if not self.has_worked and ssh_options.wants_persistent_login(settings):
-                self._log_in([*options, "-f"], "")
+                self._log_in(options, "")
                 return settings["controlpath"]
         self._may_share = False
         if (
@@ -231,8 +231,9 @@ class SshLink(AgentLink):
             self._closed.wait(remaining)
 
     def _log_in(self, options: list[str], control_path: str) -> subprocess.Popen[bytes]:
-        """Wait for the control socket or, without one, until ssh has moved to the background.
+        """Wait for the control socket of a private master or, without ``control_path``, start the user's.
 
+        That one runs ``true``: with -N, an ssh that loses the race for the socket would stay forever.
         ssh has its own timeouts, and a person may take any time for a passphrase.
         """
         self._wait_for_turn()
@@ -240,12 +241,13 @@ class SshLink(AgentLink):
         with open(self._name_file(), "ab") as log:
             # Prompts and banners need the terminal. A pipe must not be held by a master that persists.
             is_shown = os.isatty(2) or (bool(control_path) and not self.has_worked)
-            command = ["ssh", "-N", "-E", log.name, *options, *self._destination]
+            words = ["-E", log.name, *options, *self._destination]
+            command = ["ssh", "-N", *words] if control_path else ["ssh", *words, "true"]
             master = self._processes.start(command, subprocess.DEVNULL, None if is_shown else log)
         while master.poll() is None and not Path(control_path).is_socket():
             time.sleep(_POLL_S)
         self._processes.forget_ended()
-        if master.returncode or (control_path and master.returncode is not None):
+        if master.returncode == _SSH_FAILED or (control_path and master.returncode is not None):
             failure = self._explain(_read_log(log.name))
             self._record(failure)
             raise failure

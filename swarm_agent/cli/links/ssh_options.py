@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-KEEP_ALIVE = {"ServerAliveInterval": "5", "ServerAliveCountMax": "4"}  # ssh exits after 25 s of silence
+KEEP_ALIVE = {"ServerAliveInterval": "5", "ServerAliveCountMax": "4"}
+_SILENCE_S = 25  # after which ssh exits with these values
 CONNECT_TIMEOUT_S = 25
 MAX_CONTROL_PATH = 86  # macOS allows 103 bytes, and ssh first binds a name that is 17 longer
 # Settings for interactive logins, which would break a channel. Older releases of ssh lack some of them.
@@ -44,9 +45,9 @@ def parse_settings(text: str) -> SshSettings:
 
 
 def has_keep_alive(settings: SshSettings) -> bool:
-    """Debian's ssh sets five minutes in batch mode, which is not the user's choice."""
-    unset = ("0", "300") if settings.get("batchmode") == "yes" else ("0",)
-    return settings.get("serveraliveinterval", "0") not in unset
+    """Return whether ssh notices a dead link before a request times out and blames the agent."""
+    interval, count = (int(settings.get(key.lower(), 0)) for key in KEEP_ALIVE)
+    return bool(interval and count) and interval * (count + 1) <= _SILENCE_S
 
 
 def wants_persistent_login(settings: SshSettings) -> bool:
@@ -61,6 +62,8 @@ def list_options(settings: SshSettings) -> list[str]:
     options = {key: value for key, value in _NEUTRAL.items() if key in settings}
     if settings.get("connecttimeout", "none") == "none":
         options["ConnectTimeout"] = str(CONNECT_TIMEOUT_S)
+    if settings.get("loglevel") in ("SILENT", "QUIET", "FATAL"):  # the errors name the cause of a failure
+        options["LogLevel"] = "ERROR"
     if not has_keep_alive(settings):
         options |= KEEP_ALIVE
     return ["-T", *(word for key, value in options.items() for word in ("-o", f"{key}={value}"))]

@@ -97,11 +97,13 @@ def test_host_may_be_written_as_for_init():
     [
         ("", ("5", "4", "25")),
         ("BatchMode yes", ("5", "4", "25")),
-        ("ServerAliveInterval 60\nConnectTimeout 90", ("60", "3", "90")),
+        ("ServerAliveInterval 2\nConnectTimeout 90", ("2", "3", "90")),
+        ("ServerAliveInterval 60", ("5", "4", "25")),
+        ("ServerAliveInterval 2\nServerAliveCountMax 0", ("5", "4", "25")),
     ],
 )
 @pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh")
-def test_timeouts_of_the_user_are_kept(tmp_path, configuration, expected):
+def test_timeouts_of_the_user_are_kept_unless_they_hide_a_dead_link(tmp_path, configuration, expected):
     def read(*options):
         command = ["ssh", "-F", tmp_path / "config", "-G", *options, "server.test"]
         return ssh_options.parse_settings(subprocess.check_output(command, text=True))

@@ -358,8 +358,13 @@ def read_log(
             response = poll(request, math.inf, lambda _: None)
 
 
+def build_stack_filter(stack: str) -> str:
+    """Return the query that lists only a stack's services or tasks."""
+    return urlencode({"filters": json.dumps({"label": [f"com.docker.stack.namespace={stack}"]})})
+
+
 def _read_swarm_time(path: str) -> float:
-    """The laptop's clock may be wrong."""
+    """Return the manager's time, because the local clock may be wrong."""
     with contextlib.suppress(Failed):
         return parse_stamp(call(path, "GET", "/info").get("SystemTime", "")) or time.time()
     return time.time()
@@ -406,7 +411,7 @@ class _Origins:
 
     def find_stack(self, name: str) -> str:
         """Return the path of a stack, and fetch the names that its log needs."""
-        query = f"?{urlencode({'filters': json.dumps({'label': [f'com.docker.stack.namespace={name}']})})}"
+        query = f"?{build_stack_filter(name)}"
         if self._list("services", query) and self._list("tasks", query):
             self._list("nodes", "")
         return f"swarm-agent/stacks/{quote(name, safe='')}"

@@ -17,8 +17,9 @@ FILE = "swarmctl.toml"
 VARIABLE = "COMPOSE_PROJECT_NAME"
 _MAX_BYTES = 1 << 20
 _STACK = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]*")
-_NAME = r"\w[\w.-]{0,252}"
-_ADDRESS = re.compile(rf"(?:{SSH})?((?:{_NAME}@)?(?:{_NAME}|\[[0-9a-fA-F:]+\])(?::(\d{{1,5}}))?)/?", re.ASCII)
+# Of a user or a host. Other characters have a meaning in an INI inventory, in Jinja or to ssh.
+NAME = r"\w[\w.-]{0,252}"
+_ADDRESS = re.compile(rf"(?:{SSH})?((?:{NAME}@)?(?:{NAME}|\[[0-9a-fA-F:]+\])(?::(\d{{1,5}}))?)/?", re.ASCII)
 _HEADER = "# The stack and the swarm that swarmctl uses in this directory. This file holds no secrets."
 
 

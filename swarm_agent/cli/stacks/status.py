@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import argparse
 import json
-from urllib.parse import urlencode
 
 from swarm_agent.cli.client import call
 from swarm_agent.cli.progress import summarize
 from swarm_agent.cli.stacks.paths import to_stack_path
+from swarm_agent.cli.tasks import build_stack_filter
 from swarm_agent.cli.terminal import plain, print_table
 from swarm_agent.objects.json_types import Json
 
@@ -42,7 +42,7 @@ def list_services(path: str, arguments: argparse.Namespace) -> None:
 
 def _find_nodes(path: str, stack: str) -> dict[str, list[str]]:
     """Return the host names of the nodes that run each service, by its name."""
-    query = urlencode({"filters": json.dumps({"label": [f"com.docker.stack.namespace={stack}"]})})
+    query = build_stack_filter(stack)
     running = [one for one in call(path, "GET", f"/tasks?{query}") if one["Status"]["State"] == "running"]
     if not running:
         return {}

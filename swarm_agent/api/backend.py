@@ -47,7 +47,9 @@ class RemoteManager(NamedTuple):
 class EngineAccess(Protocol):
     """The part of ``EngineClient`` that every role has. Calls of a viewer or deployer fail with 403."""
 
-    async def call(self, method: str, path: str, *, query: Any = ..., headers: Any = ...) -> Any: ...
+    async def call(
+        self, method: str, path: str, *, query: Any = ..., headers: Any = ..., timeout_s: Any = ...
+    ) -> Any: ...
 
 
 class ImageAccess(Protocol):

@@ -69,6 +69,11 @@ class BlobProgressView(BlobView, frozen=True, kw_only=True):
 class MissingBlobsView(ApiAnswer, frozen=True, kw_only=True):
     missing: list[BlobProgressView]
     held: list[BlobView]
+    can_fetch: bool
+
+
+class FetchedLayersView(ApiAnswer, frozen=True, kw_only=True):
+    fetched: list[BlobView]
 
 
 def list_platforms(image: StoredImage) -> list[ImagePlatformView]:

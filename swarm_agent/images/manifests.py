@@ -41,6 +41,14 @@ class _Configuration(msgspec.Struct, frozen=True):
     config: dict[str, object] | None = None
 
 
+class _RootFs(msgspec.Struct, frozen=True):
+    diff_ids: tuple[str, ...] | None = None
+
+
+class _Layers(msgspec.Struct, frozen=True):
+    rootfs: _RootFs
+
+
 class OciDescriptor(msgspec.Struct, frozen=True, rename="camel"):
     digest: str
     size: Annotated[int, msgspec.Meta(ge=0)]
@@ -116,6 +124,11 @@ def parse_manifest(digest: str, data: bytes) -> OciManifest:
 def parse_platform(digest: str, config: bytes) -> ImagePlatform:
     found = _decode(digest, config, _Platform, "configuration")
     return ImagePlatform(os=found.os, architecture=found.architecture, variant=found.variant or "")
+
+
+def parse_diff_ids(digest: str, config: bytes) -> tuple[str, ...]:
+    """Return the digests of an image's layers after decompression."""
+    return _decode(digest, config, _Layers, "configuration").rootfs.diff_ids or ()
 
 
 def parse_facts(digest: str, config: bytes) -> image_facts.ImageFacts:

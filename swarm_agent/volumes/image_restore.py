@@ -89,7 +89,7 @@ class ImageRestore:
                 self._errors[digest] = "its backup is truncated"
                 return
             try:
-                is_complete = self._store.send(digest, size, offset, piece)
+                is_complete = self._store.send(digest, size, offset, self._store.encode(piece))
             except ImageRequestFailed as error:
                 if error.status != _WRONG_DIGEST:
                     raise

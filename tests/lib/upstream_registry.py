@@ -1,6 +1,8 @@
 """A read-only registry that logs its requests, and fails on demand. As a program: FOLDER ADDRESS PORT."""
 
 import base64
+import gzip
+import hashlib
 import http.server
 import json
 import sys
@@ -13,6 +15,29 @@ def fill(folder, *images):
     for image in images:
         for digest, data in image.blobs.items():
             (folder / digest).write_bytes(data)
+
+
+def publish(folder, tag, *images, layer_type="application/vnd.oci.image.layer.v1.tar+gzip"):
+    """Serve ``MadeImage`` objects as one index with compressed layers, and return its digest."""
+
+    def add(data, kind):
+        digest = f"sha256:{hashlib.sha256(data).hexdigest()}"
+        (folder / digest).write_bytes(data)
+        return {"mediaType": kind, "digest": digest, "size": len(data)}
+
+    folder.mkdir(exist_ok=True)
+    children = []
+    for image in images:
+        manifest = json.loads(image.root)
+        add(image.blobs[manifest["config"]["digest"]], "")
+        layers = [gzip.compress(image.blobs[one["digest"]], 6, mtime=0) for one in manifest["layers"]]
+        manifest["layers"] = [add(layer, layer_type) for layer in layers]
+        child = add(json.dumps(manifest).encode(), manifest["mediaType"])
+        children.append(child | {"platform": image.platform})
+    kind = "application/vnd.oci.image.index.v1+json"
+    index = json.dumps({"schemaVersion": 2, "mediaType": kind, "manifests": children}).encode()
+    (folder / tag).write_bytes(index)
+    return add(index, kind)["digest"]
 
 
 def count_requests(folder, digest):
@@ -43,14 +68,15 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             self._respond(200, b"{}", {})
         elif server.fault == "limit":
             self._refuse(429, "TOOMANYREQUESTS", {"Retry-After": "0"})
-        elif not name.startswith("sha256:") or not (server.folder / name).exists():
+        elif not (server.folder / name).is_file():
             self._refuse(404, "MANIFEST_UNKNOWN", {})
         else:
             with (server.folder / "log").open("a") as log:
                 print(self.command, self.path, file=log)
             data = (server.folder / name).read_bytes()
             kind = json.loads(data)["mediaType"] if "/manifests/" in self.path else "application/octet-stream"
-            self._respond(200, data, {"Content-Type": kind, "Docker-Content-Digest": name})
+            digest = name if name.startswith("sha256:") else f"sha256:{hashlib.sha256(data).hexdigest()}"
+            self._respond(200, data, {"Content-Type": kind, "Docker-Content-Digest": digest})
 
     do_HEAD = do_GET  # noqa: N815
 

@@ -9,23 +9,29 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from swarm_agent.access.authentication import AccessRefused
 from swarm_agent.api import image_views, readiness
 from swarm_agent.api.backend import Reader
-from swarm_agent.api.image_views import BlobProgressView, BlobView, MissingBlobsView
+from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_image
+from swarm_agent.api.image_views import BlobProgressView, BlobView, FetchedLayersView, MissingBlobsView
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.query import flag
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.images import catalog
 from swarm_agent.images.blobs import PIECE, BlobInventory
 from swarm_agent.images.service import BlobsMissing
+from swarm_agent.images.upstream.base_layers import LayerFetch
 from swarm_agent.objects import features, limits
 from swarm_agent.objects.commands import CommitImage, RemoveImage
 from swarm_agent.objects.errors import UNDECODABLE
+from swarm_agent.objects.images import is_image_id, is_uploaded, parse_image
+from swarm_agent.objects.registries import login_for, repository
 from swarm_agent.system import slowness
 
 T = TypeVar("T")
 
 UPLOAD_SILENCE_S = 120.0
+INFO_TIMEOUT_S = 5.0
 _GZIP = zlib.MAX_WBITS | 16
 
 
@@ -46,6 +52,14 @@ class MissingBlobsRequest(_Json, frozen=True):
     blobs: tuple[BlobRequest, ...]
 
 
+class FetchLayersRequest(_Json, frozen=True):
+    """Blobs are uncompressed layers with their sizes. Those that Image has for Platform are fetched."""
+
+    image: str
+    platform: str
+    blobs: tuple[BlobRequest, ...]
+
+
 class CommitImageRequest(_Json, frozen=True):
     """Digest is that of an uploaded manifest or index."""
 
@@ -62,7 +76,25 @@ async def find_missing(backend: Reader, request: Request) -> Response:
     found = await backend.images.survey(blobs)
     held = [BlobView(digest=digest, size=size) for digest, size in found.held.items()]
     missing = {digest: size for digest, size in blobs.items() if digest not in found.held}
-    return json_response(MissingBlobsView(missing=_list_progress(missing, found), held=held))
+    return json_response(MissingBlobsView(missing=_list_progress(missing, found), held=held, can_fetch=True))
+
+
+async def fetch_layers(backend: Reader, request: Request) -> Response:
+    """A deployer may name only the images of its policy, which it could also run."""
+    given = await _read(backend, request, FetchLayersRequest)
+    if parse_image(given.image) is None or is_image_id(given.image) or is_uploaded(given.image):
+        raise HttpError(400, f"{given.image[:200]!r} is not the name of an image in a registry")
+    system, architecture, *_ = (*given.platform.split("/"), "")
+    if not system or not architecture:
+        raise HttpError(400, f"invalid platform {given.platform[:40]!r}: expected one like linux/amd64")
+    allowed = open_for_image(backend, given.image)
+    if isinstance(allowed, ScopedBackend):
+        raise AccessRefused(f"{repository(given.image)} is not in the policy's images")
+    info = await allowed.engine.call("GET", "/info", timeout_s=INFO_TIMEOUT_S)
+    fetch = LayerFetch(backend.images, {one.digest: one.size for one in given.blobs})
+    login = login_for(given.image, allowed.store.logins.get)
+    fetched = await fetch.run(given.image, (system, architecture), login, info)
+    return json_response(FetchedLayersView(fetched=[BlobView(digest=d, size=n) for d, n in fetched.items()]))
 
 
 async def get_blob(backend: Reader, request: Request, wanted: str) -> Response:
@@ -92,9 +124,9 @@ async def put_blob(backend: Reader, request: Request, wanted: str) -> Response:
 
 async def commit(backend: Reader, request: Request) -> Response:
     given = await _read(backend, request, CommitImageRequest)
-    repository, tag = catalog.parse_name(given.name)
+    name, tag = catalog.parse_name(given.name)
     try:
-        image = await backend.images.prepare(repository, given.digest)
+        image = await backend.images.prepare(name, given.digest)
     except BlobsMissing as err:
         missing = _list_progress(err.blobs, await backend.images.survey(err.blobs))
         return json_response({"message": str(err), "Missing": missing}, err.http_status)

@@ -23,12 +23,17 @@ def choose_name(image: str) -> str:
     found = None if is_image_id(image) else parse_image(image)
     if found is None or (found.digest and not found.tag):
         raise ImageError(f"{image!r} cannot be an image's name in the swarm: pass one like --name shop/web:1")
-    first, _, rest = found.name.partition("/")
-    has_registry = bool(rest) and bool(re.search(r"[.:A-Z]", first) or first == "localhost")
-    path = rest if has_registry else found.name
-    if first != UPLOAD_DOMAIN:
+    registry, path = split_registry(found.name)
+    if registry != UPLOAD_DOMAIN:
         path = path.removeprefix("library/")
     return f"{UPLOAD_DOMAIN}/{path}:{found.tag or 'latest'}"
+
+
+def split_registry(image: str) -> tuple[str, str]:
+    """Return the registry that an image's name starts with, or else "", and the rest."""
+    first, _, rest = image.partition("/")
+    has_registry = bool(rest) and bool(re.search(r"[.:A-Z]", first) or first == "localhost")
+    return (first, rest) if has_registry else ("", image)
 
 
 def format_platform(system: str, architecture: str, variant: str = "") -> str:

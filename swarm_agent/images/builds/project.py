@@ -6,7 +6,8 @@
    timestamps therefore restart nothing, and the image is not even saved.
 4. Where it is faster, the engine pushes only the new layers. Otherwise, or if that fails, the image is saved.
 5. If a saved image differs from its build, each is saved alone: Podman saves only the first of several.
-6. A dry run builds and computes the digests, but uploads nothing.
+6. The manager fetches the missing layers of a base image from its registry, if it can.
+7. A dry run builds and computes the digests, but uploads nothing.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from urllib.parse import quote
 
 from swarm_agent.images.builds import new_layers
 from swarm_agent.images.builds.archive import SavedImage, read_archive
+from swarm_agent.images.builds.bases import find_base
 from swarm_agent.images.builds.blobs import Scratch
 from swarm_agent.images.builds.docker_build import ImageBuilder
 from swarm_agent.images.builds.engine import UserEngine
@@ -49,6 +51,7 @@ class _Built(NamedTuple):
 
     tag: str
     inspected: Json
+    options: Json
 
 
 def _match_builds(saved: Mapping[str, SavedImage], builds: list[_Built]) -> bool:
@@ -56,7 +59,7 @@ def _match_builds(saved: Mapping[str, SavedImage], builds: list[_Built]) -> bool
     ids = {each.inspected.get("Id") for each in builds}
     return len({saved[each.tag].config for each in builds}) >= len(ids) and all(
         summarise_config(json.loads(saved[tag].config)) == summarise_inspected(inspected)
-        for tag, inspected in builds
+        for tag, inspected, _ in builds
     )
 
 
@@ -124,7 +127,7 @@ class ProjectBuilder:
                     f"the build of {service} is for {actual} instead of {platform}: install Docker's buildx, "
                     "and remove --platform from the Dockerfile's last FROM"
                 )
-            self._built[key] = _Built(tag, image)
+            self._built[key] = _Built(tag, image, build["Options"])
         return self._built[key]
 
     def _keep(self, name: str, digest: str, built: list[_Built], *, dry_run: bool) -> bool:
@@ -149,7 +152,8 @@ class ProjectBuilder:
             def upload(name: str, built: list[_Built]) -> str:
                 prepared = uploader.prepare(name, [saved[each.tag] for each in built])
                 if not dry_run:
-                    uploader.upload(name, prepared, built=True)
+                    bases = (find_base(self._engine, each.options, each.inspected) for each in built)
+                    uploader.upload(name, prepared, filter(None, bases), built=True)
                 return prepared.digest
 
             digests = {}
@@ -164,7 +168,7 @@ class ProjectBuilder:
     def _read_new_layers(self, builds: Iterable[_Built], scratch: Scratch) -> dict[str, SavedImage]:
         """Return the images that need not be saved, by tag."""
         found = {}
-        for tag, inspected in builds:
+        for tag, inspected, _ in builds:
             layers = inspected["RootFS"].get("Layers")
             held = self._store.find_sizes(sorted(set(layers))) if layers else {}
             if new_layers.is_worthwhile(inspected, held):
@@ -178,8 +182,8 @@ class ProjectBuilder:
     def _save(self, builds: list[_Built], scratch: Scratch) -> dict[str, SavedImage]:
         saved = self._read_saved({each.tag for each in builds}, scratch)
         if len(builds) > 1 and not _match_builds(saved, builds):
-            saved = {tag: self._read_saved({tag}, scratch)[tag] for tag, _ in builds}
-        for tag, inspected in builds:
+            saved = {tag: self._read_saved({tag}, scratch)[tag] for tag, *_ in builds}
+        for tag, inspected, _ in builds:
             if [diff_id for diff_id, _ in saved[tag].layers] != (inspected["RootFS"].get("Layers") or []):
                 raise ImageError(f"docker save delivered another image than {tag}: build on a Docker Engine")
         return saved

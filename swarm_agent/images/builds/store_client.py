@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Mapping
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from swarm_agent.images.builds.errors import ImageIncomplete, ImageRequestFailed
 from swarm_agent.images.builds.manifests import summarise_config
@@ -15,7 +15,9 @@ from swarm_agent.objects.json_types import Json
 IMAGES = "/swarm-agent/images"
 TIMEOUT_S = 120.0
 COMMIT_TIMEOUT_S = 3600.0  # a second manager copies the image meanwhile
+FETCH_TIMEOUT_S = 3600.0  # the manager gives up on a slow registry within seconds
 _SAMPLE_BYTES = 64 << 10
+_COMPRESSION_LEVEL = 4  # within 4% of a registry's layers, in half the time
 
 
 class ApiTransport(Protocol):
@@ -30,11 +32,22 @@ class ApiTransport(Protocol):
         """Return the response's status and body. Raises ImageRequestFailed if there is none."""
 
 
+class EncodedPiece(NamedTuple):
+    """A piece of a blob as it is sent."""
+
+    data: bytes
+    is_compressed: bool
+
+
 class ImageStoreClient:
-    """All methods raise ImageRequestFailed."""
+    """All methods raise ImageRequestFailed.
+
+    ``can_fetch``: whether the manager offers ``fetch_layers``, according to the last ``find_missing``.
+    """
 
     def __init__(self, transport: ApiTransport) -> None:
         self.transport = transport
+        self.can_fetch = False
         self._documents: dict[str, Json] = {}
 
     def call(self, method: str, target: str, body: Any = None, timeout_s: float = TIMEOUT_S) -> Any:
@@ -76,16 +89,30 @@ class ImageStoreClient:
     def find_missing(self, sizes: Mapping[str, int]) -> dict[str, int]:
         """Return the blobs that the swarm lacks, each with the offset at which its upload continues."""
         blobs = [{"Digest": digest, "Size": size} for digest, size in sizes.items()]
-        return _read_offsets(self.call("POST", f"{IMAGES}/missing", {"Blobs": blobs}))
+        response = self.call("POST", f"{IMAGES}/missing", {"Blobs": blobs})
+        self.can_fetch = bool(response.get("CanFetch"))
+        return _read_offsets(response)
 
-    def send(self, digest: str, size: int, offset: int, piece: bytes) -> bool:
-        """Upload a piece of a blob, compressed where that saves time. Return whether the blob is complete."""
-        headers = {"Content-Type": "application/octet-stream"}
+    def fetch_layers(self, image: str, platform: str, sizes: Mapping[str, int]) -> set[str]:
+        """Have the manager fetch those of these layers that a registry's image has, and return them."""
+        blobs = [{"Digest": digest, "Size": size} for digest, size in sizes.items()]
+        body = {"Image": image, "Platform": platform, "Blobs": blobs}
+        response = self.call("POST", f"{IMAGES}/fetch", body, FETCH_TIMEOUT_S)
+        return {blob["Digest"] for blob in response["Fetched"]}
+
+    def encode(self, piece: bytes) -> EncodedPiece:
+        """Compress a piece where that saves time. Any thread may call this."""
         if self.transport.is_remote and _is_compressible(piece):
-            piece = zlib.compress(piece, 1, wbits=31)
+            return EncodedPiece(zlib.compress(piece, _COMPRESSION_LEVEL, wbits=31), is_compressed=True)
+        return EncodedPiece(piece, is_compressed=False)
+
+    def send(self, digest: str, size: int, offset: int, piece: EncodedPiece) -> bool:
+        """Upload a piece of a blob, and return whether the blob is complete."""
+        headers = {"Content-Type": "application/octet-stream"}
+        if piece.is_compressed:
             headers["Content-Encoding"] = "gzip"
         target = f"{IMAGES}/blobs/{digest}?size={size}&offset={offset}"
-        status, data = self.transport.request("PUT", target, piece, headers, TIMEOUT_S)
+        status, data = self.transport.request("PUT", target, piece.data, headers, TIMEOUT_S)
         _decode(status, data)
         return status != 202
 

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from http import HTTPStatus
 from typing import NamedTuple, Protocol
 
 from swarm_agent.images.builds.archive import SavedImage
+from swarm_agent.images.builds.bases import BaseFetcher, BaseImage
 from swarm_agent.images.builds.blobs import FileRange, Scratch
 from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageRequestFailed, LayerMissing
 from swarm_agent.images.builds.manifests import compute_digest, write_index, write_manifest
 from swarm_agent.images.builds.names import is_compatible
-from swarm_agent.images.builds.store_client import ImageStoreClient
+from swarm_agent.images.builds.store_client import EncodedPiece, ImageStoreClient
 
 RETRY_DELAYS_S = (0.0, 1.0, 2.0, 4.0, 8.0)  # between attempts that make no progress
 DECOMPRESSION_THREADS = 4
+PIECES_AHEAD = 2  # compressed while another one is sent
 _DONE = -1  # as an offset; one that equals the size still needs a request, which verifies the blob
 _TRANSIENT = (0, 409, 502, 503, 504)  # 409: another offset is due, or a blob was lost before the commit
 
@@ -35,6 +39,13 @@ class PreparedImage(NamedTuple):
     sizes: dict[str, int]
     sources: dict[str, FileRange | bytes | None]
     layers: frozenset[str]
+
+
+class _Piece(NamedTuple):
+    digest: str
+    offset: int
+    end: int
+    encoded: Future[EncodedPiece]
 
 
 def format_size(size: int) -> str:
@@ -72,6 +83,8 @@ class Uploader:
         self._progress = progress
         self._sleep = sleep
         self._decompressed: dict[str, FileRange] = {}
+        self._fetcher = BaseFetcher(store, progress.note)
+        self._unverified: set[str] = set()  # layers whose first bytes may have come from a registry
 
     def prepare(self, name: str, images: Sequence[SavedImage]) -> PreparedImage:
         """Compute the digest of an image with these platforms. This changes nothing in the swarm."""
@@ -106,9 +119,16 @@ class Uploader:
             self._decompressed[digest] = self._scratch.decompress(data, f"layer {digest} of {name}")
         return self._decompressed[digest]
 
-    def upload(self, name: str, image: PreparedImage, *, built: bool = False) -> None:
-        """Upload what is missing and name the image. Returns once two managers hold it, where two exist."""
-        offsets = self._store.find_missing(image.sizes)  # of each blob that the swarm lacked at some time
+    def upload(
+        self, name: str, image: PreparedImage, bases: Iterable[BaseImage] = (), *, built: bool = False
+    ) -> None:
+        """Upload what is missing and name the image. Returns once two managers hold it, where two exist.
+
+        ``bases`` is read only if the manager can fetch their layers, and that spares a network.
+        """
+        lacked = self._store.find_missing(image.sizes)
+        offsets = self._fetch_bases(name, image, bases, lacked)  # of each blob that needs or needed an upload
+        fetched = lacked.keys() - offsets.keys()
         first = dict(offsets)
         least, failures, is_offset_known = _count_remaining(image, offsets), 0, True
         while True:
@@ -134,26 +154,75 @@ class Uploader:
                 self._progress.note(f"{name}: {err}; resuming")
                 self._sleep(RETRY_DELAYS_S[failures])
                 failures += 1
+        spared = format_size(sum(image.sizes[each] for each in fetched))
         self._progress.note(
             f"{name}: uploaded {len(image.layers & first.keys())} of {len(image.layers)} layers "
-            f"({format_size(_count_remaining(image, first))}), held by {', '.join(stored['Holders'])}"
+            f"({format_size(_count_remaining(image, first))}), "
+            + (f"fetched {len(fetched)} ({spared}), " if fetched else "")
+            + f"held by {', '.join(stored['Holders'])}"
         )
+
+    def _fetch_bases(
+        self, name: str, image: PreparedImage, bases: Iterable[BaseImage], offsets: dict[str, int]
+    ) -> dict[str, int]:
+        """Return the offsets of the blobs that are missing afterwards."""
+        if self._store.can_fetch and self._store.transport.is_remote and image.layers & offsets.keys():
+            for base in bases:
+                missing = {digest: image.sizes[digest] for digest in offsets if digest in image.layers}
+                if self._fetcher.fetch(name, base, missing):
+                    self._unverified.update(missing)
+                    offsets = self._store.find_missing(image.sizes)
+        return offsets
 
     def _send(self, name: str, image: PreparedImage, offsets: dict[str, int], total: int) -> None:
         """Upload the blobs from their offsets, and advance these."""
+        threads = ThreadPoolExecutor(PIECES_AHEAD)
+        try:
+            while any(offset != _DONE for offset in offsets.values()):
+                for piece in _read_ahead(self._list_pieces(name, image, offsets, threads)):
+                    if offsets[piece.digest] == piece.offset:
+                        offsets[piece.digest] = self._send_piece(piece, image.sizes[piece.digest])
+                        self._progress.advance(name, max(0, total - _count_remaining(image, offsets)), total)
+        finally:
+            threads.shutdown(wait=False, cancel_futures=True)
+
+    def _list_pieces(
+        self, name: str, image: PreparedImage, offsets: dict[str, int], threads: ThreadPoolExecutor
+    ) -> Iterator[_Piece]:
+        """Yield the missing pieces, and start to compress each."""
         step = self._store.transport.piece_bytes
-        for digest in list(offsets):
+        for digest, start in list(offsets.items()):
             size, source = image.sizes[digest], image.sources[digest]
-            while (offset := offsets[digest]) != _DONE:
+            for offset in range(start, max(size, start + 1), step):
+                if offsets[digest] == _DONE:
+                    break
                 if isinstance(source, bytes):
-                    piece = source[offset : offset + step]
+                    data = source[offset : offset + step]
                 else:
-                    piece = self._open_layer(name, digest, source).read(offset, step)
-                if len(piece) != min(step, size - offset):
+                    data = self._open_layer(name, digest, source).read(offset, step)
+                if len(data) != min(step, size - offset):
                     raise ImageError(f"the archive of {name} is damaged: layer {digest} has the wrong size")
-                is_complete = self._store.send(digest, size, offset, piece)
-                offsets[digest] = _DONE if is_complete or offset + len(piece) == size else offset + len(piece)
-                self._progress.advance(name, max(0, total - _count_remaining(image, offsets)), total)
+                yield _Piece(digest, offset, offset + len(data), threads.submit(self._store.encode, data))
+
+    def _send_piece(self, piece: _Piece, size: int) -> int:
+        """Return the offset at which the blob continues."""
+        try:
+            is_complete = self._store.send(piece.digest, size, piece.offset, piece.encoded.result())
+        except ImageRequestFailed as err:
+            if err.status != HTTPStatus.BAD_REQUEST or piece.digest not in self._unverified:
+                raise
+            self._unverified.remove(piece.digest)  # the manager has discarded the wrong bytes
+            return 0
+        return _DONE if is_complete or piece.end == size else piece.end
+
+
+def _read_ahead(pieces: Iterator[_Piece]) -> Iterator[_Piece]:
+    waiting: deque[_Piece] = deque()
+    for piece in pieces:
+        waiting.append(piece)
+        if len(waiting) > PIECES_AHEAD:
+            yield waiting.popleft()
+    yield from waiting
 
 
 def _count_remaining(image: PreparedImage, offsets: dict[str, int]) -> int:

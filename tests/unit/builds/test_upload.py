@@ -9,13 +9,14 @@ import random
 import shutil
 import subprocess
 import sys
+import threading
 import tracemalloc
 from pathlib import Path
 
 import pytest
 
 from swarm_agent.images.builds import blobs
-from swarm_agent.images.builds.archive import read_archive
+from swarm_agent.images.builds.archive import SavedImage, read_archive
 from swarm_agent.images.builds.blobs import Scratch
 from swarm_agent.images.builds.errors import ImageError
 from swarm_agent.images.builds.names import choose_name
@@ -263,3 +264,26 @@ def test_package_needs_only_the_standard_library():
     subprocess.run(
         [sys.executable, "-S", "-c", "import swarm_agent.images.builds.project"], cwd=root, check=True
     )
+
+
+def test_next_piece_is_compressed_while_one_is_sent():
+    store, encoded = MemoryStore(), threading.Semaphore(0)
+    client = ImageStoreClient(store)
+    encode = client.encode
+
+    def count(piece):
+        encoded.release()
+        return encode(piece)
+
+    def wait_for_two_pieces(method, when):
+        if (method, when) == ("PUT", "before") and not store.received:
+            assert all(encoded.acquire(timeout=30) for _ in range(2))
+
+    client.encode, store.fault = count, wait_for_two_pieces
+    layer = bytes(3 * store.piece_bytes)
+    with Scratch() as scratch:
+        layers = ((digest(layer), scratch.copy(io.BytesIO(layer), "layer")),)
+        uploader = Uploader(client, scratch, RecordedProgress())
+        saved = SavedImage(frozenset(), "linux/amd64", make_config([layer]), layers)
+        uploader.upload("web", uploader.prepare("web", [saved]))
+    assert store.blobs[digest(layer)] == layer

@@ -37,6 +37,11 @@ class Handler(BaseHTTPRequestHandler):
             self.send_header("Content-Length", str(1 << 40))
             self.end_headers()
             self.rfile.read(1)
+        elif name == "locked":
+            self.respond(401, b"", ("WWW-Authenticate", f'Bearer realm="http://{server.host}/collect"'))
+        elif self.path.startswith("/collect"):
+            server.collected.append(given)
+            self.respond(200, b'{"token": "t"}')
         elif self.path.startswith("/storage/"):
             self.respond(400 if given else 200, server.documents[name])
         elif server.challenge and given != ("Bearer t" if "Bearer" in server.challenge else BASIC):
@@ -67,7 +72,7 @@ class Handler(BaseHTTPRequestHandler):
 class Registry(ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
-        self.documents, self.challenge = {}, ""
+        self.documents, self.challenge, self.collected = {}, "", []
         self.host = f"127.0.0.1:{self.server_port}"
 
     def add(self, document, tag=""):
@@ -155,3 +160,15 @@ def test_invalid_challenge_is_rejected(registry):
     registry.challenge = "Bearer realm="
     with pytest.raises(Unavailable):
         read(f"{registry.host}/app:1")
+
+
+def test_target_of_a_redirect_cannot_ask_for_the_login(registry):
+    with Registry() as other:
+        threading.Thread(target=other.serve_forever, args=(0.01,), daemon=True).start()
+        registry.location = f"http://{other.host}/locked"
+        try:
+            with pytest.raises(Unavailable, match="401"):
+                read(f"{registry.host}/app:moved", LOGIN)
+        finally:
+            other.shutdown()
+    assert other.collected == []

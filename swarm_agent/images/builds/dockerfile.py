@@ -1,0 +1,97 @@
+"""Finds the image that a Dockerfile's result starts from. Pure.
+
+The result is only a hint, because every layer is verified by its digest. A Dockerfile that this module
+misreads costs an upload, and never changes an image.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+_ADD_A_LAYER = ("RUN", "COPY", "ADD", "WORKDIR")
+_ESCAPE = re.compile(r"(?:#.*=.*\n)*?#\s*escape\s*=\s*`", re.IGNORECASE)
+_HEREDOC = re.compile(r"(?<!\S)\d*<<-?([\"']?)([A-Za-z_][\w.-]*)\1")
+_VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?:(:?)([-+?])([^{}]*))?\})")
+_MAX_NESTING = 4
+
+
+class BuildOrigin(NamedTuple):
+    """``image``: as ``FROM`` names it. ``added``: at most how many layers the Dockerfile adds to it."""
+
+    image: str
+    added: int
+
+
+def find_origin(text: str, target: str, arguments: Mapping[str, str], platform: str) -> BuildOrigin | None:
+    """Return the origin of the stage ``target``, or else of the last one; None if there is no such stage."""
+    system, architecture, variant, *_ = (*platform.split("/"), "", "")
+    variables = {
+        "TARGETPLATFORM": platform,
+        "TARGETOS": system,
+        "TARGETARCH": architecture,
+        "TARGETVARIANT": variant,
+    }
+    stages: dict[str, BuildOrigin] = {}
+    current = None
+    for verb, rest in _list_instructions(text):
+        if verb == "ARG" and current is None:  # FROM sees only those before the first stage
+            _declare(rest, variables, arguments)
+        elif verb == "FROM" and (words := [one for one in _split(rest) if not one.startswith("--")]):
+            image = _expand(words[0], variables)
+            current = words[2].lower() if len(words) > 2 else f"#{len(stages)}"
+            stages[current] = stages.get(image.lower(), BuildOrigin(image, 0))
+        elif verb in _ADD_A_LAYER and current is not None:
+            stages[current] = stages[current]._replace(added=stages[current].added + 1)
+    return stages.get(target.lower() or current or "")
+
+
+def _list_instructions(text: str) -> Iterator[tuple[str, str]]:
+    """Yield each instruction's verb and the rest, without comments and the content of here-documents."""
+    escape = "`" if _ESCAPE.match(text) else "\\"
+    lines, joined = iter(text.splitlines()), ""
+    for line in lines:
+        if not line.strip() or line.lstrip().startswith("#"):
+            continue
+        joined += line.rstrip()
+        if joined.endswith(escape):
+            joined = joined[:-1]
+            continue
+        verb, rest, *_ = (*joined.split(None, 1), "", "")
+        joined = ""
+        for _quote, end in _HEREDOC.findall(rest) if verb.upper() in _ADD_A_LAYER else ():
+            while next(lines, end).lstrip("\t") != end:
+                pass
+        yield verb.upper(), rest
+
+
+def _declare(text: str, variables: dict[str, str], arguments: Mapping[str, str]) -> None:
+    for word in _split(text):
+        name, has_default, default = word.partition("=")
+        if name in arguments:
+            variables[name] = arguments[name]
+        elif has_default:
+            variables[name] = _expand(default, variables)
+
+
+def _split(text: str) -> list[str]:
+    try:
+        return shlex.split(text)
+    except ValueError:
+        return text.split()
+
+
+def _expand(text: str, variables: Mapping[str, str]) -> str:
+    def substitute(match: re.Match[str]) -> str:
+        bare, braced, colon, operator, word = match.groups()
+        value = variables.get(bare or braced)
+        is_set = bool(value) if colon else value is not None
+        if operator == "+":
+            return word if is_set else ""
+        return word if operator == "-" and not is_set else value or ""
+
+    for _ in range(_MAX_NESTING):  # from the innermost braces outwards
+        text = _VARIABLE.sub(substitute, text)
+    return text

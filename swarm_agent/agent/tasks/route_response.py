@@ -4,7 +4,7 @@
 2. Each request has had a response with a status below 500: ready. Redirects are not followed.
 3. It replaces a task that did not fail these requests, or a release that this check has stopped: it waits,
    and its update fails at the deadline.
-4. It waits for ``PATIENCE_S``, and is then ready. Its database may be late, or the path may always fail,
+4. It waits for ``GRACE_S``, and is then ready. Its database may be late, or the path may always fail,
    and keeping it from traffic would protect no working release.
 """
 
@@ -21,7 +21,7 @@ from swarm_agent.objects.labels.readiness import LABEL, ReadyCheck, ReadyRequest
 from swarm_agent.system import slowness
 
 RESPONSE_S = 10.0
-PATIENCE_S = 20.0
+GRACE_S = 20.0
 _MAX_HEADERS = 64 << 10  # as in the proxy
 
 
@@ -102,7 +102,7 @@ class ResponseGate:
         self.has_health_check = False
         self._passed: set[ReadyRequest] = set()
         self._excused: set[ReadyRequest] = set()  # the old task fails them too
-        self._patient_until: float | None = None
+        self._grace_until: float | None = None
 
     async def observe_old_task(self) -> None:
         """Call it while the task is prepared, because with stop-first the old one is gone afterwards."""
@@ -111,11 +111,11 @@ class ResponseGate:
     async def find_obstacle(self) -> tuple[int, str] | None:
         """Return a port and why the task is not ready there."""
         now = asyncio.get_running_loop().time
-        if self._patient_until is None:
-            self._patient_until = now() + PATIENCE_S
+        if self._grace_until is None:
+            self._grace_until = now() + GRACE_S
         for request in self._list_open():
             failure = (await self._send(self._address, request)).failure
-            if failure and (now() < self._patient_until or await self._is_required(request)):
+            if failure and (now() < self._grace_until or await self._is_required(request)):
                 path = request.path.partition("?")[0]  # the query may have a token
                 return request.port, f"GET {path} {failure} (the label {LABEL} sets another path, or none)"
             self._passed.add(request)

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping
+from functools import cached_property
 
 from msgspec.structs import replace
 
 from swarm_agent.control.autoscale.controller import ScalingController, ScalingObservation, ScalingVerdict
 from swarm_agent.control.autoscale.load import observe
 from swarm_agent.control.replica_count import with_count
+from swarm_agent.control.service_loop import ServiceLoop
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.autoscale_options import MAX_LABEL, Autoscaling
 from swarm_agent.objects.labels.options import options
@@ -19,7 +21,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.scaling_records import ScalingDecision, ScalingStatus
 from swarm_agent.policy.lookup import find_policy
-from swarm_agent.store import ApplyResult, Change, Group, Put, Store
+from swarm_agent.store import Group, Put
 from swarm_agent.system import supervision, ticks
 
 log = logging.getLogger(__name__)
@@ -28,39 +30,16 @@ INTERVAL_S = 5.0
 KEPT_DECISIONS = 20
 
 
-class Autoscaler:
-    """Of one term of leadership. It sleeps while no service has the labels."""
+class Autoscaler(ServiceLoop):
+    """Sleeps while no service has the labels."""
 
-    def __init__(
-        self,
-        store: Store,
-        propose: Callable[[tuple[Group, ...]], Awaitable[ApplyResult]],
-        get_samples: Callable[[], Mapping[str, NodeSample]],
-        now: Callable[[], int],
-    ) -> None:
-        self._store = store
-        self._propose = propose
-        self._get_samples = get_samples
-        self._now = now
-        self._controllers: dict[str, tuple[Autoscaling, ScalingController]] = {}  # by service id
-        self._needed = asyncio.Event()
+    @cached_property
+    def _controllers(self) -> dict[str, tuple[Autoscaling, ScalingController]]:
+        """By service id."""
+        return {}
 
-    async def run(self) -> None:
-        for service in self._store.services.all():
-            self._follow(service.id, service)
-        unwatch = self._store.watch(supervision.guard(self._on_commit), Service)
-        try:
-            while True:
-                await self._needed.wait()
-                await asyncio.sleep(ticks.compute_delay(INTERVAL_S))
-                await self._scale_all()
-        finally:
-            unwatch()
-
-    def _on_commit(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature
-        for change in changes:
-            if type(change.row) is Service:
-                self._follow(change.row.id, change.new)
+    def _compute_delay_s(self) -> float:
+        return ticks.compute_delay(INTERVAL_S)
 
     def _follow(self, service_id: str, service: Service | None) -> None:
         """A controller starts over when the labels change, and after a suspension."""
@@ -77,7 +56,7 @@ class Autoscaler:
         else:
             self._needed.clear()
 
-    async def _scale_all(self) -> None:
+    async def _run_round(self) -> None:
         samples = self._get_samples()
         for service_id in list(self._controllers):
             with supervision.contain():

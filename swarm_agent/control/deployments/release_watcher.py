@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import cached_property
 
 from msgspec.structs import replace
 
 from swarm_agent.control.deployments import release_traffic
 from swarm_agent.control.deployments.verdict import MIN_MONITOR
+from swarm_agent.control.service_loop import ServiceLoop
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.http_routes import HOSTS_LABEL, get_service_id
-from swarm_agent.objects.samples import NodeSample, RequestStreak
+from swarm_agent.objects.samples import RequestStreak
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Service
-from swarm_agent.store import ApplyResult, Change, Group, Put, Store
+from swarm_agent.store import Group, Put
 from swarm_agent.system import supervision
 
 log = logging.getLogger(__name__)
@@ -25,45 +25,20 @@ log = logging.getLogger(__name__)
 INTERVAL_S = 0.5
 
 
-class ReleaseWatcher:
-    """Of one term of leadership. It sleeps while no such service is being updated or has errors."""
+class ReleaseWatcher(ServiceLoop):
+    """Sleeps while no such service is being updated or has errors."""
 
-    def __init__(
-        self,
-        store: Store,
-        propose: Callable[[tuple[Group, ...]], Awaitable[ApplyResult]],
-        get_samples: Callable[[], Mapping[str, NodeSample]],
-        now: Callable[[], int],
-    ) -> None:
-        self._store = store
-        self._propose = propose
-        self._get_samples = get_samples
-        self._now = now
-        self._watched: dict[str, None] = {}  # ids of services
-        self._needed = asyncio.Event()
+    @cached_property
+    def _watched(self) -> dict[str, None]:
+        """The ids of services."""
+        return {}
 
-    async def run(self) -> None:
-        for service in self._store.services.all():
-            self._follow(service)
-        unwatch = self._store.watch(supervision.guard(self._on_commit), Service)
-        try:
-            while True:
-                if not self._watched:
-                    self._needed.clear()
-                await self._needed.wait()
-                await asyncio.sleep(INTERVAL_S)
-                await self._check_all()
-        finally:
-            unwatch()
+    def _compute_delay_s(self) -> float:
+        return INTERVAL_S
 
-    def _on_commit(self, _index: int, changes: Sequence[Change]) -> None:
-        for change in changes:
-            if type(change.new) is Service:
-                self._follow(change.new)
-
-    def _follow(self, service: Service) -> None:
-        if self._needs_watching(service):
-            self._watched[service.id] = None
+    def _follow(self, service_id: str, service: Service | None) -> None:
+        if service is not None and self._needs_watching(service):
+            self._watched[service_id] = None
             self._needed.set()
 
     def _needs_watching(self, service: Service) -> bool:
@@ -75,7 +50,7 @@ class ReleaseWatcher:
         is_recent = status.state == "updating" or self._now() - status.completed_at < MIN_MONITOR
         return is_recent and self._store.feature_level >= features.LEVEL_11
 
-    async def _check_all(self) -> None:
+    async def _run_round(self) -> None:
         streaks: defaultdict[str, list[RequestStreak]] = defaultdict(list)
         for sample in self._get_samples().values():
             for streak in sample.streaks:
@@ -87,6 +62,8 @@ class ReleaseWatcher:
                 continue
             with supervision.contain():
                 await self._check(service, streaks)
+        if not self._watched:
+            self._needed.clear()
 
     async def _check(self, service: Service, streaks: release_traffic.Streaks) -> None:
         errors = release_traffic.decide(self._store, service, streaks, self._now())

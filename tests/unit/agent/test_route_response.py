@@ -92,7 +92,7 @@ def test_only_the_old_tasks_failure_excuses_the_new_one(monkeypatch, old, waits)
         await gate.observe_old_task()
         return await gate.find_obstacle()
 
-    monkeypatch.setattr(route_response, "PATIENCE_S", 0)
+    monkeypatch.setattr(route_response, "GRACE_S", 0)
     gate = ResponseGate(respond, "new")
     gate.check = ReadyCheck(
         (ReadyRequest(80, "http", "a", "/?token=secret"),), replaces=True, old_address="old"

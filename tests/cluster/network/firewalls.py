@@ -70,7 +70,7 @@ class Firewalld(Firewall):
         )
         until(lambda: host.space.run("ls", "/run/dbus/system_bus_socket", check=False), "the message bus")
         host.helpers.append(host.spawn("/usr/sbin/firewalld", "--nofork", log="firewalld.log"))
-        until(lambda: "running" in host.space.run("firewall-cmd", "--state", check=False), "firewalld")
+        until(lambda: "running" in host.space.run("firewall-cmd", "--state", check=False), "firewalld", 90)
 
     def open_ports(self, host: Host) -> None:
         ports = ("2377/tcp", "2378/tcp", "7946/tcp", "4789/udp")

@@ -120,7 +120,7 @@ BREAKS: dict[str, tuple[tuple[str, ...], ...]] = {
 TOLD: dict[str, tuple[str, ...]] = {
     "table deleted": ("RULES_CHANGED table ip swarm",),
     "guards deleted": ("RULES_CHANGED table inet swarm_guard",),
-    "one chain emptied": ('RULES_CHANGED "fib daddr type local meta l4proto . th dport vmap @ports" in chain prerouting of table ip swarm',),
+    "one chain emptied": ('RULES_CHANGED "fib daddr type local meta l4proto . th dport vmap @ports" in chain prerouting of table ip swarm', 'RULES_CHANGED "ip daddr 127.0.0.0/8 accept comment "from a neighbour; untranslated, the kernel drops it"" in chain prerouting of table ip swarm',),
     "an overlay's ruleset flushed": ("RULES_CHANGED table ip swarm in ov-app",),
     "an element deleted": ('RULES_CHANGED "10.0.9.200 : goto vip_10_0_9_200" in map vips of table ip swarm in ov-app',),
     "the node network's ruleset flushed": ("RULES_CHANGED table ip swarm in ov-node", "RULES_CHANGED table ip6 swarm in ov-node",),

@@ -106,6 +106,12 @@ _CI = (
 )
 _WITHOUT_HOSTS = (
     Part(
+        "unit-long",
+        "long",
+        5,
+        covers=_PACKAGING + _ROLES + _collection("plugins/") + _CONTROL + _daemon("api/ rpc/ network/"),
+    ),
+    Part(
         "sim-long",
         "long",
         20,

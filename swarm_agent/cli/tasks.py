@@ -7,7 +7,6 @@ import contextlib
 import datetime
 import http.client
 import json
-import math
 import os
 import queue
 import re
@@ -37,7 +36,7 @@ from swarm_agent.cli.client import (
 )
 from swarm_agent.cli.links.link import LinkError, LinkLost
 from swarm_agent.cli.links.log_cursor import LogCursor, parse_stamp
-from swarm_agent.cli.watching import poll, report_loss
+from swarm_agent.cli.watching import report_loss, wait_for_agent
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.json_types import Json
 
@@ -355,7 +354,7 @@ def read_log(
             else:
                 return
             cursor.resume()
-            response = poll(request, math.inf, lambda _: None)
+            response = wait_for_agent(request)
 
 
 def build_stack_filter(stack: str) -> str:

@@ -91,6 +91,19 @@ def reconnect(read: Callable[[], _T]) -> _T:
         time.sleep(EVERY_S)
 
 
+def wait_for_agent(read: Callable[[], _T]) -> _T:
+    """Repeat ``read`` after a reported loss until the agent serves it. Each other cause is reported once."""
+    reported: set[str] = set()
+    while True:
+        try:
+            return read()
+        except AgentUnavailable as err:
+            if not isinstance(err, ConnectionLost) and str(err) not in reported:
+                reported.add(str(err))
+                report_loss(err)
+        time.sleep(EVERY_S)
+
+
 def poll(read: Callable[[], _T], timeout: float, on_loss: Callable[[Failed], None] = report_loss) -> _T:
     """Repeat ``read`` while the agent is unavailable, because the work that it reads goes on.
 

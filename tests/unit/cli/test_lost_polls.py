@@ -6,8 +6,9 @@ from unittest import mock
 
 import pytest
 
-from swarm_agent.cli import client, progress, watching
+from swarm_agent.cli import client, progress, tasks, watching
 from swarm_agent.cli.client import Failed
+from swarm_agent.cli.links.link import LinkLost
 from tests.unit.cli.test_progress import service
 
 TASK = {"TaskID": "t1", "Service": "web", "Slot": 1, "Says": "runs"}
@@ -112,3 +113,22 @@ def test_lost_connection_is_retried_until_the_timeout(monkeypatch, clock, capsys
     with pytest.raises(Failed) as failed:
         progress.wait_until_empty("", "n1", 600)
     assert (failed.value.code, clock.now) == (client.EXIT_TIMED_OUT, 600)
+
+
+def test_followed_log_waits_for_an_agent_that_returns_late(monkeypatch, capsys):
+    def read(response, _cursor):
+        yield response.line
+        if response.line == "first":
+            raise LinkLost("no response")
+
+    first, second = (mock.MagicMock(**{"__enter__.return_value.line": one}) for one in ("first", "second"))
+    lost = client.ConnectionLost("the host is still unreachable")
+    monkeypatch.setattr(tasks, "open_response", replay(first, lost, *[LOST] * 200, second))
+    assert list(tasks.read_log("host", "/logs", {"follow": 1, "tail": "all"}, read)) == ["first", "second"]
+    assert capsys.readouterr().err.splitlines() == [
+        "the connection to host was lost: no response; reconnecting",
+        "cannot reach swarm-agent; reconnecting",
+    ]
+    monkeypatch.setattr(tasks, "open_response", replay(first, LOST, Failed("service web not found")))
+    with pytest.raises(Failed, match="not found"):
+        list(tasks.read_log("host", "/logs", {"follow": 1, "tail": "all"}, read))

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 _ADD_A_LAYER = ("RUN", "COPY", "ADD", "WORKDIR")
-_ESCAPE = re.compile(r"(?:#.*=.*\n)*?#\s*escape\s*=\s*`", re.IGNORECASE)
+_ESCAPE = re.compile(r"(?:#[^=\n]*=.*\n)*?#\s*escape\s*=\s*`", re.IGNORECASE)
 _HEREDOC = re.compile(r"(?<!\S)\d*<<-?([\"']?)([A-Za-z_][\w.-]*)\1")
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?:(:?)([-+?])([^{}]*))?\})")
 _MAX_NESTING = 4

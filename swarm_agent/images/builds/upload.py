@@ -127,10 +127,11 @@ class Uploader:
         ``bases`` is read only if the manager can fetch their layers, and that spares a network.
         """
         lacked = self._store.find_missing(image.sizes)
-        offsets = self._fetch_bases(name, image, bases, lacked)  # of each blob that needs or needed an upload
+        # The offsets are of each blob that needs or needed an upload.
+        offsets, is_offset_known = self._fetch_bases(name, image, bases, lacked)
         fetched = lacked.keys() - offsets.keys()
         first = dict(offsets)
-        least, failures, is_offset_known = _count_remaining(image, offsets), 0, True
+        least, failures = _count_remaining(image, offsets), 0
         while True:
             try:
                 if not is_offset_known:
@@ -164,15 +165,18 @@ class Uploader:
 
     def _fetch_bases(
         self, name: str, image: PreparedImage, bases: Iterable[BaseImage], offsets: dict[str, int]
-    ) -> dict[str, int]:
-        """Return the offsets of the blobs that are missing afterwards."""
+    ) -> tuple[dict[str, int], bool]:
+        """Return the offsets of the blobs that are missing afterwards, and whether they are up to date."""
         if self._store.can_fetch and self._store.transport.is_remote and image.layers & offsets.keys():
             for base in bases:
                 missing = {digest: image.sizes[digest] for digest in offsets if digest in image.layers}
                 if self._fetcher.fetch(name, base, missing):
                     self._unverified.update(missing)
-                    offsets = self._store.find_missing(image.sizes)
-        return offsets
+                    try:
+                        offsets = self._store.find_missing(image.sizes)
+                    except ImageRequestFailed:  # as during the agent's restart; the upload asks again
+                        return offsets, False
+        return offsets, True
 
     def _send(self, name: str, image: PreparedImage, offsets: dict[str, int], total: int) -> None:
         """Upload the blobs from their offsets, and advance these."""

@@ -17,6 +17,7 @@ PINNED = "python@sha256:" + "a" * 64
         (STAGES, "build", ("go", 1)),
         (STAGES, "absent", None),
         ("", "", None),
+        pytest.param(f"# {'=' * 78}\n" * 8 + "FROM a", "", ("a", 0), id="banner"),
         ("from --platform=$BUILDPLATFORM \\\n# comment\n\n  a:1 as b\r\nrun x \\\n  copy y", "", ("a:1", 1)),
         ("# escape=`\nFROM `\n a\nWORKDIR c:\\\nRUN x", "", ("a", 2)),
         ("FROM a\nRUN <<-'END' cat\n\tfrom os import path\n\tEND\nCOPY a b", "", ("a", 2)),

@@ -13,6 +13,7 @@ from swarm_agent.images.builds import bases
 from swarm_agent.images.builds.archive import SavedImage
 from swarm_agent.images.builds.bases import BaseImage
 from swarm_agent.images.builds.blobs import Scratch
+from swarm_agent.images.builds.errors import ImageRequestFailed
 from swarm_agent.images.builds.store_client import IMAGES, ImageStoreClient
 from swarm_agent.images.builds.upload import Uploader
 from swarm_agent.images.disk import BlobDisk
@@ -237,3 +238,20 @@ def test_older_manager_gets_the_plain_upload(registry):
     store.is_remote, store.piece_bytes = True, 1 << 20
     assert "fetch" not in upload(store, [f"{registry.name}:1"])
     assert store.blobs[digest(UPPER)] == UPPER
+
+
+def test_upload_resumes_if_the_agent_restarts_during_a_fetch(run, registry, monkeypatch):
+    def story(laptop):
+        request, failing = laptop.request, [f"{IMAGES}/missing", f"{IMAGES}/fetch"]
+
+        def restart(method, target, *rest):
+            if failing and target == failing[-1]:
+                raise ImageRequestFailed(f"no response to {failing.pop()}")
+            return request(method, target, *rest)
+
+        monkeypatch.setattr(laptop, "request", restart)
+        laptop.deploy(f"{registry.name}:1")
+        assert not failing
+        assert "uploaded 3 of 3 layers" in laptop.notes
+
+    run(story)

@@ -390,6 +390,22 @@ def test_damaged_and_lost_copies_never_reach_an_engine_and_are_restored():
     play(story)
 
 
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_returning_image_ends_the_restart_delay(is_committed):
+    async def story(cluster):
+        reference = await push(cluster["m1"], NAME, FIRST)
+        locate(cluster["m1"], BASE).unlink()
+        await cluster.create("web", image=reference)
+        while not any(task.start_after > cluster.store.now + 120 * SECOND for task in cluster.tasks("web")):
+            await asyncio.sleep(5)
+        await upload(cluster["m1"], FIRST)
+        if is_committed:
+            await commit(cluster["m1"], NAME, FIRST)
+        await cluster.until_running("web", 1, 20)
+
+    play(story, managers=1, workers=0)
+
+
 @pytest.mark.slow
 def test_daily_verification_repairs_a_copy_that_nobody_reads(monkeypatch):
     monkeypatch.setattr("swarm_agent.images.keeper.FIRST_SCRUB_S", 30.0)

@@ -13,29 +13,34 @@ from swarm_agent.control.orchestrator.slot import decisive, given_up, reconcile_
 from swarm_agent.control.tasks import live, make
 from swarm_agent.control.transaction import SETTLING, Key, KeyKind, Transaction
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.images import parse_image
 from swarm_agent.objects.labels.options import RESTART_MAX_DELAY
-from swarm_agent.objects.registries import scopes
+from swarm_agent.objects.registries import repository, scopes
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.records import Login, Node, Service, Task
 from swarm_agent.store import Change, View, slot_index_key
 
 
 class RetryController(Controller):
-    """Retries the tasks that new credentials or a recovered node may help."""
+    """Retries the tasks that new credentials, a returned image or a recovered node may help."""
 
     kind = KeyKind.RETRY
-    watches = (Login, Service, Node)
+    watches = (Login, Service, Node, StoredImage)
 
     def everything(self) -> Iterator[Wanted]:
-        for login in self.store.logins.all():  # the previous leader may not have got to a recent one
-            if login.updated_at > self.store.now - RESTART_MAX_DELAY:
-                tasks = self._list_users(login)
-                yield from self._queue(task for task in tasks if task.created_at < login.updated_at)
+        rows: list[Login | StoredImage] = [*self.store.logins.all(), *self.store.images.all()]
+        for row in rows:  # the previous leader may not have got to a recent one
+            if row.updated_at > self.store.now - RESTART_MAX_DELAY:
+                tasks = self._list_users(row)
+                yield from self._queue(task for task in tasks if task.created_at < row.updated_at)
 
     def interests(self, change: Change) -> Iterable[Wanted]:
         old, new = change.old, change.new
         if isinstance(change.row, Login):  # also a removed one, which may have hidden a valid one
             return self._queue(self._list_users(change.row))
+        if isinstance(new, StoredImage):
+            return self._queue(self._list_users(new)) if _has_arrived(old, new) else ()
         if old is None or new is None:
             return ()
         if isinstance(new, Service):
@@ -60,14 +65,14 @@ class RetryController(Controller):
             ):
                 yield task
 
-    def _list_users(self, login: Login) -> Iterator[Task]:
+    def _list_users(self, row: Login | StoredImage) -> Iterator[Task]:
         for service in self.store.services.all():
             for task in self._list_unstarted(service.id):
                 revision = self.store.revisions.get(task.revision_id)
                 if revision is not None:
                     init_image = revision.pre_start.image if revision.pre_start is not None else ""
                     images = (defaults.container(revision.template).image or "", init_image)
-                    if any(login.id in scopes(image) for image in images):
+                    if any(_is_needed(row, image) for image in images):
                         yield task
 
     def _queue(self, tasks: Iterable[Task]) -> list[Key]:
@@ -82,6 +87,20 @@ class RetryController(Controller):
         if service is not None and task is not None and is_backing_off(task, p.now):
             retry_slot(p, service, task.slot_key)
             p.more(key)  # the write may lose against a status report
+
+
+def _has_arrived(old: StoredImage | None, new: StoredImage) -> bool:
+    """Return whether the image was uploaded, or has become complete on another manager."""
+    return old is None or old.pushed_at != new.pushed_at or not set(new.holders) <= set(old.holders)
+
+
+def _is_needed(row: Login | StoredImage, image: str) -> bool:
+    """Return whether a pull of the image may use this login or stored image."""
+    if isinstance(row, Login):
+        return row.id in scopes(image)
+    if (parsed := parse_image(image)) is None or repository(image) != row.repository:
+        return False
+    return parsed.digest == row.digest if parsed.digest else (parsed.tag or "latest") in row.tags
 
 
 def is_backing_off(task: Task, now: int) -> bool:

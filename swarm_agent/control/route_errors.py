@@ -46,11 +46,16 @@ def list_warnings(service: Service) -> list[str]:
     return [f"service {service.spec.name}: {text}"] if text else []
 
 
+def format_subject(url: str) -> str:
+    """Return the words by which a stored failure names its route."""
+    return f"requests to {url} failed"
+
+
 def _describe(service: Service) -> str:
     errors = get_errors(service)
     if errors is None or not errors.is_confirmed:
         return ""
-    figures = f"{errors.errors} of {errors.requests} requests to {errors.url} failed"
+    figures = f"{errors.errors} of {errors.requests} {format_subject(errors.url)}"
     if errors.broken_by == OUTAGE:  # without the label, by which ``failed_releases`` knows a bad release
         return f"{figures}, as they did before this release"
     owner = f" of {errors.routed_service}" if errors.routed_service else ""

@@ -421,6 +421,44 @@ def test_backend_that_fails_like_the_one_before_fails_without_a_rollback(guarded
     play_with_backend("web:1", FAIL, story)
 
 
+@pytest.mark.parametrize("guarded", [False, True])
+def test_route_that_failed_before_a_failed_release_does_not_fail_its_fix(guarded):
+    async def story(c):
+        c["m1"].engine.registry["crash:1"] = Program(runs_s=1, exit_code=1)
+        api = build_backend("errors:1")
+        for image, state in (("web:1", "succeeded"), ("crash:1", "failed"), ("web:2", "succeeded")):
+            peers = [api, build_backend(image, "shop_worker")]
+            assert (await deploy(c, "web:1", FAIL, guarded=guarded and image == "web:2", peers=peers))[
+                0
+            ] == state
+
+    play_with_backend("errors:1", FAIL, story)
+
+
+def test_backend_that_fails_the_route_after_a_crashing_release_has_failed():
+    async def story(c):
+        c["m1"].engine.registry["crash:1"] = Program(runs_s=1, exit_code=1)
+        for image in ("crash:1", "errors:1"):
+            assert (await deploy(c, "web:1", FAIL, peers=[build_backend(image)]))[0] == "failed"
+
+    play_with_backend("web:1", FAIL, story)
+
+
+@pytest.mark.parametrize("labels", [FAIL, FAIL | CHECKED])
+def test_release_is_rolled_back_to_a_failed_one_that_has_recovered(labels):
+    async def story(c):
+        assert (await deploy(c, "errors:1", FAIL))[0] == "failed"
+        assert (await deploy(c, "errors:2", FAIL, guarded=True))[0] == "failed"
+        c["m1"].engine.registry["errors:2"] = Program()
+        for container in c["m1"].engine.running():
+            container.responds_at = 0
+        await asyncio.sleep(30)
+        state, _ = await deploy(c, "errors:3", labels, guarded=True, order="stop-first")
+        assert (state, list_ready(c)) == ("rolled back", ["errors:2"])
+
+    play_with_traffic("web:1", story)
+
+
 def test_backend_that_fails_the_route_gets_a_warning_until_it_recovers():
     async def story(c):
         state, stack = await deploy(c, "web:1", {}, peers=[build_backend("errors:1")])

@@ -79,7 +79,8 @@ async def _try_finish(backend: Leader, name: str) -> bool:
     verdict = judge(backend.store, stack, backend.now())
     if verdict.pending:
         return True
-    if useless := failed_releases.explain_useless_rollback(stack, verdict.service, verdict.failure):
+    useless = failed_releases.explain_useless_rollback(backend.store, stack, verdict.service, verdict.failure)
+    if useless:
         return await _end(backend, stack, f"{verdict.failure}; {useless}")
     return await (_undo(backend, stack, verdict.failure) if verdict.failure else _end(backend, stack, ""))
 

@@ -15,8 +15,9 @@ all its tasks, all routes of the stack are therefore compared with the time befo
 record belongs to the updates that were still open then. Nothing shows when a backend without a health check
 has started, so it gets ``MAX_EXCUSE``.
 
-After a failed release, a route need not have been served. If the old tasks failed it for another reason, the
-same rules record an *outage*, which only warns and gives way to any other record.
+After a failed release, a route need not have been served, unless it had failed before that release too. If
+the old tasks failed it for another reason, the same rules record an *outage*, which only warns and gives way
+to any other record.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
-from swarm_agent.control.deployments.failed_releases import follows_failure
+from swarm_agent.control.deployments.failed_releases import find_previous_failure, has_broken
 from swarm_agent.control.deployments.verdict import MIN_MONITOR
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.tasks import at_work
@@ -120,7 +121,7 @@ def _judge_route(
         return None
     if old and min(old, key=lambda streak: streak.idle_s).serves:
         broken_by = ""
-    elif follows_failure(view, service):
+    elif _is_left_broken(view, service, route, old, now, if_unknown=True):
         broken_by = route_errors.RELEASE
     elif old:
         broken_by = route_errors.OUTAGE
@@ -165,7 +166,7 @@ def _decide_as_backend(
     since = stored.deployed_at if stored is not None else deployment.at
     if stored is None and not _was_updated_by(deployment, service):
         return None
-    broken = _list_broken(view, service, streaks, (now - since) / SECOND)
+    broken = _list_broken(view, service, streaks, since, now)
     if not broken:
         return None
     updated = [one for one in history.list_services(view, name) if _was_updated_by(deployment, one)]
@@ -197,9 +198,9 @@ def _decide_as_backend(
 
 
 def _list_broken(
-    view: View, service: Service, streaks: Streaks, age_s: float
+    view: View, service: Service, streaks: Streaks, since: int, now: int
 ) -> list[tuple[Service, HttpRoute, list[RequestStreak], str]]:
-    """Return the stack's failing routes that were served ``age_s`` ago, or that a release had broken."""
+    """Return the stack's failing routes that were served at ``since``, or that a release had broken."""
     found = []
     for routed in filter(None, map(view.services.get, sorted(streaks))):
         if routed.spec.labels.get(STACK_LABEL) != service.spec.labels[STACK_LABEL]:
@@ -212,14 +213,34 @@ def _list_broken(
             reported = _select_route(route, streaks[routed.id])
             ready = _select_ready(view, reported)
             is_failing = _is_failing(ready) and min(streak.idle_s for streak in ready) <= IDLE_S
-            if is_failing and _was_served(reported, age_s):
+            if is_failing and _was_served(reported, (now - since) / SECOND):
                 found.append((routed, route, ready, ""))
-            elif is_failing and follows_failure(view, service):
+            elif is_failing and _is_left_broken(view, service, route, reported, now, if_unknown=False):
                 found.append((routed, route, ready, route_errors.RELEASE))
     return found
 
 
-def _was_served(streaks: Sequence[RequestStreak], age_s: float) -> bool:
+def _is_left_broken(
+    view: View,
+    service: Service,
+    route: HttpRoute,
+    streaks: Sequence[RequestStreak],
+    now: int,
+    *,
+    if_unknown: bool,
+) -> bool:
+    """Whether the route's errors may stem from the service's previous release, which had failed.
+
+    ``if_unknown``: the result if no requests are known from before that release.
+    """
+    failed = find_previous_failure(view, service)
+    if failed is None:
+        return False
+    age_s = (now - failed.at) / SECOND
+    return has_broken(failed, route.url) or _was_served(streaks, age_s, if_unknown=if_unknown)
+
+
+def _was_served(streaks: Sequence[RequestStreak], age_s: float, *, if_unknown: bool = False) -> bool:
     """Whether the last requests before that time succeeded. Of simultaneous ones, a failure decides."""
     known = []
     for streak in streaks:
@@ -227,7 +248,7 @@ def _was_served(streaks: Sequence[RequestStreak], age_s: float) -> bool:
             known.append((max(streak.idle_s, age_s), streak.serves))
         elif streak.follows_success or streak.serves:
             known.append((age_s, True))
-    return bool(known) and min(known)[1]
+    return min(known)[1] if known else if_unknown
 
 
 def _was_updated_by(deployment: Deployment, service: Service) -> bool:

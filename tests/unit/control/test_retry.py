@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import Empty, Placement, RestartPolicy, ServiceMode, UpdateConfig
+from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.records import Login
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
@@ -35,6 +36,18 @@ def test_login_ends_back_off_of_its_images(scope: str, running: int, new_leader:
     c = make_cluster()
     web = start_back_off(c)
     c.write(Login(id=scope, username="u", password="p"))
+    if new_leader:
+        c.new_leader()
+    c.settle()
+    assert len(c.running(web)) == running
+
+
+@pytest.mark.parametrize("new_leader", [False, True])
+@pytest.mark.parametrize(("name", "digit", "running"), [("web", "a", 1), ("web", "b", 0), ("api", "a", 0)])
+def test_stored_image_ends_back_off_of_its_tasks(name, digit, running, new_leader) -> None:
+    c = make_cluster()
+    web = start_back_off(c, f"swarm.internal/web:1@sha256:{'a' * 64}")
+    c.write(StoredImage(id=f"swarm.internal/{name}@sha256:{digit * 64}", media_type="", blobs={}))
     if new_leader:
         c.new_leader()
     c.settle()

@@ -97,6 +97,29 @@ def test_lists_create_objects_that_depend_on_each_other(lists):
     assert {task.status.state.name for task in lists.store.tasks.all()} == {"RUNNING"}
 
 
+def test_unchanged_service_costs_three_requests(lists, monkeypatch):
+    def count_requests(services):
+        lists.converge(services=services)
+        urls = []
+        with monkeypatch.context() as patch:
+            patch.setattr(
+                lists.swarm, "exchange", lambda *call: urls.append(call[1]) or lists.exchange(*call)
+            )
+            lists.run(services=services)
+        assert urls.count("/info") == 1
+        return len(urls)
+
+    one = count_requests([service()])
+    assert count_requests([service(), service("api")]) == one + 3
+
+
+def test_unchanged_service_is_awaited_until_it_has_converged(lists):
+    services = [service(placement={"constraints": ["node.labels.zone==none"]}, wait_timeout=1)]
+    assert "timed out" in lists.run(services=services)["msg"]
+    again = lists.run(services=services)
+    assert (again["changed"], "timed out" in again["msg"]) == (False, True)
+
+
 def test_services_start_before_any_is_awaited(lists):
     declared = [service("a", "large:1"), service("b", "large:1")]
     result = lists.run(services=declared, step=1)

@@ -101,6 +101,7 @@ class Client:
         self.check_mode = check_mode
         self._engine_api = None
         self.awaits_change = False  # a module has made its change, so a lost connection must not fail it at once
+        self.manager_info = None  # from swarm_workloads, which gets it once for all entries: /info is slow
 
     @classmethod
     def of(cls, module):
@@ -114,6 +115,7 @@ class Client:
             path = os.environ.get("SWARM_AGENT_SOCKET", default)
         client = cls(path, module.params["timeout"], check_mode=module.check_mode)
         client.awaits_change = bool(module.params.get("resume"))
+        client.manager_info = module.params.get("manager_info")
         return client
 
     def get(self, path, query=None, headers=None):
@@ -280,7 +282,7 @@ def is_manager(info):
 
 def require_manager(client):
     """The /info of a manager. Raises a helpful error on any other host."""
-    info = client.get("/info")
+    info = client.manager_info or client.get("/info")
     if is_manager(info):
         return info
     state = (info.get("Swarm") or {}).get("LocalNodeState")

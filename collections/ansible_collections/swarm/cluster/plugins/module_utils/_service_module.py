@@ -82,6 +82,7 @@ class ServiceModule:
         # What an earlier task may have created, had this not been check mode.
         self.missing: list[str] = []
         self.created: Json | None = None  # the specification of a new service, with its defaults
+        self.revision: int | None = None  # of an unchanged service
         self.level = 1  # the swarm's feature level
         self.recovery = _recovery.Recovery(self.client, self.params["resume"])
         # In check mode: the kind and name of each secret and config that would have a new version by now.
@@ -258,8 +259,11 @@ class ServiceModule:
         }
         if not changed and self.auth_header() and self.replace_credentials(service["ID"]):
             result.update(changed=True, changes=["RegistryAuth"])
-        if not changed and self.recovery.start([_change.find_progress(self.client, service["ID"])]):
-            result.update(changed=True, changes=[*result["changes"], "Retry"])
+        if not changed:
+            progress = _change.find_progress(self.client, service["ID"])
+            self.revision = progress.get("Revision")
+            if self.recovery.start([progress]):
+                result.update(changed=True, changes=[*result["changes"], "Retry"])
         return self.settle(service["ID"], result, stale)
 
     def replace_credentials(self, service_id: str) -> bool:

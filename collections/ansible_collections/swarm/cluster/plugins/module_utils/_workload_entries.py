@@ -236,6 +236,7 @@ class EntryRun:
         self.is_refused = False  # by the swarm, and so possibly because of another object
         self.project: Json | None = None
         self.created: Json | None = None  # a new service's specification, with its defaults
+        self.revision: int | None = None  # of an unchanged service
         self.missing: set[Key] = set()
         self.specs: list[Json] = []  # of the services that the entry declares, with names for ids
         params = {**copy.deepcopy(entry.params), **options}
@@ -267,6 +268,7 @@ class EntryRun:
             self.missing.add((kind, name.lower()))
         self.project = getattr(runner, "project", None)
         self.created = getattr(runner, "created", None)
+        self.revision = getattr(runner, "revision", None)
         if self.project:
             self.specs = self.project["Spec"].get("Services") or []
         elif (

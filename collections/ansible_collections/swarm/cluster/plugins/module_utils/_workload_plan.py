@@ -38,6 +38,7 @@ class Plan:
                 renewed |= {(entry.kind, entry.name)}
             self.runs.append(run)
             self.members[entry.key] = self._list_members(run)
+        self.is_unchanged = not any(run.error or run.result["changed"] for run in self.runs)
         self.declared = set().union(*self.members.values())
         self.removed = set().union(*(self.members[entry.key] for entry in entries if entry.is_absent))
 

@@ -6,6 +6,7 @@
    them, so the dry run is repeated.
 3. Services that are declared absent are removed, and undeclared ones that are in the way.
 4. All other entries are applied without waiting, and recorded as owned.
+   If no entry differs, services whose revision has succeeded skip this step and the next.
 5. The services and stacks are awaited. A long wait is divided between several runs of the module.
 6. If all have succeeded, the remaining objects that are absent or were undeclared at the start are removed.
 """
@@ -47,7 +48,7 @@ class Workloads:
         self._kinds = {kind for option, kind in LISTS.items() if module.params[option] is not None}
 
     def run(self) -> None:
-        _client.require_manager(self._client)
+        self._connection["manager_info"] = _client.require_manager(self._client)
         state = self._params["resume"] or self._start()
         if state is None:
             return
@@ -174,7 +175,8 @@ class Workloads:
     def _apply(self, planned: EntryRun, plan: Plan, state: Json) -> set[Key]:
         """Return the objects that the entry has made or adopted."""
         entry, run = planned.entry, planned
-        if entry.has_tasks or planned.result["changed"]:
+        is_settled = plan.is_unchanged and self._has_succeeded(planned)
+        if not is_settled and (entry.has_tasks or planned.result["changed"]):
             run = EntryRun(entry, self._connection, check_mode=False).run()
         if run.error:
             state["errors"].append(f"{entry.label}: {run.error}")
@@ -183,6 +185,19 @@ class Workloads:
         if "resume" in run.result:
             state["pending"][entry.label] = run.result["resume"]
         return plan.list_owned(planned)
+
+    def _has_succeeded(self, planned: EntryRun) -> bool:
+        """Whether waiting for an unchanged service would end at once, and without a warning."""
+        if not planned.revision:
+            return False
+        try:
+            progress = _change.fetch_progress(
+                self._client, planned.result["service"]["ID"], revision=planned.revision
+            )
+        except _client.ApiError:
+            return False  # the entry's own run reports it
+        has_warnings = progress.get("Warnings") or progress.get("MovedVolumes")
+        return not has_warnings and (progress.get("Outcome") or {}).get("State") == "succeeded"
 
     def _wait(self, state: Json) -> None:
         step = self._params["step"]

@@ -126,14 +126,15 @@
   roles:
     - role: swarm.cluster.swarm_worker
 
-# One at a time, so that the first failure ends the run and one subnet is enough.
+# Three at a time share a network, because even the smallest subnet has room for them. A failure ends the run.
 - name: Test new and changed hosts
   tags: [smoke_test]
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  any_errors_fatal: true
   # Each batch prints the play's name, so there is only one if all hosts have passed.
   serial: >-
-    {{ 1 if hostvars is defined
+    {{ 3 if hostvars is defined
             and q('swarm.cluster.swarm_hosts', 'managers', 'workers') | map('extract', hostvars)
             | swarm.cluster.swarm_inspected | map(attribute='ansible_facts.cluster_host.smoke_test.passed') | reject | list
        else 0 }}
@@ -145,7 +146,9 @@
   tasks:
     - name: Skip hosts that have passed
       ansible.builtin.meta: end_host
-      when: ansible_facts.cluster_host.smoke_test.passed or not cluster_has_joined
+      when: >-
+        ansible_facts.cluster_host.smoke_test.passed or not cluster_has_joined
+        or not swarm_agent_smoke_test | default(true) | bool
 
     - name: Find a manager if the tag membership is not selected
       ansible.builtin.include_role:

@@ -1,19 +1,21 @@
 ---
 # Fails unless a container on an overlay network starts on the host and resolves a name. It leaves nothing
-# behind but a record of the pass, so no task reports a change.
+# behind but a record of the pass, so no task reports a change. The hosts of a batch share the network, so
+# either all or none of them must need the test.
 - name: Test the host if it has changed since it last passed
   when:
     - swarm_agent_smoke_test | default(true) | bool
     - not ansible_check_mode
     - not ansible_facts.cluster_host.smoke_test.passed
   vars:
-    cluster_test_network: swarm-agent-smoke-test-{{ (inventory_hostname | hash('sha256'))[:12] }}
+    cluster_test_network: swarm-agent-smoke-test-{{ (ansible_play_batch | first | hash('sha256'))[:12] }}
   block:
     - name: Create a temporary overlay network
       swarm.cluster.swarm_network:
         name: "{{ cluster_test_network }}"
         attachable: true
       delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
+      run_once: true
       changed_when: false
 
     - name: Start a container on it and resolve a name
@@ -27,13 +29,16 @@
         name: "{{ cluster_test_network }}"
         state: absent
       delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
+      run_once: true
       register: cluster_removed
       until: "'in use by' not in cluster_removed.msg | default('')"
       retries: 15
       delay: 2
       changed_when: false
       # An error here must not hide why the test failed.
-      failed_when: cluster_removed.network is not defined and cluster_tested.address is defined
+      failed_when:
+        - cluster_removed.network is not defined
+        - ansible_play_batch | map('extract', hostvars) | map(attribute='cluster_tested.address', default='') is all
 
     - name: Fail if the host cannot run tasks
       ansible.builtin.fail:

@@ -1,6 +1,7 @@
 """swarm_program: collecting wheels on the controller, and repairing a host whose Python has changed."""
 
 import json
+import re
 import subprocess
 import sys
 import tarfile
@@ -19,7 +20,8 @@ from tests.lib.distribution import ROOT
 @pytest.fixture
 def install(tmp_path, capsys):
     with zipfile.ZipFile(tmp_path / "agent.whl", "w") as wheel:
-        wheel.writestr("swarm_agent/__init__.py", "")
+        for package in ("swarm_agent", "swarm_agent/apprise", "apprise", "yaml"):
+            wheel.writestr(f"{package}/__init__.py", "")
     with tarfile.open(tmp_path / "wheels.tar", "w") as archive:
         archive.add(tmp_path / "agent.whl", "agent.whl")
 
@@ -30,6 +32,23 @@ def install(tmp_path, capsys):
         return json.loads(capsys.readouterr().out)
 
     return run
+
+
+def test_rarely_used_packages_are_not_compiled(install, tmp_path, monkeypatch):
+    monkeypatch.delenv("PYTHONPYCACHEPREFIX", raising=False)
+    install("1")
+    (site,) = (tmp_path / "current").glob("lib/python3.*/site-packages")
+    compiled = {str(path.parents[1].relative_to(site)) for path in site.rglob("*.pyc")}
+    assert compiled == {"swarm_agent", "swarm_agent/apprise", "yaml"}
+
+
+def test_only_the_notification_process_imports_uncompiled_packages():
+    """Users other than root cannot cache bytecode, so swarmctl would compile them at each start."""
+    pattern = re.compile(
+        rf"^ *(?:import|from) (?:{'|'.join(swarm_program.UNCOMPILED_PACKAGES)})\b", re.MULTILINE
+    )
+    sources = (ROOT / "swarm_agent").rglob("*.py")
+    assert [path.name for path in sources if pattern.search(path.read_text())] == ["transmit.py"]
 
 
 def remove_interpreter(venv):

@@ -110,6 +110,7 @@ import configparser
 import contextlib
 import os
 import platform
+import re
 import shutil
 import subprocess
 import tarfile
@@ -121,6 +122,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _l
 from ansible_collections.swarm.cluster.plugins.module_utils._versions import find_current, is_installed, name_version
 
 INSTALL_TIMEOUT_S = 900  # for each step, on a slow host
+# Compiling these would take as long as all the rest. Only root loads them, and Python then caches their bytecode.
+UNCOMPILED_PACKAGES = (
+    *("apprise", "click", "markdown", "oauthlib", "requests_oauthlib"),  # for the process that sends a notification
+    *("cffi", "markdown_it", "mdurl", "pycparser", "pygments"),  # for unused features of other libraries
+)
 LAUNCHER = """#!{python}
 from {module} import {attribute}
 if __name__ == "__main__":
@@ -195,7 +201,8 @@ def install(archive, directory, wanted, chosen, python_archive):
         unpack(os.path.join(wheels, wheel), final, site)
     shutil.rmtree(wheels)
     python = os.path.join(final, "bin", "python3")
-    _commands.run([python, "-m", "compileall", "-q", "-j0", site], INSTALL_TIMEOUT_S, env=os.environ)
+    uncompiled = "^%s/(%s)/" % (re.escape(site), "|".join(UNCOMPILED_PACKAGES))
+    _commands.run([python, "-m", "compileall", "-q", "-j0", "-x", uncompiled, site], INSTALL_TIMEOUT_S, env=os.environ)
     tried = _commands.run([python, "-c", "import swarm_agent"], INSTALL_TIMEOUT_S, env=os.environ)
     if tried.returncode != 0:
         raise ValueError("the unpacked program does not load: %s" % tried.stderr.strip()[-500:])

@@ -8,8 +8,7 @@ import re
 import pytest
 import yaml
 from ansible.errors import AnsibleActionFail
-from ansible_collections.swarm.cluster.plugins.action.swarm_drift_info import compute_version
-from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
+from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, compute_version
 from ansible_collections.swarm.cluster.plugins.module_utils import _drift
 from ansible_collections.swarm.cluster.plugins.modules.swarm_engine_settings import SettingsModule
 

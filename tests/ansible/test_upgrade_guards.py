@@ -77,6 +77,12 @@ def unit(host, monkeypatch):
     return module
 
 
+def test_enabled_units_share_one_reload(unit):
+    plan = [(name, step) for name in (swarm_unit.NETWORK, swarm_unit.AGENT) for step in ("enable", "start")]
+    assert unit.take(plan) == ""
+    assert unit.commands == ["enable", "enable", "daemon-reload", *["reset-failed", "start"] * 2]
+
+
 def test_quorum_guard_needs_no_record(unit):
     unit.agent = Api(managers=["reachable", "reachable", "unreachable"])
     assert "lose its quorum: h2" in unit.take_with_a_way_back([swarm_unit.AGENT], RESTART)

@@ -3,27 +3,14 @@
 
 from __future__ import annotations
 
-import fcntl
-import hashlib
 from pathlib import Path
 from typing import Any
 
 from ansible import constants
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
+from ansible_collections.swarm.cluster.plugins.action.swarm_program import compute_version
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock
-
-
-def compute_version(source: str, cache: Path) -> str:
-    """Return the source's version. Hashing all its files is slow, so the forks of a run share the result."""
-    with (cache / f"swarm-version-{hashlib.sha256(source.encode()).hexdigest()}").open("a+") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        file.seek(0)
-        if not (version := file.read()):
-            version = Source(source).name
-            file.write(version)
-        return version
 
 
 class ActionModule(ActionBase):

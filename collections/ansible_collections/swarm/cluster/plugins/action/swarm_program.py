@@ -17,11 +17,13 @@ import tempfile
 import zipfile
 from pathlib import Path
 
+from ansible import constants
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources, read_sources, read_wheel
+from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import switch
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent" / "wheels"
 # How long a package index may be silent, and how long a pip command may take.
@@ -67,6 +69,17 @@ class Source:
             raise AnsibleActionFail("%s is not a wheel: %s" % (self.wheel, error)) from None
         # The agent's own version, then a digest that also covers its dependencies.
         self.name = "%s+%s.%s" % (self.version, build, digest.hexdigest()[:8])
+
+
+def compute_version(source: str, cache: Path) -> str:
+    """Return the source's version. Hashing all its files is slow, so the forks of a run share the result."""
+    with (cache / f"swarm-version-{hashlib.sha256(source.encode()).hexdigest()}").open("a+") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.seek(0)
+        if not (version := file.read()):
+            version = Source(source).name
+            file.write(version)
+        return version
 
 
 def platforms(machine, libc):
@@ -181,6 +194,9 @@ class ActionModule(ActionBase):
         arguments = dict(self._task.args)
         if not arguments.get("source"):
             raise AnsibleActionFail("missing required arguments: source")
+        if switch(arguments, "source_only", False):
+            compute_version(arguments["source"], Path(constants.DEFAULT_LOCAL_TMP))
+            return {**result, "changed": False}
         source = Source(arguments["source"])
         arguments["wanted"] = source.name
         arguments["python_digest"] = digest_lock()

@@ -66,6 +66,12 @@ options:
     elements: path
     default: []
     version_added: 0.2.0
+  source_only:
+    description:
+      - Whether to check only O(source), without contacting the host.
+    type: bool
+    default: false
+    version_added: 0.9.0
   archive:
     description:
       - Set by the action plugin.
@@ -255,6 +261,7 @@ def main():
             "keep": {"type": "int", "default": 2},
             "activate": {"type": "bool", "default": True},
             "files": {"type": "list", "elements": "path", "default": []},
+            "source_only": {"type": "bool", "default": False},
             "archive": {"type": "path"},
             "wanted": {"type": "str"},
             "python": {"type": "str", "default": "auto"},

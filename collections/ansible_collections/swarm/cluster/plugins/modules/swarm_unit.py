@@ -257,11 +257,16 @@ class UnitModule:
 
     def take(self, plan):
         """Take the steps in order. Returns what went wrong, or ""."""
+        # These come first and share the reload, which systemctl would repeat for each of them.
+        links = [(name, step) for name, step in plan if step in ("enable", "disable")]
+        for name, step in links:
+            if said := self.systemctl(step, "--no-reload", name):
+                return "%s did not %s: %s" % (name, step, said)
         if plan:
             said = self.systemctl("daemon-reload")
             if said:
                 return "systemd cannot reload its unit files: %s" % said
-        for name, step in plan:
+        for name, step in (one for one in plan if one not in links):
             if step in ("start", "restart"):
                 # systemd limits how often a unit may start within a short time. The earlier starts were intended, too.
                 self.systemctl("reset-failed", name, name.replace(".socket", ".service"))

@@ -12,9 +12,5 @@
 - name: Check the agent's source
   swarm.cluster.swarm_program:
     source: "{{ swarm_agent_found }}"
-    python: "{{ swarm_agent_python }}"
-    directory: "{{ swarm_agent_directory }}"
-  check_mode: true
-  diff: false
-  changed_when: false
+    source_only: true
   when: not ansible_facts.cluster_host.units['swarm-agent.service'].there

@@ -99,6 +99,9 @@
     enabled: true
   when:
     - not swarm_engine_guest | bool
+    - >-
+      ansible_facts.cluster_host.engine.unit.state != 'active' or not ansible_facts.cluster_host.engine.unit.enabled
+      or swarm_engine_installed is changed
     # In check mode, the unit does not exist yet.
     - not ansible_check_mode or 'dockerd' not in ansible_facts.cluster_host.missing
 

@@ -128,9 +128,9 @@ def fetch_rclone() -> Path:
     return root / "bin/rclone"
 
 
-def fetch_buildx() -> Path:
+def fetch_buildx(suite: str = "trixie") -> Path:
     """Return the CLI plugin, without which ``docker`` 23 and later have only the legacy builder."""
-    root = build_once("releases/buildx-trixie", lambda root: unpack_debian("trixie", ["docker-buildx"], root))
+    root = build_once(f"releases/buildx-{suite}", lambda root: unpack_debian(suite, ["docker-buildx"], root))
     return root / "usr/libexec/docker/cli-plugins/docker-buildx"
 
 

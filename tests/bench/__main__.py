@@ -10,6 +10,7 @@ services, beside Docker's (``api``), ``./run bench dashboard`` what open pages c
 ``./run bench images`` compares uploaded images with a registry (``images``).
 ``./run bench https`` compares the reverse proxy with Traefik (``https``).
 ``./run bench scale`` compares thirty hosts (``scale``).
+``./run bench distant`` measures the daily commands over a slow link, and ``site.yml`` (``distant``).
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from tests.bench import (
     capacity,
     dashboard,
     dispatcher,
+    distant,
     https,
     images,
     loop,
@@ -265,6 +267,7 @@ def main() -> None:
         "capacity": capacity.main,
         "dashboard": dashboard.main,
         "playbook": playbook.main,
+        "distant": distant.main,
         "scale": scale.main,
         "usage": usage.main,
         "volumes": volumes.main,

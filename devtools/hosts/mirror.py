@@ -1,4 +1,4 @@
-"""An apt repository in the lab's subnet, with the Debian packages that the roles install on bare hosts.
+"""An apt repository in the lab's subnet, with the Debian packages that roles and tests install on bare hosts.
 
 Run this module to download them.
 """
@@ -17,7 +17,7 @@ from devtools.hosts.packages import build_once, download_debian, list_sources
 from devtools.hosts.shell import run, wait_for
 
 _COMMON = ("apparmor", "btrfs-progs", "conntrack", "docker.io", "restic", "rsync", "wireguard-go")
-PACKAGES = {"bookworm": (*_COMMON, "haproxy"), "trixie": (*_COMMON, "docker-cli")}
+PACKAGES = {"bookworm": (*_COMMON, "haproxy", "ufw"), "trixie": (*_COMMON, "docker-cli")}
 
 
 def _describe_package(path: Path) -> str:

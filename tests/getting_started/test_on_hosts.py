@@ -13,6 +13,7 @@ from tests.getting_started.world import DOMAIN, SERVERS, create_world
 
 PAGE = ROOT / "docs/getting-started.md"
 SITE = "My notes\n- buy milk (2 words)\n"
+URL = f"notes_web: https://{DOMAIN}\nfinished in "
 
 
 def read_site(world):
@@ -39,7 +40,25 @@ def expect_no_failed_request(world):
 
 
 def count_web_servers(world, number):
-    return int(world.hosts.ssh(number, "pgrep -cf '^python3 notes.py serve'", check=False))
+    return int(world.inspect(number, ["pgrep", "-cf", "^python3 notes.py serve"]))
+
+
+def check_logins(world):
+    """No login was refused, and each swarmctl command made one."""
+    assert [link.refused for link in world.links.values()] == [0, 0, 0]
+    made = [(text, logins) for text, logins in world.logins if re.search(r"\bswarmctl (?!init)", text)]
+    assert len(made) >= 15
+    assert made == [(text, 3 if text.startswith("for name in") else 1) for text, _ in made]
+
+
+def check_limit(world, number):
+    """The firewall does refuse a sixth login, and swarmctl then waits instead of failing."""
+    server, link = f"root@server-{number}.example.com", world.links[number]
+    output = world.run(f"for n in 1 2 3 4 5 6; do ssh {server} echo accepted & sleep 0.2; done; wait")
+    assert (output.count("accepted"), link.refused) == (5, 1)
+    output = world.terminal.run(f"swarmctl -H {server} stack ps 2>&1")
+    assert ("ufw limit ssh" in output, "key" in output, link.refused) == (True, False, 2), output
+    assert "notes_web" in output
 
 
 def test_page_leads_from_one_bare_server_to_three(tmp_path):
@@ -47,10 +66,10 @@ def test_page_leads_from_one_bare_server_to_three(tmp_path):
 
     def follow(heading, failing=""):
         assert heading == headings.pop(0)
-        commands = "".join(extract_commands(PAGE, heading))
+        blocks = extract_commands(PAGE, heading)
         if failing:
-            commands = re.sub(f"(?m)^{failing}.*", r"if \g<0>; then exit 1; fi", commands)
-        return world.run(commands)
+            blocks = [re.sub(f"(?m)^{failing}.*", r"if \g<0>; then exit 1; fi", block) for block in blocks]
+        return "".join(map(world.run, blocks))
 
     with create_world(tmp_path) as world:
         follow("Install the tools")
@@ -59,13 +78,18 @@ def test_page_leads_from_one_bare_server_to_three(tmp_path):
         output = follow("Serve it over HTTPS")
         assert "Notes\n- buy milk" in output
         assert not re.findall(r"^(?:warning:|\[.*WARNING\]).*", output, re.MULTILINE)
-        wait_for("the report", lambda: "notes: 1" in world.run("swarmctl logs report"), timeout=60)
+        assert URL in output
+        if "notes: 1" not in output:  # the job had not finished
+            wait_for("the report", lambda: "notes: 1" in world.run("swarmctl logs report"), timeout=60)
 
         with expect_no_failed_request(world):
-            assert follow("Deploy a change").endswith(SITE)
+            output = follow("Deploy a change")
+            assert URL in output
+            assert output.endswith(SITE)
             output = follow("Roll back", failing="swarmctl stack deploy")
             assert "No such file or directory: 'title.txt'" in output
             assert "rolled back" in output
+            assert read_site(world) == SITE.replace("My notes", "Notes")
             follow("Back up")
         output = follow("Restore")
         assert "- a mistake" in output
@@ -81,10 +105,13 @@ def test_page_leads_from_one_bare_server_to_three(tmp_path):
         for repository in ("notes_data", "_swarm"):
             assert list((tmp_path / "s3/backups" / repository / "snapshots").iterdir())
         world.run("swarmctl doctor")
+        assert "notes_web" in world.run("DOCKER_HOST=ssh://root@server-1.example.com docker service ls")
         assert world.messages[1:] == []
 
         world.point_domain(3, 2, 1)
         assert follow("Switch one off").endswith(SITE)
+        check_logins(world)
+        check_limit(world, 2)
         wait_for("the notification", lambda: world.hosts.name(3) in "".join(world.messages), timeout=180)
         assert world.hosts.name(3) not in world.hosts.running()
         assert count_web_servers(world, 1) + count_web_servers(world, 2) == 3

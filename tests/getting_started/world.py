@@ -1,14 +1,17 @@
 """What docs/getting-started.md assumes: bare servers, a laptop, DNS, a CA, a bucket and an ntfy server.
 
+The servers have ufw with ``ufw limit ssh``, and the laptop reaches their sshd only through slow links.
 Run this module to download what that needs.
 """
 
 import contextlib
 import ipaddress
 import json
+import re
 import shutil
 import subprocess
-from dataclasses import dataclass
+import time
+from dataclasses import dataclass, field
 
 from devtools.hosts import engine, image, mirror, registry, releases
 from devtools.hosts.controller import Terminal, snapshot_repository
@@ -16,9 +19,19 @@ from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.images import notes
 from devtools.hosts.readme import REGISTRY
 from tests.lib.pebble import Pebble, QuietServer, find_free_port
+from tests.lib.slow_link import SlowLink
 
 SERVERS = (1, 2, 3)
 DOMAIN = "notes.example.com"
+READING_S = 10  # between two blocks of commands, each of which is pasted at once
+_STATEMENT = re.compile(r".*<<END\n(?:.*\n)*?END$|.+", re.MULTILINE)
+_ENABLE_UFW = """
+apt-get update
+DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends ufw
+rm -r /var/lib/apt/lists/*
+ufw limit ssh
+ufw --force enable
+"""
 
 
 @dataclass
@@ -28,14 +41,31 @@ class World:
     pebble: Pebble
     addresses: dict  # of the lab's servers, for the page's examples
     messages: list  # that the ntfy server has received
+    links: dict  # by the server's number
+    logins: list = field(default_factory=list)  # each statement so far, with its number of logins
 
     def run(self, commands):
-        """Return all that the page's commands print."""
+        """Return all that a block of the page's commands prints."""
+        if self._count_logins():
+            time.sleep(READING_S)
         for example, actual in self.addresses.items():
             commands = commands.replace(example, actual)
-        output = self.terminal.run(f"exec 2>&1\n{commands}")
-        print(commands, output, sep="\n", flush=True)
+        return "".join(map(self._run_statement, _STATEMENT.findall(commands)))
+
+    def _run_statement(self, statement):
+        before, start = self._count_logins(), time.monotonic()
+        output = self.terminal.run(f"exec 2>&1\n{statement}")
+        logins = self._count_logins() - before
+        self.logins.append((statement, logins))
+        print(f"$ {statement}\n{output}[logins: {logins}, {time.monotonic() - start:.1f} s]", flush=True)
         return output
+
+    def _count_logins(self):
+        return sum(link.logins for link in self.links.values())
+
+    def inspect(self, number, command):
+        """Run a command on a server without a login, which ufw would count against the reader."""
+        return self.hosts.engine.docker("exec", self.hosts.name(number), *command, check=False)
 
     def point_domain(self, *numbers):
         addresses = list(map(self.hosts.address, numbers))
@@ -49,10 +79,17 @@ def _set_up_servers(hosts, name_server):
     hosts.up(SERVERS, kinds=dict.fromkeys(SERVERS, image.Kind(bare=True)))
     mirror.serve(hosts, dict.fromkeys(SERVERS, "bookworm"))
     registry.fill(hosts.registry_address, hosts.ca, notes.build())
-    config = hosts.directory / "ssh/config"
     for number in SERVERS:
         hosts.ssh(number, f"echo nameserver {name_server} >/etc/resolv.conf")
-        alias = f"Host server-{number}.example.com\n  HostName {hosts.address(number)}\n"
+        hosts.engine.docker("exec", hosts.name(number), "sh", "-ec", _ENABLE_UFW)
+
+
+def _name_servers(hosts, links):
+    """Lead the page's names through the links."""
+    config = hosts.directory / "ssh/config"
+    for number, link in links.items():
+        alias = f"Host server-{number}.example.com\n  HostKeyAlias {hosts.address(number)}\n"
+        alias += f"  HostName 127.0.0.1\n  Port {link.port}\n"
         config.write_text(alias + config.read_text())
     config.write_text(config.read_text().replace(f"{hosts.prefix}-*", f"{hosts.prefix}-* *.example.com"))
 
@@ -115,13 +152,20 @@ def create_world(folder):
         stack.callback(hosts.down)
         stack.callback(shutil.rmtree, f"/run/{hosts.prefix}-ssh", ignore_errors=True)
         _set_up_servers(hosts, gateway)
+        links = {
+            n: stack.enter_context(contextlib.closing(SlowLink((hosts.address(n), 22)))) for n in SERVERS
+        }
+        for link in links.values():
+            link.up, link.down = links[1].up, links[1].down  # the laptop has one line
+        _name_servers(hosts, links)
         pebble = stack.enter_context(Pebble(folder, gateway, dns_port=53))
         ntfy = stack.enter_context(QuietServer((gateway, 0), receive))
         addresses = {
             "https://s3.example.com": stack.enter_context(serve_bucket(folder / "s3", gateway)),
             "ntfys://ntfy.example.com": f"ntfy://{gateway}:{ntfy.server_port}",
         }
-        world = World(hosts, _set_up_laptop(folder / "home", hosts, pebble), pebble, addresses, messages)
+        terminal = _set_up_laptop(folder / "home", hosts, pebble)
+        world = World(hosts, terminal, pebble, addresses, messages, links)
         world.point_domain(1)
         yield world
 

@@ -32,6 +32,7 @@ class SlowLink:
     ``logins``: the number of connections, with those that were refused.
     ``is_offline``: while set, new connections are closed at once.
     ``is_limited``: while set, the sixth connection within 30 s is refused, and counted in ``limited``.
+    ``refused``: the number of connections that the target has refused.
     """
 
     def __init__(
@@ -40,7 +41,7 @@ class SlowLink:
         self.rtt_s = rtt_s
         self.up, self.down = LinkDirection(up_mbit * 1e6), LinkDirection(down_mbit * 1e6)
         self.is_offline = self.is_limited = False
-        self.limited = 0
+        self.limited = self.refused = 0
         self._target = target
         self._lock = threading.Lock()
         self._arrivals: list[float] = []
@@ -89,7 +90,9 @@ class SlowLink:
         time.sleep(self.rtt_s)  # TCP's handshake
         try:
             server = socket.create_connection(self._target)
-        except OSError:
+        except OSError as err:
+            with self._lock:
+                self.refused += isinstance(err, ConnectionRefusedError)
             client.close()
             return
         self._sockets.append(server)

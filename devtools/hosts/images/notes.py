@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from devtools.hosts.hosts import ROOT
-from devtools.hosts.images import Image, projects
+from devtools.hosts.images import Image, postgres, projects
 from devtools.hosts.images.recipes import POSTGRES, Recipe, add_debian, build_images
 from devtools.hosts.shell import run
 
@@ -17,7 +17,11 @@ _PIP_CONF = "[install]\nno-index = true\nfind-links = /wheels\nbreak-system-pack
 _POSTGRES = projects.RECIPES["images.test/postgres"]
 _RECIPES = {
     "postgres:15": replace(
-        _POSTGRES, programs=(*_POSTGRES.programs, f"{POSTGRES}/bin/pg_basebackup", "/usr/bin/tar")
+        _POSTGRES,
+        # Backups recognize the server by the official image's command.
+        config={**_POSTGRES.config, "Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["postgres"]},
+        programs=(*_POSTGRES.programs, f"{POSTGRES}/bin/pg_basebackup", "/usr/bin/tar"),
+        files={"/usr/local/bin/docker-entrypoint.sh": f"#!/bin/sh -e\n{postgres.START}"},
     ),
     "python:3.11-slim": Recipe(
         {"Cmd": ["python3"]},

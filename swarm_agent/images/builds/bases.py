@@ -2,7 +2,8 @@
 
 1. The base is the image that the Dockerfile's target stage starts from.
 2. If the engine has that image and the build starts with its layers, its digests name it, because its tag
-   may have moved since. Without a digest, it exists only on this machine.
+   may have moved since. Without a digest, it was built or loaded here, and its tag is tried only if that
+   names a registry. The manager verifies each layer, so another image under the tag does no harm.
 3. Otherwise BuildKit has just resolved the tag in the registry, and the manager does the same.
 4. The manager is asked only if it lacks layers of the base, so a change of the code asks no registry.
 5. Whatever it does not fetch is uploaded. A registry that did not respond is not asked again.
@@ -29,15 +30,19 @@ _NO_RESPONSE = (0, HTTPStatus.SERVICE_UNAVAILABLE)
 
 
 class BaseImage(NamedTuple):
-    """``references``: to try in this order. ``layers``: diff IDs that are known to be the base's."""
+    """``references``: to try in this order. ``layers``: diff IDs that are known to be the base's.
+
+    ``local_name``: the base's name if it has no references.
+    """
 
     references: tuple[str, ...]
     platform: str
     layers: tuple[str, ...]
+    local_name: str = ""
 
 
 def find_base(engine: UserEngine, options: Json, inspected: Json) -> BaseImage | None:
-    """Return the base of a build with these ``options``; None if no registry is known to have it."""
+    """Return the base of a build with these ``options``; None if it has none, or if that is unknown."""
     platform = format_platform(inspected["Os"], inspected["Architecture"], inspected.get("Variant") or "")
     origin = _read_origin(options, platform)
     if origin is None:
@@ -65,9 +70,7 @@ def _read_origin(options: Json, platform: str) -> BuildOrigin | None:
     return origin._replace(image=image) if kind == "docker-image" and is_named else None
 
 
-def choose_base(
-    origin: BuildOrigin, platform: str, layers: Sequence[str], local: Json | None
-) -> BaseImage | None:
+def choose_base(origin: BuildOrigin, platform: str, layers: Sequence[str], local: Json | None) -> BaseImage:
     """``layers``: the build's. ``local``: the inspection of the engine's image with the origin's name."""
     pinned: list[str] = []
     if local is not None:
@@ -77,7 +80,9 @@ def choose_base(
         pinned = [one for one in pinned if not is_uploaded(one)]
         known = tuple((local.get("RootFS") or {}).get("Layers") or ())
         if known and known == tuple(layers[: len(known)]):
-            return BaseImage(tuple(pinned[:MAX_REFERENCES]), platform, known) if pinned else None
+            if pinned or split_registry(origin.image)[0]:
+                return BaseImage(tuple(pinned[:MAX_REFERENCES] or [origin.image]), platform, known)
+            return BaseImage((), platform, known, origin.image)
         # The digest of an index also covers the platforms that the inspection does not show.
         if is_compatible(format_platform(local.get("Os", ""), local.get("Architecture", "")), platform):
             pinned = []
@@ -87,6 +92,10 @@ def choose_base(
 
 def _strip_version(image: str) -> str:
     return complete_image(image).partition("@")[0].rpartition(":")[0]
+
+
+def _is_worth_fetching(base: BaseImage, missing: Mapping[str, int]) -> bool:
+    return sum(missing.get(one, 0) for one in base.layers) >= MIN_BYTES
 
 
 class BaseFetcher:
@@ -100,9 +109,12 @@ class BaseFetcher:
     def fetch(self, name: str, base: BaseImage, missing: Mapping[str, int]) -> bool:
         """Return whether the manager was asked. ``missing``: the sizes of the layers that it lacks."""
         left, is_asked = dict(missing), False
+        if base.local_name and _is_worth_fetching(base, left):
+            cause = "it was built or loaded here, and its name has no registry"
+            self._note(f"{name}: the base {base.local_name} is uploaded, because {cause}")
         for reference in base.references:
             registry = split_registry(reference)[0]
-            if sum(left.get(one, 0) for one in base.layers) < MIN_BYTES:
+            if not _is_worth_fetching(base, left):
                 break
             if {reference, registry} & self._failed:
                 continue

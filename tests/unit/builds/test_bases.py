@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarm_agent.images.builds.bases import find_base
+from swarm_agent.images.builds.bases import MIN_BYTES, BaseFetcher, find_base
 from swarm_agent.images.builds.dockerfile import find_origin
 from swarm_agent.images.builds.errors import ImageError
 
@@ -63,8 +63,22 @@ def test_other_platform_is_tried_by_digest_and_by_tag():
     assert find(describe(["arm"], PINNED, architecture="arm64"))[0] == (PINNED, "python:3")
 
 
-def test_local_base_is_not_looked_up():
-    assert find(describe(["1", "2"])) is None
+def find_loaded(image):
+    options = {"Context": "/absent", "DockerfileInline": f"FROM {image}\nCOPY a /"}
+    return find_base(Engine({image: describe(["1", "2"])}), options, describe(["1", "2", "own"]))
+
+
+@pytest.mark.parametrize(("missing", "count"), [("1", 1), ("own", 0)])
+def test_local_base_is_not_looked_up_and_its_upload_is_explained(missing, count):
+    notes = []
+    assert not BaseFetcher(None, notes.append).fetch("web", find_loaded("python:3"), {missing: MIN_BYTES})
+    assert len(notes) == count
+    assert all("the base python:3 is uploaded, because it was built or loaded" in one for one in notes)
+
+
+def test_loaded_base_with_a_registry_is_tried_by_its_tag():
+    base = find_loaded("registry.test:5000/python:3")
+    assert (base.references, base.layers) == (("registry.test:5000/python:3",), ("1", "2"))
 
 
 @pytest.mark.parametrize("image", ["scratch", "swarm.internal/shop/base", "sha256:" + "a" * 64, "a:$UNSET"])

@@ -108,7 +108,7 @@ def _advise(service: Json | None) -> str:
     if service is None:
         return ""
     again = f", and run it again with swarmctl run {service['Name']}" if service["Job"] else ""
-    return f"; see swarmctl why {service['Name']}{again}"
+    return f"{count_old(service)}; see swarmctl why {service['Name']}{again}"
 
 
 def format_log(service: str, log: Json) -> list[str]:
@@ -223,12 +223,12 @@ def summarize(service: Json) -> tuple[str, int, int]:
 def step_of(service: Json) -> str:
     state, done, total = summarize(service)
     message = service["Message"] or service.get("WaitsFor")
-    return f"{service['Name']}  {state}  {done}/{total}{_count_old(service)}" + (
+    return f"{service['Name']}  {state}  {done}/{total}{count_old(service)}" + (
         f": {message}" if message else ""
     )
 
 
-def _count_old(service: Json) -> str:
+def count_old(service: Json) -> str:
     count = service.get("Outdated", 0)
     return f" ({count} old task{' still runs' if count == 1 else 's still run'})" if count else ""
 
@@ -245,7 +245,7 @@ def rows_of(services: list[Json], elapsed: float) -> list[ProgressRow]:
     for service in shown:
         state = service["State"]
         word, done, total = summarize(service)
-        text, bar = f"{service['Name']:{width}}  {word} {done}/{total}{_count_old(service)}", (done, total)
+        text, bar = f"{service['Name']:{width}}  {word} {done}/{total}{count_old(service)}", (done, total)
         rows.append(ProgressRow(text, _COLOURS.get(state, ""), bar, _pace(service, elapsed)))
         if state != "converged":
             rows += list(_tasks(service))[:room]

@@ -53,6 +53,7 @@ MULTIPLEXED = "application/vnd.docker.multiplexed-stream"
 SYSTEM_ERROR = 3  # the stream of a frame that holds an error of the daemon
 HEAD = struct.Struct(">BxxxL")  # of a piece: its stream, and its length
 _GAP_WARNING = b"warning: incomplete log stream: "  # has the manager's time, and is no part of a log
+_ENDED = ("complete", "shutdown", "failed", "rejected", "orphaned", "remove")
 _T = TypeVar("_T")
 Output = Iterator[tuple[int, bytes]]
 
@@ -435,10 +436,20 @@ class _Origins:
                 ids.get(f"com.docker.swarm.{kind}.id", "") for kind in ("service", "task", "node")
             )
             service = self._read("services", service).get("Spec", {}).get("Name", service)
-            task = self._read("tasks", task).get("Slot") or task
+            found = self._read("tasks", task)
+            task = found.get("Slot") or task
             node = self._read("nodes", node).get("Description", {}).get("Hostname", node)
-            self._names[details] = f"{service}.{task}@{node}".encode()
+            self._names[details] = f"{service}.{task}@{node}{self._mark(found)}".encode()
         return self._names[details]
+
+    def _mark(self, task: Json) -> str:
+        """Return the state of an ended task if its lines could be taken for those of a running one."""
+        state = task.get("Status", {}).get("State")
+        if state not in _ENDED:
+            return ""
+        tasks = (one for (collection, _), one in self._objects.items() if collection == "tasks")
+        states = (one["Status"]["State"] for one in tasks if one["ServiceID"] == task["ServiceID"])
+        return f" ({state})" if "running" in states else ""
 
 
 # --- streams ---------------------------------------------------------------------------------------------------------------

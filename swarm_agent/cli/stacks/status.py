@@ -6,7 +6,7 @@ import argparse
 import json
 
 from swarm_agent.cli.client import call
-from swarm_agent.cli.progress import summarize
+from swarm_agent.cli.progress import count_old, summarize
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.tasks import build_stack_filter
 from swarm_agent.cli.terminal import plain, print_table
@@ -63,7 +63,8 @@ def _format_row(service: Json) -> tuple[str, ...]:
     state, done, total = summarize(service)
     nodes = service["Nodes"]
     where = ", ".join(nodes) if len(nodes) <= _MAX_NODES else f"{len(nodes)} nodes"
-    return service["Name"], state, f"{done}/{total}", where or "-", " ".join(service["URLs"])
+    tasks = f"{done}/{total}{count_old(service)}"
+    return service["Name"], state, tasks, where or "-", " ".join(service["URLs"])
 
 
 def _list_problems(service: Json) -> list[str]:

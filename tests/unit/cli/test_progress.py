@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import os
 import pty
@@ -20,6 +21,7 @@ from swarm_agent import cli
 from swarm_agent.cli import progress
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.progress import emptying, outcome, rows_of
+from swarm_agent.cli.stacks import status
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import MOST_ROWS, ProgressDisplay, Sight, watch
 from swarm_agent.objects.enums import TaskState
@@ -319,3 +321,10 @@ def test_colours(tmp_path: Path) -> None:
             await update(home, image("web:2"))
 
     play(tmp_path, story)
+
+
+def test_stack_ps_counts_the_old_tasks_that_still_run(monkeypatch, capsys):
+    stack = {"Services": [service(state="paused", running=0, Wanted=2, Outdated=2)]}
+    monkeypatch.setattr(status, "call", lambda path, method, target: [] if "/tasks" in target else stack)
+    status.list_services("", argparse.Namespace(stack="shop", json=False))
+    assert "paused  0/2 (2 old tasks still run)" in capsys.readouterr().out

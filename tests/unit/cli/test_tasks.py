@@ -172,3 +172,24 @@ def test_window_that_is_dragged_sends_one_size_at_a_time(monkeypatch):
                 drag(width)
             is_released.set()
             assert sizes.get(timeout=20) == "h=24&w=99"
+
+
+@pytest.mark.parametrize(
+    ("states", "marks"),
+    [
+        (("running", "shutdown", "failed", "starting"), ("", " (shutdown)", " (failed)", "")),
+        (("complete", "failed"), ("", "")),
+    ],
+)
+def test_lines_of_an_ended_task_differ_from_those_of_a_running_one(monkeypatch, states, marks):
+    responses = {
+        "/services/web": {"ID": "s", "Spec": {"Name": "web"}},
+        "/tasks": [{"ID": one, "ServiceID": "s", "Slot": 1, "Status": {"State": one}} for one in states],
+        "/nodes": [{"ID": "n", "Description": {"Hostname": "host"}}],
+    }
+    monkeypatch.setattr(tasks, "call", lambda path, method, target: responses.pop(target.partition("?")[0]))
+    origins = tasks._Origins("")
+    origins.find_subject("web")
+    details = "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id="
+    names = [origins.name(f"{details}{one}".encode()).decode() for one in states]
+    assert names == [f"web.1@host{mark}" for mark in marks]

@@ -15,6 +15,7 @@ from swarm_agent.cli.client import SSH, Failed, add_command
 from swarm_agent.cli.links.ssh_options import KEEP_ALIVE
 from swarm_agent.cli.projects.commands import add_stack_option, choose_stack, report_project
 from swarm_agent.cli.projects.project_file import NAME, ProjectFile, write_project
+from swarm_agent.cli.terminal import wrap
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 _KEEP_ALIVE = " ".join(f"-o {key}={value}" for key, value in KEEP_ALIVE.items())
@@ -96,10 +97,12 @@ def _count_workers(logins: Sequence[SshLogin], given: int | None) -> int:
         return given
     if len(logins) != 2:
         return 0
-    print(_TWO_MANAGERS, file=sys.stderr)
+    print(wrap(_TWO_MANAGERS), file=sys.stderr)
     if sys.stdin and sys.stdin.isatty() and sys.stdout.isatty() and sys.stderr.isatty():
         return int(_confirm(f"Make {logins[1].host} a worker? [Y/n] "))
-    print("Both servers become managers. To make the second a worker, use --workers 1.", file=sys.stderr)
+    print(
+        wrap("Both servers become managers. To make the second a worker, use --workers 1."), file=sys.stderr
+    )
     return 0
 
 
@@ -136,19 +139,21 @@ def write_inventory(path: str, arguments: argparse.Namespace) -> None:
         raise Failed(f"{target} exists and was not changed: edit it, or use --output") from None
     except OSError as err:
         raise Failed(f"cannot write {target}: {err.strerror}") from err
-    print(f"Wrote {target}, an Ansible inventory for you to keep and edit.")
+    print(wrap(f"Wrote {target}, an Ansible inventory for you to keep and edit."))
     if arguments.letsencrypt:
-        print(f"It agrees to the terms of Let's Encrypt: {_TERMS}")
+        print(wrap(f"It agrees to the terms of Let's Encrypt: {_TERMS}"))
     else:
-        print("Without --letsencrypt, certificates come from a private CA, which browsers do not trust.")
+        print(
+            wrap("Without --letsencrypt, certificates come from a private CA, which browsers do not trust.")
+        )
     first, is_remembered = logins[0], _remember(project, path, arguments)
-    print("\nInstall the swarm, and deploy the Compose project of the current directory:")
+    print("\n" + wrap("Install the swarm, and deploy the Compose project of the current directory:"))
     print(f"  ansible-playbook swarm.cluster.site -i {shlex.quote(str(target))}")
     if first.user != "root":
         print(f"  ssh -t {first.url} sudo usermod -aG docker {first.user}")
     print("  swarmctl stack deploy" if is_remembered else f"  swarmctl -H {first.url} stack deploy NAME")
     if any(login.user != "root" for login in logins):
-        print("If sudo needs a password, add --ask-become-pass to the first command.")
+        print(wrap("If sudo needs a password, add --ask-become-pass to the first command."))
 
 
 def register(commands: Any) -> None:

@@ -31,6 +31,17 @@ def plain(text: str) -> str:
     return _CONTROL.sub("", text)
 
 
+def wrap(text: str) -> str:
+    """Break a paragraph between words, at the terminal's width. In a pipe, it stays as it is."""
+    import shutil
+    import textwrap
+
+    if not sys.stdout.isatty():
+        return text
+    width = shutil.get_terminal_size().columns
+    return textwrap.fill(text, width, break_long_words=False, break_on_hyphens=False)
+
+
 def escape_controls(text: str) -> str:
     """Show the characters that a terminal would obey as escape sequences, such as ``\\x1b``."""
     return _CONTROL.sub(lambda found: found[0].encode("unicode_escape").decode(), text.expandtabs(4))

@@ -47,6 +47,10 @@ _REFUSAL = re.compile(r"Permission denied \(|Too many authentication failures|Ho
 # A relay, such as a forwarded port, closes the connection instead of refusing it.
 _REJECTION = re.compile(r"Connection refused|kex_exchange_identification")
 _LIMIT = 'A firewall rule such as "ufw limit ssh" does that after five logins within 30 s'
+_SHARING = (
+    "To let commands share one login, give the host these lines in ~/.ssh/config:\n"
+    "    ControlMaster auto\n    ControlPath ~/.ssh/control-%C\n    ControlPersist 10m"
+)
 _MAY_WAIT = ContextVar("may_wait", default=True)
 _SHORT_FOLDER = re.compile(r"[\w/.-]{1,56}", re.ASCII)  # ssh expands other characters
 
@@ -191,7 +195,8 @@ class SshLink(AgentLink):
                 raise
             self._has_waited = True
             notice = f"{self._destination[-1]} has rejected the SSH connection. {_LIMIT}"
-            print(f"{notice}; trying again in {_LIMIT_WINDOW_S:g} s", file=sys.stderr, flush=True)
+            notice += f"; trying again in {_LIMIT_WINDOW_S:g} s"
+            print(f"{notice}\n{_SHARING}", file=sys.stderr, flush=True)
             if self._closed.wait(_LIMIT_WINDOW_S):
                 raise
         self._next_login_at = 0.0

@@ -20,6 +20,7 @@ from swarm_agent.cli.projects.project_file import (
 )
 from swarm_agent.cli.projects.stack_name import suggest_name
 from swarm_agent.cli.projects.swarm_choice import find_precedence
+from swarm_agent.cli.terminal import wrap
 
 
 def use(path: str, arguments: argparse.Namespace) -> None:
@@ -50,7 +51,7 @@ def choose_stack(given: str | None, present: str = "") -> str:
 def report_project(project: ProjectFile, path: str, arguments: argparse.Namespace) -> None:
     """Print what was written, and warn if commands would use another swarm: that at ``path``."""
     swarm = f"the managers of {project.inventory}" if project.inventory else ", ".join(project.managers)
-    print(f"Wrote {FILE}: here, swarmctl uses the stack {project.stack}{swarm and ' on '}{swarm}.")
+    print(wrap(f"Wrote {FILE}: here, swarmctl uses the stack {project.stack}{swarm and ' on '}{swarm}."))
     if swarm and path not in project.managers and (source := find_precedence(arguments, path)):
         print(f"warning: {source} takes precedence over {FILE}, so commands use {path}", file=sys.stderr)
 

@@ -119,3 +119,14 @@ def test_terminal_is_offered_a_worker(monkeypatch, typed, managers):
                 patch.setattr(sys, name, file)
             main(["init", "root@a", "root@b"])
     assert len(list_managers("hosts.ini")) == managers
+
+
+def test_text_is_wrapped_to_the_terminal(monkeypatch, capsys):
+    monkeypatch.setenv("COLUMNS", "60")
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    main(["init", "root@one.test", "root@two.test"])
+    printed = "".join(capsys.readouterr())
+    assert max(map(len, printed.splitlines())) <= 60
+    assert "the majority of two is both. If either server fails, running containers" in " ".join(
+        printed.split()
+    )

@@ -175,4 +175,5 @@ def test_rejected_connection_is_tried_once_more_after_the_other_managers(
         client.close_links()
     errors = capsys.readouterr().err
     assert ((tmp_path / "attempts").read_text(), errors.count("trying again")) == (attempts, waits)
+    assert errors.count("ControlMaster auto") == waits
     assert "key" not in f"{errors}{failed.value}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import importlib
 import os
 import signal
@@ -140,13 +141,18 @@ def main(argv: list[str] | None = None) -> None:
     arguments = arguments_parser(_find_command_name(words)).parse_args(words)
     if new := DEPRECATED.get(arguments.command):
         print(f"warning: swarmctl {arguments.command} is deprecated; use swarmctl {new}", file=sys.stderr)
+    path = ""
     try:
         complete_stack(arguments)
         path = choose_swarm(arguments)
         complete_services(path, arguments)
         arguments.run(path, arguments)
     except Failed as err:
-        print(f"swarmctl: {err}", file=sys.stderr)
+        from swarm_agent.cli.projects.error_notes import list_notes  # noqa: PLC0415
+
+        print(f"swarmctl: {err}", file=sys.stderr, flush=True)
+        with contextlib.suppress(KeyboardInterrupt):  # a note may need a request
+            sys.stderr.writelines(f"{note}\n" for note in list_notes(err, arguments, path))
         sys.exit(err.code)
     except KeyboardInterrupt:
         sys.exit(128 + signal.SIGINT)

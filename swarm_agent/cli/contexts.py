@@ -36,6 +36,22 @@ def choose_endpoint(arguments: argparse.Namespace) -> str:
     return _read_context(os.environ.get("DOCKER_CONTEXT") or _read_current_context())
 
 
+def describe_source(arguments: argparse.Namespace) -> str:
+    """Return what ``choose_endpoint`` follows if no option is given. Raises Failed."""
+    if arguments.host:
+        return "from DOCKER_HOST"
+    if "SWARM_AGENT_SOCKET" in os.environ:
+        return "from SWARM_AGENT_SOCKET"
+    if has_local_agent():
+        return "this machine's agent"
+    if os.environ.get("DOCKER_HOST"):
+        return "the default socket, for a DOCKER_HOST without ssh://"
+    if name := os.environ.get("DOCKER_CONTEXT"):
+        return f"from DOCKER_CONTEXT={name}"
+    name = _read_current_context()
+    return "the default socket" if name == "default" else f"from the current Docker context {name}"
+
+
 def has_local_agent() -> bool:
     return any(map(os.path.exists, (AGENT_CONFIG, AGENT_SOCKET)))
 

@@ -51,6 +51,12 @@ def complete_stack(arguments: argparse.Namespace) -> None:
             raise Failed(f"name the stack, or write its name into {FILE} with swarmctl use --stack NAME")
 
 
+def list_given_names(arguments: argparse.Namespace) -> list[str]:
+    """Return the services or tasks that a command names."""
+    given = vars(arguments).get(_ARGUMENTS.get(arguments.command, "")) or []
+    return given if isinstance(given, list) else [given]
+
+
 def complete_services(path: str, arguments: argparse.Namespace) -> None:
     """Replace short names, with at most one request. Raises Failed."""
     key = _ARGUMENTS.get(arguments.command, "")
@@ -58,7 +64,7 @@ def complete_services(path: str, arguments: argparse.Namespace) -> None:
     is_url = key == "route" and "." in str(given)
     if not given or is_url or not (stack := find_stack()):
         return
-    names = given if isinstance(given, list) else [given]
+    names = list_given_names(arguments)
     # The filter matches the beginnings of names, so the part before a slot finds both readings.
     short = [name.rpartition(".")[0] or name for name in names if name and not name.startswith(f"{stack}_")]
     if not short:

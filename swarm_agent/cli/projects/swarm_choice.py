@@ -20,7 +20,7 @@ from swarm_agent.cli.projects.project_file import FILE, has_project, read_projec
 from swarm_agent.cli.terminal import plain
 
 _PROBE_TIMEOUT_S = 2.0
-_OFFLINE = ("init", "use", "completion", "fetch-backup")
+OFFLINE = ("init", "use", "completion", "fetch-backup")
 # The commands that can change a swarm. "" stands for a command without subcommands.
 CHANGING = {
     **dict.fromkeys(("rollback", "pause", "retry", "rebalance", "run", "exec", "log-level"), ("",)),
@@ -47,20 +47,30 @@ CHANGING = {
 def choose_swarm(arguments: argparse.Namespace) -> str:
     """Return the endpoint for a command, and print it if the command changes something. Raises Failed."""
     path, remark = contexts.choose_endpoint(arguments), ""
-    if arguments.command in _OFFLINE:
+    if arguments.command in OFFLINE:
         return path
     if has_project():
         if source := find_precedence(arguments, path):
             remark = f" (from {source}, not from {FILE})"
-        elif urls := _list_urls():
+        elif urls := list_urls():
             path, remark = choose_manager(urls), f" (from {FILE})"
     if _is_announced(arguments, is_local=not (remark or is_remote(path))):
-        name = path if is_remote(path) else f"unix://{path}"
-        print(plain(f"swarm: {name}{remark}"), file=sys.stderr, flush=True)
+        print(plain(f"swarm: {format_endpoint(path)}{remark}"), file=sys.stderr, flush=True)
     return path
 
 
-def _list_urls() -> tuple[str, ...]:
+def format_endpoint(path: str) -> str:
+    return path if is_remote(path) else f"unix://{path}"
+
+
+def is_named(arguments: argparse.Namespace) -> bool:
+    """Return whether an option has chosen the swarm."""
+    from_variable = (None, "", os.environ.get("DOCKER_HOST", ""))
+    return bool(arguments.socket or arguments.context or arguments.host not in from_variable)
+
+
+def list_urls() -> tuple[str, ...]:
+    """Return the managers of the project file. Raises Failed."""
     project = read_project()
     return list_managers(project.inventory) if project.inventory else project.managers
 
@@ -68,7 +78,7 @@ def _list_urls() -> tuple[str, ...]:
 def find_precedence(arguments: argparse.Namespace, path: str) -> str:
     """Return the setting that has chosen ``path``, or "" if it names no swarm."""
     docker_host = os.environ.get("DOCKER_HOST", "")
-    if arguments.socket or arguments.context or arguments.host not in (None, "", docker_host):
+    if is_named(arguments):
         return "the command line"
     if arguments.host:
         return "DOCKER_HOST"

@@ -115,11 +115,18 @@ def _find_default_name(contents: dict[str, str | None], environment: dict[str, s
 
 
 def _check_name(name: str, arguments: argparse.Namespace) -> None:
-    if arguments.stack or arguments.compose_file:
+    """Refuse to deploy, without any argument, another stack than the one that the other commands use."""
+    if arguments.stack or (remembered := find_stack()) in ("", name):
         return
-    if (remembered := find_stack()) not in ("", name):
-        text = f"the Compose project is called {name}, but the other commands use {remembered}"
-        print(f"note: {text}: change stack in {project_file.FILE}", file=sys.stderr)
+    text = f"the Compose project is called {name}, but the other commands use the stack {remembered}"
+    if not (arguments.compose_file or arguments.env_file):
+        raise Failed(
+            f"{text}, so nothing was changed.\n"
+            f"To stay with {remembered} and its data, remove name: from the Compose file.\n"
+            f"To use {name}, a separate stack with its own volumes, change stack in {project_file.FILE}, "
+            f"or run swarmctl stack {arguments.verb} {name}"
+        )
+    print(f"note: {text}", file=sys.stderr)
 
 
 def _choose_files(path: str, arguments: argparse.Namespace) -> tuple[list[str], str]:

@@ -50,7 +50,9 @@ def test_commands_need_no_name(run):  # noqa: F811
         ]
         assert swarmctl("stack", "diff") == "shop is as it was deployed\n"
         assert swarmctl("revisions", "web") == swarmctl("revisions", "shop_web")
-        assert "task shop_web.9 not found" in swarmctl("logs", "web.9")
+        assert swarmctl("logs", "web.9") == "swarmctl: task shop_web.9 not found\nexit 2"
+        for words in ("logs wbe", "exec wbe ls", "run wbe", "why wbe"):
+            assert swarmctl(*words.split()).endswith("note: the services of stack shop are db, web\nexit 2")
         assert "service shop_web is not a job" in swarmctl("run", "web")
         assert "required: STACK" in swarmctl("stack", "rm")
         assert "stack blog not found" in swarmctl("stack", "logs", "blog")
@@ -60,12 +62,16 @@ def test_commands_need_no_name(run):  # noqa: F811
     run(story)
 
 
-def test_name_in_the_files_wins(run):  # noqa: F811
+def test_two_names_for_the_stack_are_refused(run):  # noqa: F811
     def story(swarmctl, store):
         Path("compose.yaml").write_text(f"name: blog{COMPOSE}")
-        output = swarmctl("stack", "plan", "--resolve-image=never")
+        output = swarmctl("stack", "deploy", "-d", "--resolve-image=never")
+        assert "is called blog, but the other commands use the stack shop, so nothing was changed" in output
+        assert (output[-6:], list(store.services.all())) == ("exit 2", [])
+        assert "blog_web would be created" in swarmctl("stack", "plan", "--resolve-image=never", "blog")
+        output = swarmctl("stack", "plan", "--resolve-image=never", "-c", "compose.yaml")
         assert "service blog_web would be created" in output
-        assert "the other commands use shop" in output
+        assert "the other commands use the stack shop" in output
 
     run(story)
 

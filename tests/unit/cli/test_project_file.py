@@ -1,12 +1,13 @@
 """swarmctl.toml: what it may contain, and when it chooses the swarm."""
 
+import json
 import os
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from swarm_agent.cli import arguments_parser, contexts, main
+from swarm_agent.cli import arguments_parser, client, contexts, main
 from swarm_agent.cli.client import AgentUnavailable, Failed
 from swarm_agent.cli.help import walk_commands
 from swarm_agent.cli.projects import failover, short_names, swarm_choice
@@ -298,3 +299,39 @@ def test_commands_use_the_stack_that_the_variable_deploys(monkeypatch):
 def test_subcommands_take_short_names(monkeypatch, command, key, full):
     Path(FILE).write_text('stack = "shop"')
     assert vars(complete(monkeypatch, command))[key] == full
+
+
+def fail(monkeypatch, capsys, command="stack ls"):
+    """Return the lines after the error of a command that reaches an engine without an agent."""
+    response = SimpleNamespace(status=404, getheader=lambda name: None)
+    monkeypatch.setattr(client, "send_request", lambda *_, **__: (response, b'{"message": "page not found"}'))
+    with pytest.raises(SystemExit, match="2"):
+        main(command.split())
+    first, *notes = capsys.readouterr().err.splitlines()
+    assert first.startswith("swarmctl: ")
+    return [note.removeprefix("note: ") for note in notes]
+
+
+def test_error_names_the_swarm_that_was_not_named(tmp_path, monkeypatch, capsys):
+    asked, advice = fail(monkeypatch, capsys)
+    assert asked == f"swarmctl asked unix://{tmp_path}/local.sock (the default socket)"
+    assert advice.startswith(f"there is no {FILE} here")
+    (tmp_path / "config.json").write_text(json.dumps({"currentContext": "laptop"}))
+    monkeypatch.setattr(contexts, "_read_context", lambda name: f"{tmp_path}/desktop.sock")
+    assert fail(monkeypatch, capsys)[0].endswith("desktop.sock (from the current Docker context laptop)")
+    Path(FILE).write_text(f'managers = ["{URL}"]')
+    assert fail(monkeypatch, capsys) == [f"swarmctl asked {URL} (from {FILE})"]
+    monkeypatch.setenv("DOCKER_HOST", "ssh://old.test")
+    overridden = f"swarmctl asked ssh://old.test (from DOCKER_HOST, which takes precedence over {FILE})"
+    assert fail(monkeypatch, capsys) == [overridden]
+    assert fail(monkeypatch, capsys, "-H ssh://named.test stack ls") == []
+    assert fail(monkeypatch, capsys, "stack plan") == []  # a missing Compose file is no error of the swarm
+
+
+@pytest.mark.parametrize("command", ["logs web", "stack ps", "stack deploy"])
+def test_error_in_a_subdirectory_points_to_the_project(monkeypatch, capsys, command):
+    Path(FILE).write_text(f'managers = ["{URL}"]')
+    Path("app/static").mkdir(parents=True)
+    monkeypatch.chdir("app/static")
+    advice = f"../../{FILE} applies only in its own directory: run cd ../.. first"
+    assert fail(monkeypatch, capsys, command)[-1] == advice

@@ -40,7 +40,7 @@ def list_notes(error: Failed, arguments: argparse.Namespace, path: str) -> list[
 def _is_from_swarm(error: BaseException | None) -> bool:
     """Return whether the error or one of its causes is a response, or the lack of one."""
     while error is not None:
-        if isinstance(error, AgentUnavailable | LinkError) or getattr(error, "status", 0):
+        if isinstance(error, AgentUnavailable | LinkError) or getattr(error, "status", False):
             return True
         error = error.__cause__
     return False

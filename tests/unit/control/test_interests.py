@@ -300,6 +300,13 @@ ROWS: dict[str, tuple[Callable[[World], object] | None, Callable[[World], object
         lambda w: w.cluster.write(Login(id="docker.io", username="u", password="p")),
         {"retry:web"},
     ),
+    "the image of a task in back-off is stored": (
+        back_off,
+        lambda w: w.cluster.write(
+            StoredImage(id="docker.io/library/web@sha256:1", media_type="", blobs={}, tags=("1",))
+        ),
+        {"retry:web"},
+    ),
     "a service in back-off has new credentials": (
         back_off,
         lambda w: w.set_service("web", registry_auth="new"),
@@ -485,7 +492,6 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
         Content,
         Notifications,
         Stack,
-        StoredImage,
     }
     assert {c.kind for c in EVERYBODY} == set(KeyKind)
 

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.cli.progress import rows_of
 from tests.lib.fake_engine import Program
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import service_spec, simulation
@@ -98,6 +99,7 @@ def test_slow_release_succeeds_while_the_old_task_is_shown():
         (web,) = (await c.api("GET", STACK))["Services"]
         assert (web["Reason"], web["Running"], web["Outdated"]) == ("updating", 0, 1)
         assert web["Message"].startswith("waiting for port 8000")
+        assert any("starting  waiting for port 8000" in row.text for row in rows_of([web], 0))
         assert (await wait(c, change))["Message"] == "deployment 3 of stack shop has succeeded"
 
     play(story)

@@ -33,14 +33,16 @@ from swarm_agent.control.orchestrator.update_budget import choose_settings
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.manager.overview import task_fact
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import IMAGE_LABEL
-from swarm_agent.objects.stored.records import Service
+from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import Store
 
 MOST_TASKS: Final = 20  # of a service, in an answer: a terminal shows no more
+_DELAYS: Final = (Cause.NOT_LISTENING, Cause.PULL_STALLED)
 _STATES: Final = {
     StateReason.UPDATING: "updating",
     StateReason.PAUSED: "paused",
@@ -99,6 +101,14 @@ async def _describe_outcome(backend: Reader, request: Request, outcome: ChangeOu
     }
 
 
+def _describe_task(store: Store, task: Task) -> Json:
+    """Add what delays a starting task, which has no error yet."""
+    fact: Json = msgspec.to_builtins(task_fact(store, task))
+    if not fact["Why"] and task.status.cause in _DELAYS and not task.status.state.terminal:
+        fact["Why"] = task.status.message
+    return fact
+
+
 def progress_of(store: Store, service: Service, now: int = 0) -> Json:
     """An ``answers.ProgressView``."""
     found = classify_service(store, service, now or store.now)
@@ -152,7 +162,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         "Parallelism": pace.parallelism,
         "Rebalancing": bool(service.rebalancing),
         "Tasks": [
-            msgspec.to_builtins(task_fact(store, task))
+            _describe_task(store, task)
             for task in sorted(moving, key=lambda t: (t.slot, t.created_at))[:MOST_TASKS]
         ],
     }

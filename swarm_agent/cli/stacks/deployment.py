@@ -117,6 +117,7 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
         return
     if not arguments.yes and sys.stdin.isatty() and not _confirm("roll back? [y/N] "):
         raise Failed("nothing was changed")
+    began = time.monotonic()  # without the time at the question
     answer = call(
         path,
         "POST",
@@ -127,9 +128,12 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     print_changes(
         {**answer, "Changes": [{**c, "Changes": ()} for c in answer["Changes"]], "Warnings": ()}, would=False
     )
-    if not arguments.detach and not _wait(reader, answer, done, arguments.timeout):
+    if arguments.detach:
+        return
+    if not _wait(reader, answer, done, arguments.timeout):
         changed = {change["Name"] for change in answer["Changes"]}
         wait_for_rollback(reader.read, changed, done, arguments.timeout)
+    reader.print_summary(began)
 
 
 def _wait(reader: _StackReader, response: Json, done: str, timeout: float) -> bool:

@@ -155,13 +155,14 @@ def build(docker, tmp_path, monkeypatch):  # noqa: F811
 
 
 def test_small_change_fits_on_one_screen(shop, build, monkeypatch):  # noqa: F811
-    def deploy(socket):
+    def deploy(socket, words):
         with contextlib.suppress(SystemExit):
-            cli.main(["--socket", socket, "stack", "deploy", "--resolve-image=never", "--timeout=15"])
+            cli.main(["--socket", socket, "stack", *words, "--timeout=15"])
 
-    async def show(s):
+    async def show(s, *words):
+        words = words or ("deploy", "--resolve-image=never")
         shown = asyncio.create_task(
-            asyncio.to_thread(show_on_terminal, monkeypatch, lambda: deploy(s.home.path))
+            asyncio.to_thread(show_on_terminal, monkeypatch, lambda: deploy(s.home.path, words))
         )
         while not shown.done():
             later = s.home.backend.now() + 10**10  # past the monitor period
@@ -183,6 +184,10 @@ def test_small_change_fits_on_one_screen(shop, build, monkeypatch):  # noqa: F81
         assert len(rows) <= 24, rows
         assert re.search(r"shop_web updated: .*image \w{12} -> \w{12}$", "\n".join(rows), re.MULTILINE)
         assert rows[-3] == "shop_web: https://shop.example.com"
+
+        rows = await show(s, "rollback", "--yes")
+        assert rows[-3] == "shop_web: https://shop.example.com", rows
+        assert rows[-2].startswith("finished in ")
 
         s.write("broken", "")
         assert [row for row in await show(s) if row.startswith("step")] == [f"step {n}" for n in range(1, 41)]

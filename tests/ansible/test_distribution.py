@@ -40,12 +40,21 @@ def preview_install(shell, options="", code=0):
     return shell.run(f"ansible-playbook -v play.yml -e swarm_agent_directory=$HOME/opt {options}", code=code)
 
 
+def check_builder_loads(shell):
+    """swarm_stack imports the agent's package before it looks for the project."""
+    output = shell.run(
+        "ansible localhost -m swarm.cluster.swarm_stack -a 'name=a compose=c.yml project_dir=/absent'", code=2
+    )
+    assert "there is no directory /absent" in output
+
+
 @pytest.mark.parametrize("method", [pytest.param("git", marks=pytest.mark.part("platforms")), "tarball"])
 def test_installed_collection_carries_the_agent(shell, repository, method):
     shell.run(INSTALL_COMMANDS[method])
     assert Source(repository).name in preview_install(shell)
     assert shell.run("find .ansible/collections -xtype l") == ""
     assert "swarm.cluster.swarm_service " in shell.run("ansible-doc -l swarm.cluster")
+    check_builder_loads(shell)
 
 
 @pytest.mark.part("platforms")
@@ -98,6 +107,7 @@ def test_python_package_carries_the_collection(shell, repository):
         python -m pip install --no-index --no-deps --no-build-isolation --no-compile -t site *.tar.gz""")
     shell.environment["PYTHONPATH"] = str(shell.home / "site")
     assert Source(repository).name.rpartition(".")[0] in preview_install(shell)
+    check_builder_loads(shell)
     assert re.search(rf"swarm.cluster +{PROJECT['version']}", shell.run("ansible-galaxy collection list"))
     assert (
         shell.run("find site -name 'private.yml' -o -name '*.key'; tar tf *.gz | sed -n /private.[yk]/p")

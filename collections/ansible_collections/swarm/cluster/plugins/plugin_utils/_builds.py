@@ -15,6 +15,7 @@ import sys
 import tempfile
 import time
 import uuid
+import zipimport
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -32,6 +33,8 @@ def _load_agent_package() -> None:
     """Make ``swarm_agent`` importable from the sources that the collection installs on the hosts."""
     if "swarm_agent" not in sys.modules:
         source = Source(find_source())
+        if source.wheel:  # Ansible's own hook claims every path in a collection, and cannot read archives
+            sys.path_hooks.insert(0, zipimport.zipimporter)
         spec = importlib.machinery.PathFinder.find_spec("swarm_agent", [str(source.wheel or source.path)])
         if spec is None or spec.loader is None:
             raise ImportError(f"{source.path} has no package swarm_agent")

@@ -67,6 +67,13 @@ def test_loop_file_grows_and_is_removed_only_when_empty(host):
     assert host.fstab.read_text() == FSTAB
 
 
+def test_host_without_loop_devices_is_left_unchanged(host):
+    host.run("sh", "-ec", "mount -t tmpfs tmpfs /dev; mknod /dev/null c 1 3")
+    assert "needs a loop device" in host.apply(size="300M")["msg"]
+    assert not host.image.exists()
+    assert host.fstab.read_text() == FSTAB
+
+
 def test_device_is_reused_after_a_reinstallation(host, device):
     assert f"format {device}" in host.apply(device=device)["actions"]
     assert not host.apply(device=device)["changed"]

@@ -152,6 +152,11 @@ class Pool:
         before = self.image.stat().st_size if self.image.exists() else 0
         if not before and self.read_fstab()[1]:
             raise PoolError(f"{self.image} is missing. For a new, empty pool, remove its line from {FSTAB}")
+        if not before and not any(Path("/dev").glob("loop*")):
+            raise PoolError(
+                "a pool in a file needs a loop device, and this host has none. Run modprobe loop, or, "
+                "if the host is a container, set swarm_agent_volume_pool_device instead of the size"
+            )
         if size < before:
             raise PoolError(f"the pool has {before // MIB} MiB and cannot shrink to {size // MIB} MiB")
         temporary = self.image.with_suffix(".new")

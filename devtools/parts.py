@@ -109,7 +109,7 @@ _WITHOUT_HOSTS = (
         "unit-long",
         "long",
         5,
-        covers=_PACKAGING + _ROLES + _collection("plugins/") + _CONTROL + _daemon("api/ rpc/ network/"),
+        covers=_PACKAGING + _ROLES + _collection("plugins/") + "swarm_agent/",
     ),
     Part(
         "sim-long",
@@ -117,7 +117,12 @@ _WITHOUT_HOSTS = (
         20,
         env="SWARM_SIM_SEEDS=6 SWARM_VOLUME_SEEDS=4",
         aliases=("sim-scripted", "sim-raft", "sim-cluster"),
-        covers=_SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("reverse_proxy/certificates/"),
+        covers=_SIMULATION
+        + _CONTROL
+        + _AGENT
+        + _MEMBER
+        + _FINDINGS
+        + _daemon("reverse_proxy/certificates/ api/leader/ recommended/"),
     ),
     Part("browser-long", "long", 4, BROWSER, covers=_DASHBOARD),
     Part(

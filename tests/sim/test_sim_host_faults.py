@@ -17,7 +17,6 @@ from tests.lib.fake_engine import GiB, Program
 from tests.lib.sim_checks import ClusterChecks, unsettled
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_faults import FAULTS
-from tests.tiers import split_seeds
 
 SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "12"))
 HEAL_S = 90  # a hanging start is noticed, waited for, and moved
@@ -526,7 +525,7 @@ def test_next_task_waits_for_a_long_grace_period(scaled):
     run(story, workers=0)
 
 
-@pytest.mark.parametrize("seed", split_seeds(range(SEEDS), "sim-long"))
+@pytest.mark.parametrize("seed", range(SEEDS))
 def test_service_regains_its_replicas_in_bounded_time_while_one_node_is_healthy(seed):
     """Faults overlap and stay. No process is reported as running for long after its end."""
     rng = random.Random(seed)

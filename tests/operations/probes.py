@@ -160,7 +160,7 @@ class Probes:
 
     def read_backed_up_rows(self, snapshot):
         """Start PostgreSQL from a backup, on the machine's engine."""
-        options = "--rm -i --network=none --pull=never --log-driver=none"
-        container = f"docker run {options} {POSTGRES_IMAGE} sh -ec {shlex.quote(_START_BACKUP)}"
+        options = "--rm -i --network=none --pull=never --log-driver=none --entrypoint=sh"
+        container = f"docker run {options} {POSTGRES_IMAGE} -ec {shlex.quote(_START_BACKUP)}"
         output = self._run_restic("notes_data", "volumes.password", f"dump {snapshot.id} /dump | {container}")
         return list(map(int, output.split()))

@@ -79,8 +79,7 @@ def test_page_leads_from_one_bare_server_to_three(tmp_path):
         assert "Notes\n- buy milk" in output
         assert not re.findall(r"^(?:warning:|\[.*WARNING\]).*", output, re.MULTILINE)
         assert URL in output
-        if "notes: 1" not in output:  # the job had not finished
-            wait_for("the report", lambda: "notes: 1" in world.run("swarmctl logs report"), timeout=60)
+        assert "notes: 1" in output
 
         with expect_no_failed_request(world):
             output = follow("Deploy a change")

@@ -359,7 +359,8 @@ def _build_spec(name, volume_affinity):
         spec["EndpointSpec"] = {"Ports": [{"TargetPort": 8080, "PublishedPort": PORTS[name]}]}
         spec["UpdateConfig"] = {"Order": "start-first", "FailureAction": "rollback", "Monitor": SECOND}
     if name == "writer":
-        spec["Labels"] = {"swarm-agent.volume-affinity": volume_affinity}
+        # An earlier test may have left a backed-up volume, and the doctor would then report this one.
+        spec["Labels"] = {"swarm-agent.volume-affinity": volume_affinity, "swarm-agent.no-backup": "*"}
         container["Mounts"] = [{"Type": "volume", "Source": f"data-{time.time_ns()}", "Target": "/data"}]
         container |= {"StopSignal": "SIGUSR1", "StopGracePeriod": 10 * SECOND}
     return spec

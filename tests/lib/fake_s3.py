@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import re
+import socket
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, unquote, urlsplit
@@ -21,6 +22,8 @@ class FakeS3(ThreadingHTTPServer):
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), _Handler)
+        # The kernel may otherwise buffer a whole upload, and the client would not notice ``rate``.
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 256 * 1024)
         self.location = f"s3:http://127.0.0.1:{self.server_port}/bucket"
         self.objects = {}
         self.fault = lambda method, key: None

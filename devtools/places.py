@@ -25,7 +25,6 @@ PLACES = {
     "tests/properties/test_placement.py": "unit-long",
     "tests/properties/test_stories.py": "unit-long",
     "tests/properties/test_surveys.py": "unit-long",
-    "tests/unit/access/test_markers.py": "unit-long",
     "tests/unit/api/test_fuzz.py": "unit-long",
     "tests/unit/api/test_many_connections.py": "unit-long",
     "tests/unit/api/test_what_if.py": "unit-long",

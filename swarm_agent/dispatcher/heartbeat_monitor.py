@@ -3,7 +3,8 @@
 1. A new leader marks all nodes unknown, and gives them time to connect.
 2. A node that misses a few heartbeats is reported to all others, which probe it.
 3. If most nodes, or the leader's own, are silent, the leader first confirms that it still leads.
-4. A node past its deadline is down. Time in which the leader was suspended does not count.
+4. A node past its deadline is down. Time in which the leader was suspended does not count, and a leader
+   that becomes slow extends the running deadlines.
 """
 
 from __future__ import annotations
@@ -68,11 +69,12 @@ class HeartbeatMonitor:
         """
         loop = asyncio.get_running_loop()
         timing = compute_timing(self._store)
-        grace = timing.period_s * NEW_LEADER_GRACE * slowness.get_factor()
+        factor = slowness.get_factor()
+        grace = timing.period_s * NEW_LEADER_GRACE * factor
         for node in self._store.nodes.all():
             if node.status.state != NodeState.DOWN:
                 extra = timing.reconnect_grace_s if node.role == "worker" else 0
-                self._liveness.wait_for(node.id, loop.time() + grace + extra)
+                self._liveness.wait_for(node.id, loop.time() + grace + extra, factor)
                 if node.status.pause and node.id not in self.connected:
                     self._liveness.excuse(node.id, loop.time() + node.status.pause / defaults.SECOND)
         # Concurrently, to share commits: no heartbeat is confirmed before this returns.
@@ -105,6 +107,8 @@ class HeartbeatMonitor:
             last = now
             if late > LATE_S:
                 self._liveness.paused(late)
+            if (factor := slowness.get_factor()) > 1:
+                self._liveness.stretch(self._get_period_s(), factor)
             for node_id in self._liveness.lost(now + CHECK_SELDOM_S):
                 if self._writer.is_writing(node_id):  # its heartbeats are queued behind a write
                     self._liveness.extend(node_id, now + CHECK_SELDOM_S)
@@ -174,4 +178,4 @@ class HeartbeatMonitor:
             pass  # removed meanwhile
         except SwarmError as err:
             log.warning("cannot mark a silent node down yet: %s", err, extra={"node": node_id})
-            self._liveness.wait_for(node_id, asyncio.get_running_loop().time())
+            self._liveness.wait_for(node_id, asyncio.get_running_loop().time(), slowness.MAX)

@@ -42,9 +42,20 @@ class Liveness:
         if node_id in self._deadline:
             self._deadline[node_id] = max(until, self._deadline[node_id])
 
-    def wait_for(self, node_id: str, until: float) -> None:
+    def wait_for(self, node_id: str, until: float, factor: int = 1) -> None:
         """Set the deadline of a node that was not heard yet, or whose loss could not be written to the store."""
         self._deadline.setdefault(node_id, until)
+        self._factors.setdefault(node_id, factor)
+
+    def stretch(self, period: float, factor: int) -> None:
+        """Extend the deadlines that were set before this manager's slowness rose to ``factor``.
+
+        A stalling leader loses its sessions, so no heartbeat would apply the new factor in time.
+        """
+        for node_id, applied in self._factors.items():
+            if applied < factor:
+                self._factors[node_id] = factor
+                self._deadline[node_id] += period * SILENCE * (factor - applied)
 
     def forget(self, node_id: str) -> None:
         self._excused.discard(node_id)

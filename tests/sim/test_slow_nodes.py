@@ -60,6 +60,37 @@ def test_heartbeat_timeout_follows_the_reported_slowness(factors, seconds):
     assert seconds <= run(measure_time_to_down(*(Beat(slowness=f) for f in factors))) < seconds + 0.3
 
 
+@pytest.mark.parametrize(("slow_after_s", "seconds"), [(0, 14), (3, 14), (60, 3.5)])
+def test_heartbeat_timeout_follows_a_leader_that_becomes_slow(monkeypatch, slow_after_s, seconds):
+    """A stalling leader loses its sessions before it counts as slow, so no heartbeat arrives afterwards."""
+
+    async def measure():
+        clock = asyncio.get_running_loop().time
+        slow_at = clock() + slow_after_s
+        monkeypatch.setattr(slowness, "get_factor", lambda *_: 4 if clock() >= slow_at else 1)
+        return await measure_time_to_down(Beat())
+
+    assert seconds <= run(measure()) < seconds + 0.3
+
+
+@pytest.mark.parametrize(("slow_after_s", "seconds"), [(0, 16), (3, 14.5), (60, 4)])
+def test_new_leader_that_becomes_slow_waits_longer_for_nodes(monkeypatch, slow_after_s, seconds):
+    async def measure():
+        log, clock = Log(), asyncio.get_running_loop().time
+        await log.propose((Group("n", (Put(Node(id="n", spec=NodeSpec()), 0),)),))
+        began = clock()
+        monkeypatch.setattr(slowness, "get_factor", lambda *_: 4 if clock() >= began + slow_after_s else 1)
+        task = asyncio.create_task(Dispatcher(log.store, log.propose, ids, log.confirm).run())
+        async with asyncio.timeout(60):
+            while log.store.nodes.get("n").status.state != NodeState.DOWN:
+                await asyncio.sleep(0.02)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        return clock() - began
+
+    assert seconds <= run(measure()) < seconds + 0.3
+
+
 def test_heartbeats_queued_behind_a_slow_write_are_not_missed():
     assert run(measure_time_to_down(Described(NodeDescription(hostname="new")), Beat(), write_s=10)) > 12
 

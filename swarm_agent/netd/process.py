@@ -110,16 +110,22 @@ class Watcher:
     def __init__(
         self, folders: list[Path], changed: Callable[[], None], appended: Callable[[str], None]
     ) -> None:
-        libc = ctypes.CDLL(None, use_errno=True)
-        self._fd: int = libc.inotify_init1(_IN_NONBLOCK | _IN_CLOEXEC)
+        self._libc = ctypes.CDLL(None, use_errno=True)
+        self._fd: int = self._libc.inotify_init1(_IN_NONBLOCK | _IN_CLOEXEC)
         if self._fd < 0:
             raise OSError(ctypes.get_errno(), "inotify")
+        self._folders = [os.fsencode(folder) for folder in folders]
         for folder in folders:
-            if libc.inotify_add_watch(self._fd, os.fsencode(folder), _EVENTS) < 0:
+            if self._libc.inotify_add_watch(self._fd, os.fsencode(folder), _EVENTS) < 0:
                 raise OSError(ctypes.get_errno(), f"watch {folder}")
         self._changed = changed
         self._appended = appended
         asyncio.get_running_loop().add_reader(self._fd, self._read)
+
+    def renew(self) -> None:
+        """Watch the folders that were deleted and created again, as on a host that has lost its state."""
+        for folder in self._folders:
+            self._libc.inotify_add_watch(self._fd, folder, _EVENTS)  # fails while the folder is missing
 
     def _read(self) -> None:
         try:
@@ -190,6 +196,7 @@ class Netd:
             while not self._stopping.is_set():
                 await wait_for_event(self._changed, TICK)
                 self._changed.clear()
+                watcher.renew()
                 await self._refresh()
         finally:
             notify("STOPPING=1")

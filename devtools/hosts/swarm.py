@@ -210,6 +210,14 @@ class Swarm:
         finally:
             connection.close()
 
+    def delete_state(self, number: int) -> None:
+        """Stop a host's agent and delete its state. The network plugin is paused, or it would rewrite a file."""
+        self.hosts.ssh(
+            number,
+            "systemctl stop swarm-agent && systemctl kill --signal STOP swarm-agent-net"
+            " && find /var/lib/swarm-agent -mindepth 1 -delete && systemctl kill --signal CONT swarm-agent-net",
+        )
+
     def own_address(self) -> str:
         """The address from which this machine speaks to the hosts."""
         route = json.loads(run(["ip", "-json", "route", "get", self.hosts.address(1)]).stdout)

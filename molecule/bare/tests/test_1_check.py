@@ -96,10 +96,13 @@ def test_an_agent_that_is_in_no_swarm(swarm: Swarm, inventory: Path) -> None:
 
 def test_rebuilt_worker_replaces_its_former_node(swarm, inventory):
     former = swarm.nodes(MANAGER)[swarm.hosts.name(WORKER)]["ID"]
-    swarm.hosts.ssh(WORKER, "systemctl stop swarm-agent && find /var/lib/swarm-agent -mindepth 1 -delete")
+    watches = "cat /proc/$(systemctl show --value -p MainPID swarm-agent-net)/fdinfo/* | grep -c ^inotify"
+    watched = swarm.hosts.ssh(WORKER, watches)
+    swarm.delete_state(WORKER)
     assert any("former nodes" in task for task, _host in foretold_and_done(inventory))
     nodes = swarm.get(MANAGER, "/nodes")
     assert [(node["Status"]["State"], node["ID"] == former) for node in nodes] == [("ready", False)] * 2
+    wait_for("the watches", lambda: swarm.hosts.ssh(WORKER, watches, check=False) == watched, timeout=30)
 
 
 def test_a_member_whose_agent_is_stopped(swarm: Swarm, inventory: Path) -> None:

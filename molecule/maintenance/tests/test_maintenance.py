@@ -59,7 +59,7 @@ def reset_on_terminal(inventory, directory, answer):
 
 def test_rebuilt_manager_replaces_its_former_node(swarm, run):
     former = get_node(swarm, 2)["ID"]
-    swarm.hosts.ssh(2, "systemctl stop swarm-agent && find /var/lib/swarm-agent -mindepth 1 -delete")
+    swarm.delete_state(2)
     assert f"former node {former} of {swarm.hosts.name(2)} would be removed" in run("site", "--check")
     assert f"former node {former} of {swarm.hosts.name(2)} was removed" in run("site")
     nodes = swarm.get(1, "/nodes")

@@ -17,6 +17,8 @@ SCRIPT = (
 )
 DATABASE = {
     "Command": ["sh", "-c", SCRIPT],
+    # Engine 20 reports the exit after this period, but kills the process itself 10 s after `rm -f`.
+    "StopGracePeriod": 6 * SECOND,
     "Healthcheck": {
         "Test": ["CMD", "sh", "-c", "[ -e /data/ready ]"],
         "Interval": SECOND,

@@ -155,7 +155,9 @@ class HeartbeatMonitor:
             await self._confirm()
         except SwarmError as err:
             log.warning("cannot confirm that this manager still leads, so no node is marked down: %s", err)
-        self._liveness.ask(asyncio.get_running_loop().time(), self._get_period_s() * slowness.get_factor())
+        period_s, factor = self._get_period_s(), slowness.get_factor()
+        self._liveness.stretch(period_s, factor)  # first, or the next check would apply the factor again
+        self._liveness.ask(asyncio.get_running_loop().time(), period_s * factor)
 
     async def _mark_down(self, node_id: str) -> None:
         """Mark a node down and end its session, because only a new session makes it ready again."""

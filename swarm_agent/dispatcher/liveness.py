@@ -24,12 +24,14 @@ class Liveness:
         self._deadline: dict[str, float] = {}  # node id -> when it is lost unless it is heard before
         self._excused: set[str] = set()  # nodes that announced a pause
         self._factors: dict[str, int] = {}  # node id -> by how much its timeouts are stretched
+        self._periods: dict[str, float] = {}  # node id -> the heartbeat period of its session
         self._asking = 0  # consecutive times that :meth:`ask` was called
 
     def heard(self, node_id: str, now: float, period: float, factor: int = 1) -> None:
         self._excused.discard(node_id)
         self._heard[node_id] = now
         self._factors[node_id] = factor
+        self._periods[node_id] = period
         self._deadline[node_id] = now + period * SILENCE * factor
 
     def excuse(self, node_id: str, until: float) -> None:
@@ -51,16 +53,22 @@ class Liveness:
         """Extend the deadlines that were set before this manager's slowness rose to ``factor``.
 
         A stalling leader loses its sessions, so no heartbeat would apply the new factor in time.
+        ``period`` is for the nodes that have sent no heartbeat yet.
         """
         for node_id, applied in self._factors.items():
-            if applied < factor:
-                self._factors[node_id] = factor
+            if applied >= factor:
+                continue
+            self._factors[node_id] = factor
+            if node_id in self._heard:
+                self.extend(node_id, self._heard[node_id] + self._periods[node_id] * SILENCE * factor)
+            else:
                 self._deadline[node_id] += period * SILENCE * (factor - applied)
 
     def forget(self, node_id: str) -> None:
         self._excused.discard(node_id)
         self._heard.pop(node_id, None)
         self._factors.pop(node_id, None)
+        self._periods.pop(node_id, None)
         self._deadline.pop(node_id, None)
 
     def get_last_heartbeat(self, node_id: str) -> float | None:

@@ -114,3 +114,19 @@ def test_who_is_silent_is_told_sooner() -> None:
     it.wait_for("new", 104.0)
     hear(it, 101.5, "own", "a", "b", "c")
     assert it.silent(102.1, 2.0) == {"d", "new"}
+
+
+def test_stretching_does_not_add_to_an_announced_pause():
+    it = pulse(("a",))
+    it.excuse("a", 110.0)
+    it.stretch(PERIOD, 2)
+    assert (it.lost(109.9), it.lost(110.1)) == ([], ["a"])
+    it.stretch(PERIOD, 8)
+    assert (it.lost(127.9), it.lost(128.1)) == ([], ["a"])
+
+
+def test_stretching_uses_the_period_of_the_session():
+    it = Liveness()
+    it.heard("a", 100.0, 30.0)
+    it.stretch(1.0, 4)
+    assert (it.lost(183.9), it.lost(184.1)) == ([], ["a"])

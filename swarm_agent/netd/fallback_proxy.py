@@ -17,6 +17,7 @@ import contextlib
 import enum
 import json
 import logging
+import os
 import re
 import socket
 import time
@@ -118,6 +119,18 @@ class StandIn:
         self._asking: set[asyncio.Task[None]] = set()  # those of them that have not got through yet
 
     def start(self) -> None:
+        if self._listen():
+            self._restore()
+
+    def renew(self) -> None:
+        """Bind the meeting point again if it was deleted, as on a host that has lost its state."""
+        path = self._meeting_point
+        if self._meetings is not None and not identity(str(path)) and os.access(path.parent, os.W_OK):
+            asyncio.get_running_loop().remove_reader(self._meetings)
+            self._meetings.close()
+            self._listen()
+
+    def _listen(self) -> bool:
         self._meetings = meetings = socket.socket(
             socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK
         )
@@ -128,9 +141,9 @@ class StandIn:
             meetings.listen(8)
         except OSError as error:  # containers have to start all the same
             log.error(f"cannot start the fallback proxy at {self._meeting_point}: {error}")
-            return
+            return False
         asyncio.get_running_loop().add_reader(meetings, self._meet)
-        self._restore()
+        return True
 
     def _restore(self) -> None:
         """Take the listening socket that systemd kept during a restart of this process."""

@@ -194,7 +194,8 @@ class Netd:
         sweeping = asyncio.create_task(self._sweep(worker))
         try:
             while not self._stopping.is_set():
-                await wait_for_event(self._changed, TICK)
+                if not await wait_for_event(self._changed, TICK):
+                    stand_in.renew()  # not on a change, which may be a deletion in progress
                 self._changed.clear()
                 watcher.renew()
                 await self._refresh()

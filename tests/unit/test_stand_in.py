@@ -261,6 +261,21 @@ def test_a_socket_that_was_taken_away_is_made_again(tmp_path: Path) -> None:
     play(tmp_path, story)
 
 
+def test_deleted_meeting_point_is_bound_again(tmp_path):
+    async def story(home):
+        await (await home.agent()).stop()
+        inode = home.path.stat().st_ino
+        (home.folder / fallback_proxy.MEETING_POINT).unlink()
+        home.netd.renew()
+        agent = await home.agent("new")
+        assert await home.ask("/containers/json") == (200, b"new")
+        assert home.path.stat().st_ino == inode
+        await agent.stop()
+        assert await home.ask("/containers/json") == (200, b"engine")
+
+    play(tmp_path, story)
+
+
 def test_without_anybody_to_keep_it_there_is_a_socket_all_the_same(tmp_path: Path) -> None:
     async def story(home: Home) -> None:
         await home.netd.close()

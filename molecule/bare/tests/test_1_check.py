@@ -103,6 +103,7 @@ def test_rebuilt_worker_replaces_its_former_node(swarm, inventory):
     nodes = swarm.get(MANAGER, "/nodes")
     assert [(node["Status"]["State"], node["ID"] == former) for node in nodes] == [("ready", False)] * 2
     wait_for("the watches", lambda: swarm.hosts.ssh(WORKER, watches, check=False) == watched, timeout=30)
+    swarm.hosts.ssh(WORKER, "test -S /var/lib/swarm-agent/net/agent.sock")
 
 
 def test_a_member_whose_agent_is_stopped(swarm: Swarm, inventory: Path) -> None:

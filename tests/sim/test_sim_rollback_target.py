@@ -63,6 +63,29 @@ def test_automatic_rollback_skips_a_deployment_that_has_not_yet_listened():
     play(story)
 
 
+def test_automatic_rollback_keeps_the_task_that_serves_with_a_rotated_secret():
+    async def story(c):
+        secret = await c.api("POST", "/secrets/create", {"Name": "key", "Data": "eA=="})
+
+        def with_secret(image):
+            spec = routed(image)
+            spec["Labels"]["swarm-agent.secrets"] = "track"
+            reference = {"SecretID": secret["ID"], "SecretName": "key", "File": {"Name": "key"}}
+            spec["TaskTemplate"]["ContainerSpec"]["Secrets"] = [reference]
+            return spec
+
+        await start(c, with_secret("web:1"))
+        await c.api("POST", "/swarm-agent/secrets/key/versions", {"Data": "eQ=="})
+        await asyncio.sleep(60)
+        (serving,) = c.running("shop_web")
+        await release(c, with_secret("silent:1"))
+        assert (await release(c, with_secret("crashes:1"), guarded=True))["State"] == "rolled back"
+        assert c.service("shop_web").spec.task_template.container_spec.image == "web:1"
+        assert [task.id for task in c.running("shop_web")] == [serving.id]
+
+    play(story)
+
+
 def test_slow_start_is_no_failure_in_the_history():
     async def story(c):
         await start(c, routed("web:1"))

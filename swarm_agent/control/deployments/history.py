@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.control.diagnostics.service_state import classify_update
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.revisions import canonical
 from swarm_agent.objects import features
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
@@ -74,7 +75,25 @@ def prefer_serving(view: View, stack: Stack, states: States) -> States:
         serving = {task.revision_id for task in view.tasks.by("service", service.id) if task.ready}
         kept = (one.services.get(name) for one in reversed(stack.deployments))
         if service.revision_id not in serving:
-            found[name] = next((one for one in kept if one and one.revision_id in serving), states[name])
+            proven = (one for one in kept if one and serving & _list_revisions(view, service, one))
+            found[name] = next(proven, states[name])
+    return found
+
+
+def _list_revisions(view: View, service: Service, state: DeployedService) -> set[str]:
+    """Return the id of a state's revision, and of those that rotations of its secrets have made of it."""
+    found, template = {state.revision_id}, canonical(msgspec.to_builtins(state.spec.task_template))
+    tracked = {ref.owner for ref in state.tracked}
+    for revision in view.revisions.by("service", service.id):
+        if revision.contents == state.contents or len(revision.contents) != len(state.contents):
+            continue
+        is_rotated = all(
+            new == old or (new.owner == old.owner and old.owner in tracked and new.number > old.number)
+            for new, old in zip(revision.contents, state.contents, strict=True)
+        )
+        spec = with_network_names(view, replace(state.spec, task_template=revision.template))
+        if is_rotated and canonical(msgspec.to_builtins(spec.task_template)) == template:
+            found.add(revision.id)
     return found
 
 
@@ -85,8 +104,9 @@ def mark_held(view: View, states: States) -> States:
 
 def _is_held(view: View, name: str, state: DeployedService) -> bool:
     service = next(iter(view.services.by("name", name.lower())), None)
-    return service is not None and dependencies.is_held(
-        view, replace(service, spec=state.spec), state.revision_id
+    return service is not None and all(
+        dependencies.is_held(view, replace(service, spec=state.spec), revision_id)
+        for revision_id in _list_revisions(view, service, state)
     )
 
 

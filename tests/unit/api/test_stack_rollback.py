@@ -211,6 +211,26 @@ def test_secret_rotated_outside_a_deployment_stays(shop):  # noqa: F811
     shop(story)
 
 
+@pytest.mark.parametrize("completes", [True, False])
+def test_deployment_that_started_only_with_a_rotated_secret_is_a_target(shop, completes):  # noqa: F811
+    async def story(s):
+        nowhere = {**JOB, "placement": {"constraints": ["node.hostname == none"]}}
+        for tag, job in (("1", JOB), ("2", nowhere), ("3", nowhere)):
+            web = {"image": f"web:{tag}", "depends_on": AFTER_MIGRATION, "secrets": ["key"]}
+            await deploy(s, {"web": web, "migrate": {"image": f"job:{tag}", "deploy": job}}, **SECRET)
+            if tag == "2":
+                await s.home.ask("POST", "/swarm-agent/secrets/shop_key/versions", {"Data": "bmV3"})
+                if completes:
+                    end_job(s, "migrate", TaskState.COMPLETE)
+                s.home.backend.settle()
+        serving = "web:2" if completes else "web:1"
+        assert list_running(s, "web") == [serving]
+        await roll_back(s)
+        assert (list_images(s)["web"], list_running(s, "web")) == (serving, [serving])
+
+    shop(story)
+
+
 def test_missing_secret_refuses_the_whole_rollback(shop):  # noqa: F811
     async def story(s):
         await deploy(s, {"api": {"image": "api:1"}, **WITH_KEY}, **SECRET)

@@ -141,3 +141,18 @@ def test_owner_of_a_managed_volume_is_not_removed(run, on_drain):
         assert "only current copy of volume data" in (await cluster.step("check_moved"))["msg"]
 
     run(scenario, 5, labels={"swarm-agent.volume.on-drain": on_drain})
+
+
+def test_rebalance_spreads_only_stateless_services(run):
+    async def scenario(cluster):
+        await cluster.call("swarm_node", node="host2", availability="pause", wait=False)
+        await cluster.deploy("web", replicas=2)
+        await cluster.call("swarm_node", node="host2", availability="active", wait=False)
+        assert not (await cluster.step("rebalance", check=True))["changed"]
+        assert cluster.list_nodes("web") == [NODE_ID] * 2
+        assert (await cluster.step("rebalance"))["changed"]
+        assert len(set(cluster.list_nodes("web"))) == 2
+        assert cluster.list_nodes("db") == [NODE_ID] * 2
+        assert not (await cluster.step("rebalance"))["changed"]
+
+    run(scenario, 4, replicas=2)

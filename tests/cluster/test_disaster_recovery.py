@@ -145,6 +145,10 @@ def test_stack_returns_with_its_rows_on_new_hosts(hosts, repository, tmp_path):
     login = f"RESTIC_REST_USERNAME={backup_programs.USER}\nRESTIC_REST_PASSWORD={backup_programs.PASSWORD}"
     old.send(login, "docker secret create login -")
     old.send(build_stack(repository), "docker stack deploy -c - shop")
+    options = "--name idle --replicas 2 --stop-grace-period 1s --entrypoint busybox"
+    hosts.ssh(
+        1, f"docker service create -d {options} {REGISTRY_NAME}:{registry.OPEN_PORT}/postgres:15 sleep 1d"
+    )
     old.wait_for_databases()
     for name in LABELS:
         old.query(name, "create table orders as select generate_series(1, 10000) n")
@@ -161,6 +165,7 @@ def test_stack_returns_with_its_rows_on_new_hosts(hosts, repository, tmp_path):
     output += new.play("restore", cluster_force=True, **files).said + new.read_logs()
     new.wait_for_databases()
     assert {name: new.query(name, CONTENTS) for name in LABELS} == expected
+    assert all(hosts.ssh(number, "docker ps -qf name=^idle").split() for number in new.numbers)
     # A start before the restore would have left a container, and a volume that was kept aside.
     containers = "".join(hosts.ssh(number, "docker ps -aqf name=shop_") for number in new.numbers)
     volumes = "".join(hosts.ssh(number, "docker volume ls -qf name=^shop_") for number in new.numbers)

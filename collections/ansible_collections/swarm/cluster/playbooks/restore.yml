@@ -279,6 +279,16 @@
     - name: Wait for the services
       ansible.builtin.import_tasks: tasks/restored.yml
 
+    # The tasks started before the other hosts joined, so the loss of this one would stop all replicas.
+    - name: Spread the replicas over the hosts
+      swarm.cluster.swarm_maintenance:
+        node: "{{ cluster_found.node_id }}"
+        step: rebalance
+        wait_timeout: "{{ cluster_timeout | default(300) }}"
+      when: cluster_waits_for_all | bool and cluster_problems | length == 0
+      vars:
+        cluster_waits_for_all: "{{ cluster_volumes | default(true) | bool and cluster_images | default(true) | bool }}"
+
     - name: End the silence of notifications
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent

@@ -51,6 +51,7 @@ options:
       - V(report) warns about the data that services have on the node.
       - V(start) records the node's availability, and makes tasks with a volume there wait for the node.
       - V(finish) restores the availability, waits for O(replicas) and rebalances stateless services.
+      - V(rebalance) spreads the stateless services that have too many tasks on the node.
       - V(check_movable) fails if the node owns a managed volume that a drain would not move.
       - V(check_moved) fails if it still owns one.
       - V(check_proxies) fails if services have routes, and O(nodes) are the last proxy hosts that are up.
@@ -58,7 +59,9 @@ options:
       - V(silence) postpones notifications for O(wait_timeout) and five minutes. It never reports a change.
       - V(unsilence) ends the silences with O(reason) a minute from now, when their findings have cleared.
     type: str
-    choices: [report, start, finish, check_movable, check_moved, check_proxies, replace, silence, unsilence]
+    choices:
+      [report, start, finish, rebalance, check_movable, check_moved, check_proxies, replace,
+       silence, unsilence]
     required: true
   availability:
     description: With V(finish), the availability to set instead of the recorded one.
@@ -118,7 +121,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import 
 # Node labels, so that an interrupted run can continue.
 AVAILABILITY_LABEL = "swarm-agent.before-maintenance"
 NOTIFICATIONS_LEVEL = 7
-NODE_STEPS = ("report", "start", "finish", "check_movable", "check_moved")
+NODE_STEPS = ("report", "start", "finish", "rebalance", "check_movable", "check_moved")
 SILENCE_STEPS = ("silence", "unsilence")
 SILENCE_MARGIN_S = 300
 SILENCE_TAIL_S = 60
@@ -247,15 +250,19 @@ class MaintenanceModule:
             if (service["Spec"].get("Labels") or {}).get(_maintenance.PIN_LABEL) == self.node_id:
                 self.set_pin(service, pinned=False)
         self.update(self.path, restore)
-        if availability == "active" and spec["Availability"] == "drain" and not self.module.check_mode:
-            try:
-                self.rebalance()
-            except ApiError as error:
-                self.module.warn(
-                    f"Could not rebalance onto {self.hostname}: {error}. Run swarmctl rebalance."
-                )
+        if availability == "active" and spec["Availability"] == "drain":
+            self.rebalance("To")
 
-    def rebalance(self) -> None:
+    def rebalance(self, direction: str = "From") -> None:
+        """A failure is only a warning, because the tasks keep running where they are."""
+        try:
+            if not self.module.check_mode:
+                self.move_tasks(direction)
+        except ApiError as error:
+            where = "onto" if direction == "To" else "away from"
+            self.module.warn(f"Could not rebalance {where} {self.hostname}: {error}. Run swarmctl rebalance.")
+
+    def move_tasks(self, direction: str) -> None:
         names = [
             service["Spec"]["Name"]
             for service in self.client.get("/services")
@@ -267,10 +274,11 @@ class MaintenanceModule:
         if not names:  # an empty list would select all services
             return
         moves = self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names})["Moves"]
-        names = sorted({move["Service"] for move in moves if move["To"] == self.hostname})
+        names = sorted({move["Service"] for move in moves if move[direction] == self.hostname})
         if not names:
             return
         self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names, "Apply": True})
+        self.result["changed"] = True
         query = {"services": ",".join(names)}
         if not self.wait(
             lambda: not any(s["Rebalancing"] for s in self.client.get("/swarm-agent/progress", query))

@@ -63,7 +63,8 @@ def test_automatic_rollback_skips_a_deployment_that_has_not_yet_listened():
     play(story)
 
 
-def test_automatic_rollback_keeps_the_task_that_serves_with_a_rotated_secret():
+@pytest.mark.parametrize("undoes_a_port", [False, True])
+def test_automatic_rollback_keeps_the_task_that_serves_with_a_rotated_secret(undoes_a_port):
     async def story(c):
         secret = await c.api("POST", "/secrets/create", {"Name": "key", "Data": "eA=="})
 
@@ -75,6 +76,14 @@ def test_automatic_rollback_keeps_the_task_that_serves_with_a_rotated_secret():
             return spec
 
         await start(c, with_secret("web:1"))
+        if undoes_a_port:  # that deployment differs only in a label
+            wrong = with_secret("web:1")
+            wrong["Labels"]["swarm-agent.http.port"] = "9999"
+            await release(c, wrong)
+            found = await c.api("GET", "/services/shop_web")
+            query = f"version={found['Version']['Index']}&rollback=previous"
+            await c.api("POST", "/services/shop_web/update", found["Spec"], query=query)
+            await asyncio.sleep(60)
         await c.api("POST", "/swarm-agent/secrets/key/versions", {"Data": "eQ=="})
         await asyncio.sleep(60)
         (serving,) = c.running("shop_web")

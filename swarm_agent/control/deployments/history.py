@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.control.diagnostics.service_state import classify_update
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
-from swarm_agent.control.revisions import canonical
+from swarm_agent.control.revisions import canonical, revision_of, same_but_placement
 from swarm_agent.objects import features
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
@@ -91,8 +91,15 @@ def _list_revisions(view: View, service: Service, state: DeployedService) -> set
             new == old or (new.owner == old.owner and old.owner in tracked and new.number > old.number)
             for new, old in zip(revision.contents, state.contents, strict=True)
         )
-        spec = with_network_names(view, replace(state.spec, task_template=revision.template))
-        if is_rotated and canonical(msgspec.to_builtins(spec.task_template)) == template:
+        spec = replace(state.spec, task_template=revision.template)
+        if (
+            is_rotated
+            and canonical(msgspec.to_builtins(with_network_names(view, spec).task_template)) == template
+            # Ports and some labels are part of a revision too.
+            and same_but_placement(
+                revision, revision_of(service.id, spec, revision.networks, revision.contents)
+            )
+        ):
             found.add(revision.id)
     return found
 

@@ -1,12 +1,14 @@
 """The maintenance steps against the real API and scheduler."""
 
 import asyncio
+import json
 
 import pytest
 from msgspec.structs import replace
 
 from tests.ansible.in_process import Modules
 from tests.unit.api.backend_double import NODE_ID, play
+from tests.unit.api.test_fuzz import answering
 from tests.unit.api.test_swarmctl_calls import with_nodes
 
 VOLUME = {"source": "data", "target": "/data"}
@@ -156,3 +158,25 @@ def test_rebalance_spreads_only_stateless_services(run):
         assert not (await cluster.step("rebalance"))["changed"]
 
     run(scenario, 4, replicas=2)
+
+
+@pytest.mark.parametrize("is_declared", [True, False])
+def test_rebalance_keeps_anonymous_volumes(run, is_declared):
+    async def scenario(cluster):
+        await cluster.call("swarm_node", node="host2", availability="pause", wait=False)
+        container = {"Image": "app:1", "Mounts": [{"Type": "volume", "Target": "/data"}] * is_declared}
+        spec = {"Name": "web", "Mode": {"Replicated": {"Replicas": 2}}}
+        await cluster.home.ask(
+            "POST", "/services/create", {**spec, "TaskTemplate": {"ContainerSpec": container}}
+        )
+        cluster.home.backend.settle()
+        await cluster.call("swarm_node", node="host2", availability="active", wait=False)
+        mounts = [{"Type": "volume", "Name": "a" * 64, "Destination": "/data"}] * (not is_declared)
+        tasks = cluster.home.backend.store.tasks.all()
+        containers = [{"Labels": {"com.docker.swarm.task.id": one.id}, "Mounts": mounts} for one in tasks]
+        cluster.home.engine.answers["/containers/json"] = answering(json.dumps(containers).encode())
+        result = await cluster.step("rebalance")
+        assert (result["changed"], cluster.list_nodes("web")) == (False, [NODE_ID] * 2)
+        assert is_declared or "its anonymous volume at /data" in str(result["warnings"])
+
+    run(scenario, 4)

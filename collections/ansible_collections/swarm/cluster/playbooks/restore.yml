@@ -285,9 +285,18 @@
         node: "{{ cluster_found.node_id }}"
         step: rebalance
         wait_timeout: "{{ cluster_timeout | default(300) }}"
+      register: cluster_spread
       when: cluster_waits_for_all | bool and cluster_problems | length == 0
       vars:
         cluster_waits_for_all: "{{ cluster_volumes | default(true) | bool and cluster_images | default(true) | bool }}"
+
+    - name: Wait until the moved tasks run
+      swarm.cluster.swarm_restore_report:
+        skip_missing: "{{ cluster_skip_missing | default(false) | bool }}"
+        skip_excluded: "{{ cluster_hosts_are_off | bool }}"
+        wait_timeout: "{{ cluster_timeout | default(300) }}"
+      register: cluster_moved
+      when: cluster_spread is changed
 
     - name: End the silence of notifications
       ansible.builtin.include_role:
@@ -300,5 +309,7 @@
 
     - name: Fail unless everything is back
       ansible.builtin.fail:
-        msg: "{{ ['The swarm was restored, but not completely.'] + cluster_problems }}"
-      when: cluster_problems | length > 0
+        msg: "{{ ['The swarm was restored, but not completely.'] + cluster_all_problems }}"
+      when: cluster_all_problems | length > 0
+      vars:
+        cluster_all_problems: "{{ cluster_problems + cluster_moved.problems | default([]) }}"

@@ -54,6 +54,14 @@ def is_stateful(spec: Json) -> bool:
     return bool(list_local_volumes(spec)) and (spec.get("Labels") or {}).get(AFFINITY_LABEL) != "ignore"
 
 
+def can_rebalance(service: Json) -> bool:
+    """Whether a service has several replicas, and mounts no data that a move would leave or delete."""
+    spec = service["Spec"]
+    has_anonymous = any(m.get("Type") == "volume" and not m.get("Source") for m in _list_mounts(spec))
+    has_data = is_stateful(spec) or has_anonymous or list_writable_binds(spec)
+    return count_replicas(spec) > 1 and not has_data and not is_updating(service)
+
+
 def needs_pin(spec: Json) -> bool:
     """Whether a scheduler below feature level 4 could move the service's task away from its volume."""
     constraints = (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ()

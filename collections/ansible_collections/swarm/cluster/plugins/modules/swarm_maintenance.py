@@ -114,6 +114,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _last_proxy,
     _maintenance,
     _outcome,
+    _workload_rules,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import MAINTENANCE_LABEL, Json
@@ -263,14 +264,10 @@ class MaintenanceModule:
             self.module.warn(f"Could not rebalance {where} {self.hostname}: {error}. Run swarmctl rebalance.")
 
     def move_tasks(self, direction: str) -> None:
-        names = [
-            service["Spec"]["Name"]
-            for service in self.client.get("/services")
-            if _maintenance.count_replicas(service["Spec"]) > 1
-            and not _maintenance.is_stateful(service["Spec"])
-            and not _maintenance.list_writable_binds(service["Spec"])
-            and not _maintenance.is_updating(service)
-        ]
+        services = [one for one in self.client.get("/services") if _maintenance.can_rebalance(one)]
+        if services and direction == "From":
+            services = self.exclude_image_volumes(services)
+        names = [service["Spec"]["Name"] for service in services]
         if not names:  # an empty list would select all services
             return
         moves = self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names})["Moves"]
@@ -284,6 +281,23 @@ class MaintenanceModule:
             lambda: not any(s["Rebalancing"] for s in self.client.get("/swarm-agent/progress", query))
         ):
             raise ApiError("timed out")
+
+    def exclude_image_volumes(self, services: list[Json]) -> list[Json]:
+        """Leave out the services whose image gave them an anonymous volume, which a move would delete."""
+        containers = self.client.get(f"/swarm-agent/nodes/{self.node_id}/engine/containers") or []
+        tasks = self.client.get("/tasks", {"filters": {"node": {self.node_id: True}}})
+        movable = []
+        for service in services:
+            own = {task["ID"] for task in tasks if task["ServiceID"] == service["ID"]}
+            if paths := _workload_rules.list_anonymous_volumes(containers, service["Spec"], own):
+                name = service["Spec"]["Name"]
+                self.module.warn(
+                    f"Service {name} was not rebalanced, because a move deletes its anonymous volume at "
+                    f"{', '.join(paths)}. If that data is disposable, run swarmctl rebalance --apply {name}"
+                )
+            else:
+                movable.append(service)
+        return movable
 
     def list_services_on_node(self) -> list[Json]:
         tasks = self.client.get("/tasks", {"filters": {"node": {self.node_id: True}}})

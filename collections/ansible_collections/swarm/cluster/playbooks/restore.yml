@@ -296,7 +296,7 @@
         skip_excluded: "{{ cluster_hosts_are_off | bool }}"
         wait_timeout: "{{ cluster_timeout | default(300) }}"
       register: cluster_moved
-      when: cluster_spread is changed
+      when: cluster_spread is changed  # noqa: no-handler
 
     - name: End the silence of notifications
       ansible.builtin.include_role:

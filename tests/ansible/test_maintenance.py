@@ -160,10 +160,17 @@ def test_rebalance_spreads_only_stateless_services(run):
     run(scenario, 4, replicas=2)
 
 
-@pytest.mark.parametrize("is_declared", [True, False])
-def test_rebalance_keeps_anonymous_volumes(run, is_declared):
+async def fail_listing(call):
+    await call.whole(b'{"message": "broken"}', "500 Internal Server Error", "Content-Type: application/json")
+
+
+@pytest.mark.parametrize("step", ["rebalance", "finish"])
+@pytest.mark.parametrize("volume", ["declared", "of the image", "unknown"])
+def test_rebalance_keeps_anonymous_volumes(run, step, volume):
     async def scenario(cluster):
-        await cluster.call("swarm_node", node="host2", availability="pause", wait=False)
+        is_declared = volume == "declared"
+        empty = "host2" if step == "rebalance" else NODE_ID
+        await cluster.call("swarm_node", node=empty, availability="drain", wait=False)
         container = {"Image": "app:1", "Mounts": [{"Type": "volume", "Target": "/data"}] * is_declared}
         spec = {"Name": "web", "Mode": {"Replicated": {"Replicas": 2}}}
         await cluster.home.ask(
@@ -171,12 +178,16 @@ def test_rebalance_keeps_anonymous_volumes(run, is_declared):
         )
         cluster.home.backend.settle()
         await cluster.call("swarm_node", node="host2", availability="active", wait=False)
+        before = cluster.list_nodes("web")
+        assert before == [before[0]] * 2
         mounts = [{"Type": "volume", "Name": "a" * 64, "Destination": "/data"}] * (not is_declared)
         tasks = cluster.home.backend.store.tasks.all()
         containers = [{"Labels": {"com.docker.swarm.task.id": one.id}, "Mounts": mounts} for one in tasks]
-        cluster.home.engine.answers["/containers/json"] = answering(json.dumps(containers).encode())
-        result = await cluster.step("rebalance")
-        assert (result["changed"], cluster.list_nodes("web")) == (False, [NODE_ID] * 2)
-        assert is_declared or "its anonymous volume at /data" in str(result["warnings"])
+        listing = fail_listing if volume == "unknown" else answering(json.dumps(containers).encode())
+        cluster.home.engine.answers["/containers/json"] = listing
+        result = await cluster.step(step, availability="active")
+        assert (result["changed"], cluster.list_nodes("web")) == (step == "finish", before)
+        expected = {"declared": "[]", "of the image": "its anonymous volume at /data", "unknown": "broken"}
+        assert expected[volume] in str(result["warnings"])
 
     run(scenario, 4)

@@ -141,6 +141,7 @@ class MaintenanceModule:
         self.hostname = self.node["Description"]["Hostname"]
         self.deadline = time.monotonic() + module.params["wait_timeout"]
         self.replicas = dict(module.params["replicas"])
+        self.containers: dict[str, list[Json]] = {}
         self.result: Json = {"changed": False}
 
     def run(self) -> Json:
@@ -265,13 +266,16 @@ class MaintenanceModule:
 
     def move_tasks(self, direction: str) -> None:
         services = [one for one in self.client.get("/services") if _maintenance.can_rebalance(one)]
-        if services and direction == "From":
-            services = self.exclude_image_volumes(services)
         names = [service["Spec"]["Name"] for service in services]
         if not names:  # an empty list would select all services
             return
         moves = self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names})["Moves"]
-        names = sorted({move["Service"] for move in moves if move[direction] == self.hostname})
+        wanted = {move["Service"] for move in moves if move[direction] == self.hostname}
+        names = sorted(
+            service["Spec"]["Name"]
+            for service in services
+            if service["Spec"]["Name"] in wanted and self.check_image_volumes(service, moves)
+        )
         if not names:
             return
         self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names, "Apply": True})
@@ -282,22 +286,27 @@ class MaintenanceModule:
         ):
             raise ApiError("timed out")
 
-    def exclude_image_volumes(self, services: list[Json]) -> list[Json]:
-        """Leave out the services whose image gave them an anonymous volume, which a move would delete."""
-        containers = self.client.get(f"/swarm-agent/nodes/{self.node_id}/engine/containers") or []
-        tasks = self.client.get("/tasks", {"filters": {"node": {self.node_id: True}}})
-        movable = []
-        for service in services:
-            own = {task["ID"] for task in tasks if task["ServiceID"] == service["ID"]}
-            if paths := _workload_rules.list_anonymous_volumes(containers, service["Spec"], own):
-                name = service["Spec"]["Name"]
-                self.module.warn(
-                    f"Service {name} was not rebalanced, because a move deletes its anonymous volume at "
-                    f"{', '.join(paths)}. If that data is disposable, run swarmctl rebalance --apply {name}"
-                )
-            else:
-                movable.append(service)
-        return movable
+    def check_image_volumes(self, service: Json, moves: list[Json]) -> bool:
+        """Warn and return False if the image gave the service an anonymous volume, which a move deletes."""
+        name = service["Spec"]["Name"]
+        tasks = self.client.get("/tasks", {"filters": {"service": {service["ID"]: True}}})
+        node_ids = {task["ID"]: task.get("NodeID") for task in tasks}
+        # The swarm chooses the tasks anew when it moves them, so check every task on these nodes.
+        sources = {node_ids[move["TaskID"]] for move in moves if move["TaskID"] in node_ids}
+        containers = [one for node_id in sources for one in self.list_containers(node_id)]
+        paths = _workload_rules.list_anonymous_volumes(containers, service["Spec"], node_ids)
+        if paths:
+            self.module.warn(
+                f"Service {name} was not rebalanced, because a move deletes its anonymous volume at "
+                f"{', '.join(paths)}. If that data is disposable, run swarmctl rebalance --apply {name}"
+            )
+        return not paths
+
+    def list_containers(self, node_id: str) -> list[Json]:
+        if node_id not in self.containers:
+            path = f"/swarm-agent/nodes/{node_id}/engine/containers"
+            self.containers[node_id] = self.client.get(path) or []
+        return self.containers[node_id]
 
     def list_services_on_node(self) -> list[Json]:
         tasks = self.client.get("/tasks", {"filters": {"node": {self.node_id: True}}})

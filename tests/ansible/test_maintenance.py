@@ -164,30 +164,53 @@ async def fail_listing(call):
     await call.whole(b'{"message": "broken"}', "500 Internal Server Error", "Content-Type: application/json")
 
 
+def give_anonymous_volumes(cluster, name):
+    mounts = [{"Type": "volume", "Name": "a" * 64, "Destination": "/cache"}]
+    tasks = [task for task in cluster.home.backend.store.tasks.all() if task.service_name == name]
+    containers = [{"Labels": {"com.docker.swarm.task.id": one.id}, "Mounts": mounts} for one in tasks]
+    cluster.home.engine.answers["/containers/json"] = answering(json.dumps(containers).encode())
+
+
 @pytest.mark.parametrize("step", ["rebalance", "finish"])
-@pytest.mark.parametrize("volume", ["declared", "of the image", "unknown"])
+@pytest.mark.parametrize("volume", ["declared", "of the image", "unknown", "ephemeral"])
 def test_rebalance_keeps_anonymous_volumes(run, step, volume):
     async def scenario(cluster):
-        is_declared = volume == "declared"
         empty = "host2" if step == "rebalance" else NODE_ID
         await cluster.call("swarm_node", node=empty, availability="drain", wait=False)
-        container = {"Image": "app:1", "Mounts": [{"Type": "volume", "Target": "/data"}] * is_declared}
-        spec = {"Name": "web", "Mode": {"Replicated": {"Replicas": 2}}}
-        await cluster.home.ask(
-            "POST", "/services/create", {**spec, "TaskTemplate": {"ContainerSpec": container}}
-        )
+        mounts = [{"Type": "volume", "Target": "/cache"}] * (volume == "declared")
+        spec = {
+            "Name": "web",
+            "Labels": {"swarm-agent.ephemeral-volumes": "/tmp, /cache"} if volume == "ephemeral" else {},
+            "Mode": {"Replicated": {"Replicas": 2}},
+            "TaskTemplate": {"ContainerSpec": {"Image": "app:1", "Mounts": mounts}},
+        }
+        await cluster.home.ask("POST", "/services/create", spec)
         cluster.home.backend.settle()
         await cluster.call("swarm_node", node="host2", availability="active", wait=False)
-        before = cluster.list_nodes("web")
-        assert before == [before[0]] * 2
-        mounts = [{"Type": "volume", "Name": "a" * 64, "Destination": "/data"}] * (not is_declared)
-        tasks = cluster.home.backend.store.tasks.all()
-        containers = [{"Labels": {"com.docker.swarm.task.id": one.id}, "Mounts": mounts} for one in tasks]
-        listing = fail_listing if volume == "unknown" else answering(json.dumps(containers).encode())
-        cluster.home.engine.answers["/containers/json"] = listing
-        result = await cluster.step(step, availability="active")
-        assert (result["changed"], cluster.list_nodes("web")) == (step == "finish", before)
-        expected = {"declared": "[]", "of the image": "its anonymous volume at /data", "unknown": "broken"}
-        assert expected[volume] in str(result["warnings"])
+        (source,) = set(cluster.list_nodes("web"))
+        give_anonymous_volumes(cluster, "web")
+        if volume == "unknown":
+            cluster.home.engine.answers["/containers/json"] = fail_listing
+        warnings = (await cluster.step(step, availability="active"))["warnings"]
+        if volume == "ephemeral":
+            assert (len(set(cluster.list_nodes("web"))), warnings) == (2, [])
+            return
+        assert cluster.list_nodes("web") == [source] * 2
+        if volume != "declared":
+            (warning,) = warnings
+            assert ("broken" if volume == "unknown" else "its anonymous volume at /cache") in warning
+            assert warning.startswith("Service web was not rebalanced")
+            assert (("engine_of", source) in cluster.home.backend.called) == (step == "finish")
+
+    run(scenario, 11)
+
+
+@pytest.mark.parametrize("step", ["report", "start"])
+def test_drain_warns_of_anonymous_volumes(run, step):
+    async def scenario(cluster):
+        give_anonymous_volumes(cluster, "db")
+        assert "deletes these anonymous volumes: /cache (db)" in (await cluster.step(step))["warnings"][-1]
+        cluster.home.engine.answers["/containers/json"] = fail_listing
+        assert "cannot list the containers on host1: broken" in (await cluster.step(step))["warnings"][-1]
 
     run(scenario, 4)

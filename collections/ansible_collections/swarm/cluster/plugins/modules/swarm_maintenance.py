@@ -109,12 +109,12 @@ from collections.abc import Callable
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _anonymous_volumes,
     _client,
     _former_nodes,
     _last_proxy,
     _maintenance,
     _outcome,
-    _workload_rules,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import MAINTENANCE_LABEL, Json
@@ -141,7 +141,7 @@ class MaintenanceModule:
         self.hostname = self.node["Description"]["Hostname"]
         self.deadline = time.monotonic() + module.params["wait_timeout"]
         self.replicas = dict(module.params["replicas"])
-        self.containers: dict[str, list[Json]] = {}
+        self.anonymous_volumes = _anonymous_volumes.AnonymousVolumeFinder(self.client)
         self.result: Json = {"changed": False}
 
     def run(self) -> Json:
@@ -157,7 +157,8 @@ class MaintenanceModule:
             for copy in volume["Copies"]:
                 if copy["NodeID"] == self.node_id and copy["State"] in ("current", "previous"):
                     found += [f"volume {volume['Name']} ({name})" for name in copy["Services"]]
-        for service in self.list_services_on_node():
+        services = self.list_services_on_node()
+        for service in services:
             spec = service["Spec"]
             found += [
                 f"bind mount {path} ({spec['Name']})" for path in _maintenance.list_writable_binds(spec)
@@ -169,6 +170,7 @@ class MaintenanceModule:
                 f"This data stays on {self.hostname}: {', '.join(sorted(found))}. "
                 "Tasks that move to another node start without it."
             )
+        self.report_anonymous_volumes(services)
 
     def check_movable(self) -> None:
         self.refuse_removal([v for v in self.list_owned() if not _maintenance.moves_on_drain(v, self.node)])
@@ -199,7 +201,9 @@ class MaintenanceModule:
             if spec["Availability"] == "drain"
             else spec["Availability"]
         )
-        services = [s for s in self.list_services_on_node() if _maintenance.is_stateful(s["Spec"])]
+        on_node = self.list_services_on_node()
+        self.report_anonymous_volumes(on_node)
+        services = [s for s in on_node if _maintenance.is_stateful(s["Spec"])]
         self.result["replicas"] = {service["ID"]: self.count_running(service) for service in services}
         added = {AVAILABILITY_LABEL: before}
         if before != "drain":  # otherwise the tasks would wait for ever
@@ -274,7 +278,7 @@ class MaintenanceModule:
         names = sorted(
             service["Spec"]["Name"]
             for service in services
-            if service["Spec"]["Name"] in wanted and self.check_image_volumes(service, moves)
+            if service["Spec"]["Name"] in wanted and self.check_anonymous_volumes(service)
         )
         if not names:
             return
@@ -286,27 +290,40 @@ class MaintenanceModule:
         ):
             raise ApiError("timed out")
 
-    def check_image_volumes(self, service: Json, moves: list[Json]) -> bool:
-        """Warn and return False if the image gave the service an anonymous volume, which a move deletes."""
+    def check_anonymous_volumes(self, service: Json) -> bool:
+        """Warn and return False unless the service has no anonymous volume, which a move would delete."""
         name = service["Spec"]["Name"]
-        tasks = self.client.get("/tasks", {"filters": {"service": {service["ID"]: True}}})
-        node_ids = {task["ID"]: task.get("NodeID") for task in tasks}
-        # The swarm chooses the tasks anew when it moves them, so check every task on these nodes.
-        sources = {node_ids[move["TaskID"]] for move in moves if move["TaskID"] in node_ids}
-        containers = [one for node_id in sources for one in self.list_containers(node_id)]
-        paths = _workload_rules.list_anonymous_volumes(containers, service["Spec"], node_ids)
-        if paths:
-            self.module.warn(
-                f"Service {name} was not rebalanced, because a move deletes its anonymous volume at "
-                f"{', '.join(paths)}. If that data is disposable, run swarmctl rebalance --apply {name}"
-            )
-        return not paths
+        try:
+            paths = self.anonymous_volumes.find_paths(service)
+        except ApiError as error:
+            problem = f"a move would delete any anonymous volume that it has ({error})"
+        else:
+            if not paths:
+                return True
+            problem = f"a move deletes its anonymous volume at {', '.join(paths)}"
+        self.module.warn(
+            f"Service {name} was not rebalanced, because {problem}. "
+            f"If that data is disposable, run swarmctl rebalance --apply {name}"
+        )
+        return False
 
-    def list_containers(self, node_id: str) -> list[Json]:
-        if node_id not in self.containers:
-            path = f"/swarm-agent/nodes/{node_id}/engine/containers"
-            self.containers[node_id] = self.client.get(path) or []
-        return self.containers[node_id]
+    def report_anonymous_volumes(self, services: list[Json]) -> None:
+        if self.node["Status"]["State"] != "ready":
+            return
+        try:
+            found = sorted(
+                f"{path} ({service['Spec']['Name']})"
+                for service in services
+                for path in self.anonymous_volumes.find_paths(service, self.node["ID"])
+            )
+        except ApiError as error:
+            self.module.warn(f"Anonymous volumes end with their tasks, and were not checked: {error}")
+            return
+        if found:
+            self.module.warn(
+                f"Stopping the tasks on {self.hostname} deletes these anonymous volumes: {', '.join(found)}. "
+                "To keep such data, switch the services to the recommended defaults."
+            )
 
     def list_services_on_node(self) -> list[Json]:
         tasks = self.client.get("/tasks", {"filters": {"node": {self.node_id: True}}})

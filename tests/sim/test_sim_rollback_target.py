@@ -23,6 +23,25 @@ async def list_states(c):
     return [one["State"] for one in (await c.api("GET", STACK))["Deployments"]]
 
 
+async def create_secret(c):
+    """Return a function like ``routed``, whose service tracks a new secret."""
+    secret = await c.api("POST", "/secrets/create", {"Name": "key", "Data": "eA=="})
+
+    def with_secret(image, action="pause"):
+        spec = routed(image, action)
+        spec["Labels"]["swarm-agent.secrets"] = "track"
+        reference = {"SecretID": secret["ID"], "SecretName": "key", "File": {"Name": "key"}}
+        spec["TaskTemplate"]["ContainerSpec"]["Secrets"] = [reference]
+        return spec
+
+    return with_secret
+
+
+async def rotate(c):
+    await c.api("POST", "/swarm-agent/secrets/key/versions", {"Data": "eQ=="})
+    await asyncio.sleep(60)
+
+
 @pytest.mark.parametrize("action", ["pause", "rollback", "continue"])
 @pytest.mark.parametrize("image", ["crashes:1", "silent:1"])
 def test_failed_deployment_is_shown_and_skipped(image, action):
@@ -66,15 +85,7 @@ def test_automatic_rollback_skips_a_deployment_that_has_not_yet_listened():
 @pytest.mark.parametrize("undoes_a_port", [False, True])
 def test_automatic_rollback_keeps_the_task_that_serves_with_a_rotated_secret(undoes_a_port):
     async def story(c):
-        secret = await c.api("POST", "/secrets/create", {"Name": "key", "Data": "eA=="})
-
-        def with_secret(image):
-            spec = routed(image)
-            spec["Labels"]["swarm-agent.secrets"] = "track"
-            reference = {"SecretID": secret["ID"], "SecretName": "key", "File": {"Name": "key"}}
-            spec["TaskTemplate"]["ContainerSpec"]["Secrets"] = [reference]
-            return spec
-
+        with_secret = await create_secret(c)
         await start(c, with_secret("web:1"))
         if undoes_a_port:  # that deployment differs only in a label
             wrong = with_secret("web:1")
@@ -84,13 +95,46 @@ def test_automatic_rollback_keeps_the_task_that_serves_with_a_rotated_secret(und
             query = f"version={found['Version']['Index']}&rollback=previous"
             await c.api("POST", "/services/shop_web/update", found["Spec"], query=query)
             await asyncio.sleep(60)
-        await c.api("POST", "/swarm-agent/secrets/key/versions", {"Data": "eQ=="})
-        await asyncio.sleep(60)
+        await rotate(c)
         (serving,) = c.running("shop_web")
         await release(c, with_secret("silent:1"))
         assert (await release(c, with_secret("crashes:1"), guarded=True))["State"] == "rolled back"
         assert c.service("shop_web").spec.task_template.container_spec.image == "web:1"
         assert [task.id for task in c.running("shop_web")] == [serving.id]
+
+    play(story)
+
+
+@pytest.mark.parametrize("rotates_first", [False, True])
+@pytest.mark.parametrize("action", ["pause", "rollback", "continue"])
+def test_failed_deployment_is_skipped_despite_a_rotation(action, rotates_first):
+    async def story(c):
+        with_secret = await create_secret(c)
+        await start(c, with_secret("web:1", action))
+        if rotates_first:
+            await rotate(c)
+        await release(c, with_secret("crashes:1", action))
+        if not rotates_first:
+            await rotate(c)
+        await release(c, with_secret("web:2", action))
+        assert (await list_states(c), (await preview(c))["To"]) == (["", "failed", ""], 1)
+
+    play(story)
+
+
+@pytest.mark.parametrize(("action", "repairs"), [("pause", True), ("pause", False), ("rollback", False)])
+def test_deployment_that_worked_before_or_after_a_rotation_is_a_target(action, repairs):
+    async def story(c):
+        with_secret, registry = await create_secret(c), c["m1"].engine.registry
+        programs = [registry["crashes:1"], Program()] if repairs else [Program(), registry["crashes:1"]]
+        await start(c, with_secret("web:1", action))
+        registry["app:1"] = programs[0]
+        await release(c, with_secret("app:1", action))
+        registry["app:1"] = programs[1]
+        await rotate(c)
+        assert (c.service("shop_web").update_status.state == "completed") == repairs
+        await release(c, with_secret("web:2", action))
+        assert (await preview(c))["To"] == 2
 
     play(story)
 

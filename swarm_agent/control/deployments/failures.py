@@ -8,6 +8,9 @@ It is stored when the next deployment replaces it. For each service that it chan
    a later outage is not the deployment's failure.
 4. ``verdict`` finds a failure: failed.
 5. It is being replaced, a task is at fault, and none of the revision works: failed.
+
+A rotated secret gives a service a new revision. That counts as the deployment's, unless an earlier one has
+worked: then the rotation is at fault.
 """
 
 from __future__ import annotations
@@ -70,10 +73,17 @@ def find_failure(view: View, stack: Stack, now: int, *, is_final: bool = False) 
         service, deployed = present.get(name), last.services.get(name)
         if service is None or deployed is None:
             continue
-        if service.revision_id == deployed.revision_id:
+        own = history.list_revisions(view, service, deployed)
+        earlier = history.list_revisions(view, service, former[name]) - own if name in former else set()
+        if service.revision_id in own:
+            if service.revision_id != deployed.revision_id and _served_before(view, service, own, now):
+                continue
             failure = _judge_revision(view, service, awaited, last.at, now, is_final=is_final)
-        elif name in former and service.revision_id == former[name].revision_id:
+        elif service.revision_id in earlier:
             failure = _describe_return(view, service, awaited, last.at, now)
+            # A later rotation has replaced the status of the rollback.
+            if not failure and service.previous_revision_id in earlier - {service.revision_id}:
+                failure = format_failure(name, "it has returned to its earlier release")
         else:
             continue
         if failure:
@@ -96,7 +106,7 @@ def _judge_revision(
     has_stopped = classify_update(service) == StateReason.UPDATE_FAILED or route_errors.describe_failure(
         service
     )
-    if not has_stopped and _has_worked(view, service, now):
+    if not has_stopped and _has_worked(view, service, {service.revision_id}, now):
         return ""
     verdict = judge_services(view, [service], awaited, since, now, now + 1)
     task = verdict.task
@@ -108,9 +118,16 @@ def _judge_revision(
     return format_failure(verdict.service, f"no new task has worked: {cause}")
 
 
-def _has_worked(view: View, service: Service, now: int) -> bool:
+def _served_before(view: View, service: Service, own: set[str], now: int) -> bool:
+    """Return whether one of a deployment's revisions has worked before the latest rotation."""
+    replaced = own - {service.revision_id}
+    serves = any(t.ready and t.revision_id in replaced for t in view.tasks.by("service", service.id))
+    return serves or _has_worked(view, service, replaced, now)
+
+
+def _has_worked(view: View, service: Service, revisions: set[str], now: int) -> bool:
     """The task that ran long may be gone from the history, but it has reset the count of early exits."""
-    tasks = (t for t in view.tasks.by("service", service.id) if t.revision_id == service.revision_id)
+    tasks = (t for t in view.tasks.by("service", service.id) if t.revision_id in revisions)
     return service.job is None and any(
         task.attempt > task.failures
         or (task.status.started_at and ran_long(task, ended_at(task) if task.status.state.terminal else now))

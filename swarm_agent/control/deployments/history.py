@@ -75,12 +75,12 @@ def prefer_serving(view: View, stack: Stack, states: States) -> States:
         serving = {task.revision_id for task in view.tasks.by("service", service.id) if task.ready}
         kept = (one.services.get(name) for one in reversed(stack.deployments))
         if service.revision_id not in serving:
-            proven = (one for one in kept if one and serving & _list_revisions(view, service, one))
+            proven = (one for one in kept if one and serving & list_revisions(view, service, one))
             found[name] = next(proven, states[name])
     return found
 
 
-def _list_revisions(view: View, service: Service, state: DeployedService) -> set[str]:
+def list_revisions(view: View, service: Service, state: DeployedService) -> set[str]:
     """Return the id of a state's revision, and of those that rotations of its secrets have made of it."""
     found, template = {state.revision_id}, canonical(msgspec.to_builtins(state.spec.task_template))
     tracked = {ref.owner for ref in state.tracked}
@@ -113,7 +113,7 @@ def _is_held(view: View, name: str, state: DeployedService) -> bool:
     service = next(iter(view.services.by("name", name.lower())), None)
     return service is not None and all(
         dependencies.is_held(view, replace(service, spec=state.spec), revision_id)
-        for revision_id in _list_revisions(view, service, state)
+        for revision_id in list_revisions(view, service, state)
     )
 
 

@@ -122,17 +122,20 @@ def test_failed_deployment_is_skipped_despite_a_rotation(action, rotates_first):
     play(story)
 
 
-@pytest.mark.parametrize(("action", "repairs"), [("pause", True), ("pause", False), ("rollback", False)])
-def test_deployment_that_worked_before_or_after_a_rotation_is_a_target(action, repairs):
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+@pytest.mark.parametrize(("action", "repairs"), [("pause", True), ("pause", False), ("continue", False)])
+def test_deployment_that_worked_before_or_after_a_rotation_is_a_target(action, repairs, order):
     async def story(c):
         with_secret, registry = await create_secret(c), c["m1"].engine.registry
         programs = [registry["crashes:1"], Program()] if repairs else [Program(), registry["crashes:1"]]
         await start(c, with_secret("web:1", action))
         registry["app:1"] = programs[0]
-        await release(c, with_secret("app:1", action))
+        await release(c, {**with_secret("app:1"), "UpdateConfig": {"Order": order, "FailureAction": action}})
+        await asyncio.sleep(70)
         registry["app:1"] = programs[1]
         await rotate(c)
-        assert (c.service("shop_web").update_status.state == "completed") == repairs
+        latest = c.service("shop_web").revision_id
+        assert any(task.revision_id == latest for task in c.running("shop_web")) == repairs
         await release(c, with_secret("web:2", action))
         assert (await preview(c))["To"] == 2
 

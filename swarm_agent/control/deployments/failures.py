@@ -9,8 +9,8 @@ It is stored when the next deployment replaces it. For each service that it chan
 4. ``verdict`` finds a failure: failed.
 5. It is being replaced, a task is at fault, and none of the revision works: failed.
 
-A rotated secret gives a service a new revision. That counts as the deployment's, unless an earlier one has
-worked: then the rotation is at fault.
+A rotated secret gives a service a new revision. That counts as the deployment's if the task history shows
+that the deployment had not worked before. Otherwise the rotation may be at fault.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def find_failure(view: View, stack: Stack, now: int, *, is_final: bool = False) 
         own = history.list_revisions(view, service, deployed)
         earlier = history.list_revisions(view, service, former[name]) - own if name in former else set()
         if service.revision_id in own:
-            if service.revision_id != deployed.revision_id and _served_before(view, service, own, now):
+            if _may_blame_rotation(view, service, own, deployed.revision_id, now):
                 continue
             failure = _judge_revision(view, service, awaited, last.at, now, is_final=is_final)
         elif service.revision_id in earlier:
@@ -118,10 +118,14 @@ def _judge_revision(
     return format_failure(verdict.service, f"no new task has worked: {cause}")
 
 
-def _served_before(view: View, service: Service, own: set[str], now: int) -> bool:
-    """Return whether one of a deployment's revisions has worked before the latest rotation."""
-    replaced = own - {service.revision_id}
-    serves = any(t.ready and t.revision_id in replaced for t in view.tasks.by("service", service.id))
+def _may_blame_rotation(view: View, service: Service, own: set[str], deployed: str, now: int) -> bool:
+    """Return whether a deployment with the revisions ``own`` may have worked until a secret was rotated."""
+    if service.revision_id == deployed:
+        return False
+    tasks, replaced = list(view.tasks.by("service", service.id)), own - {service.revision_id}
+    if {task.revision_id for task in tasks} <= own - {deployed}:
+        return True  # a crash loop has pushed the earlier tasks out of the history
+    serves = any(task.ready and task.revision_id in replaced for task in tasks)
     return serves or _has_worked(view, service, replaced, now)
 
 

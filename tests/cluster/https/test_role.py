@@ -62,7 +62,7 @@ def test_proxy_is_installed_serves_across_restarts_and_is_removed(hosts, tmp_pat
     for number in NUMBERS:
         hosts.ssh(number, "systemd-run --unit=other python3 -m http.server 80")
         until(lambda number=number: ":80 " in hosts.ssh(number, "ss -ltn"), "the other server")
-    assert "swarm_proxies needs port 80/tcp, but process" in run_playbook(NUMBERS, code=2).said
+    assert "a proxy host needs port 80/tcp, but process" in run_playbook(NUMBERS, code=2).said
     for number in NUMBERS:
         hosts.ssh(number, "systemctl stop other")
 

@@ -270,9 +270,8 @@ def test_data_that_is_required_waits_for_its_node(lab: Lab) -> None:
     assert "which is down" in said
     assert not [t for t in lab.tasks(other, "db") if t.get("NodeID") not in (None, task["NodeID"])]
     lab.mend(home)
-    again = until(
-        lambda: [t for t in lab.tasks(other, "db") if t["ID"] != task["ID"]], "the task to run again", 90
-    )
+    again = until(lambda: lab.tasks(other, "db"), "the task to be reinstated", 90)
+    assert [t["ID"] for t in again] == [task["ID"]]
     assert number_of(lab, again[0]["NodeID"]) == home
     assert data(home) == born
     lab[other].swarm("service", "rm", "db")

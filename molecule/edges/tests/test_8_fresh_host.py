@@ -79,7 +79,8 @@ def test_broken_engine_fails_every_run_until_it_is_repaired(run, ssh):
     ssh("docker node update --label-add swarm-agent.before-maintenance=active $(hostname)")
     run("upgrade", error="the host stays drained")
     assert ssh("docker node ls --format '{{.Availability}}'") == "Drain"
-    assert ssh(list_objects) == objects
+    # While the engine is broken, the agent repeatedly creates and removes its probe.
+    wait_for("no leftovers of the smoke test", lambda: ssh(list_objects) == objects, timeout=30)
 
     restart_engine(ssh, settings)
     assert SMOKE_TEST in tasks(run("upgrade").said)

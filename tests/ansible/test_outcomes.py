@@ -138,6 +138,14 @@ def test_superseded_deployment_names_its_successor_after_a_resume(swarm):
     assert (result["reason"], "was superseded by deployment 2" in result["msg"]) == ("superseded", True)
 
 
+@pytest.mark.parametrize("saved", ["shop_********", "shop_postgres"], ids=["ansible-2.21", "ansible-2.22"])
+def test_resume_keeps_a_service_whose_name_contains_a_secret(swarm, saved):
+    options = {"secret_variables": {"PASSWORD": "postgres"}, "wait_timeout": 0}
+    resume = swarm.deploy({"postgres": "large:1"}, **options)["resume"]
+    result = swarm.deploy({"postgres": "large:1"}, resume={**resume, "changed": [saved]}, **options)
+    assert len(result["resume"]["changed"]) == 1
+
+
 @pytest.mark.parametrize("module", ["stack", "service"])
 def test_run_that_does_not_wait_returns_what_a_later_run_waits_for(swarm, module):
     def release(image, **options):

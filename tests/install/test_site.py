@@ -65,7 +65,7 @@ def test_offline_controller_without_root(controller, wheels, hosts, ansible, bui
         pip=$(echo ansible-wheels/pip-*.whl)/pip
         python $pip install --no-index --find-links ansible-wheels pip ansible-core
         ansible-galaxy collection install --offline swarm-cluster-*.tar.gz
-        {SITE}""")
+        {SITE} -e '{{"swarm_secrets": [{{"name": "key", "data": "correct-horse"}}]}}' -v""")
     hosts.engine.docker("cp", str(controller.home), f"{hosts.name(1)}:/home/deploy")
     hosts.ssh(
         1,
@@ -75,6 +75,8 @@ def test_offline_controller_without_root(controller, wheels, hosts, ansible, bui
     )
     output = hosts.ssh(1, "su - deploy -c 'LC_ALL=C.UTF-8 sh -e install.sh' 2>&1", timeout=600)
     assert "DEPRECATION" not in output, output
+    assert "correct-horse" not in output
+    assert hosts.ssh(1, "docker secret ls --format '{{.Name}}'") == "key\n"
     assert_leader(hosts)
 
 

@@ -6,8 +6,8 @@ from __future__ import annotations
 from typing import Any
 
 from ansible.errors import AnsibleActionFail
-from ansible.module_utils.common.parameters import remove_values
 from ansible.plugins.action import ActionBase
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import LISTS, Entry, parse_lists
 from ansible_collections.swarm.cluster.plugins.plugin_utils import workload_variables
@@ -97,4 +97,4 @@ class ActionModule(ActionBase):
         try:
             return prepare_project(self, params, self._variables)
         except Invalid as error:
-            raise AnsibleActionFail(remove_values(f"{entry.label}: {error}", entry.secrets)) from None
+            raise AnsibleActionFail(mask_secrets(f"{entry.label}: {error}", entry.secrets)) from None

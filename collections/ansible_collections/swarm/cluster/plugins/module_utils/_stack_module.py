@@ -11,7 +11,6 @@ from collections.abc import Collection, Iterable
 from typing import Any
 from urllib.parse import quote
 
-from ansible.module_utils.common.parameters import remove_values
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _change,
     _client,
@@ -21,6 +20,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _stack,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 Json = dict[str, Any]
@@ -127,9 +127,10 @@ class StackModule:
         if set(self.params["resume"]) - {"deployment", "change", "log", "retry"} != {"changed"}:
             raise Invalid("resume", "is not what an earlier run has returned")
         result = {"changed": False, "changes": []}
-        # Ansible has masked the parts of these names that equal a secret.
-        masked, secrets = self.params["resume"]["changed"], self.module.no_log_values
-        changed = {s["Name"] for s in self.services() if remove_values(s["Name"], secrets) in masked}
+        # Before 2.22, ansible-core has masked the parts of these names that equal a secret.
+        saved, secrets = self.params["resume"]["changed"], self.module.no_log_values
+        names = (service["Name"] for service in self.services())
+        changed = {name for name in names if name in saved or mask_secrets(name, secrets) in saved}
         change = next(iter(self.params["resume"].get("change") or ()), "")
         return dict(
             result, services=self.settle(changed, result, self.params["resume"].get("deployment", 0), change)

@@ -12,7 +12,6 @@ from difflib import get_close_matches
 from typing import Any, NamedTuple
 
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
-from ansible.module_utils.common.parameters import remove_values
 from ansible.module_utils.errors import UnsupportedError
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
@@ -26,6 +25,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _service_module,
     _stack_module,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map, warn_if_unquoted
 
 Json = dict[str, Any]
@@ -154,14 +154,14 @@ def _parse_entry(kind: str, validator: Any, item: Any, path: str) -> Entry:
             "data: put the value in quotes: YAML reads it as a number or boolean, so 012 becomes 10"
         )
     if errors:
-        raise Invalid(path, remove_values("; ".join(errors), secrets))
+        raise Invalid(path, mask_secrets("; ".join(errors), secrets))
     warn_if_unquoted(item.get("args"), f"{path}.args", (bool, float))
     params = {**checked.validated_parameters, **_FIXED.get(kind, {})}
     try:
         _check_values(kind, params)
         name = _registry_login.normalize_registry(params["registry"]) if kind == "login" else params["name"]
     except Invalid as error:
-        raise Invalid(path, remove_values(str(error), secrets)) from error
+        raise Invalid(path, mask_secrets(str(error), secrets)) from error
     return Entry(kind, name, params, secrets)
 
 

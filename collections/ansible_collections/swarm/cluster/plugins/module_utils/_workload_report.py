@@ -7,8 +7,8 @@ import re
 from collections.abc import Collection
 from typing import Any
 
-from ansible.module_utils.common.parameters import remove_values
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import describe_remains
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import SwarmObject
 
@@ -19,10 +19,10 @@ _VERSION_LABEL = re.compile(r"swarm-agent\.(secret|config)\.(.+)")
 def _mask_state(state: Json, secrets: Collection[str]) -> Json:
     """Mask the errors and logs in the state of a wait, which -vvv shows. Its names must stay as they are."""
     pending = {
-        label: {key: remove_values(value, secrets) if key == "log" else value for key, value in one.items()}
+        label: {key: mask_secrets(value, secrets) if key == "log" else value for key, value in one.items()}
         for label, one in state["pending"].items()
     }
-    return {**state, "pending": pending, "errors": remove_values(state["errors"], secrets)}
+    return {**state, "pending": pending, "errors": mask_secrets(state["errors"], secrets)}
 
 
 def _list_details(result: Json) -> list[str]:
@@ -104,4 +104,4 @@ class Report:
             **({"msg": "\n".join(self.errors)} if self.errors else {}),
         }
         resume = {"resume": _mask_state(self.resume, secrets)} if self.resume else {}
-        return {**remove_values(result, secrets), **resume, "changed": bool(self.changes)}
+        return {**mask_secrets(result, secrets), **resume, "changed": bool(self.changes)}

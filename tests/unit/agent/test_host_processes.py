@@ -82,15 +82,17 @@ def test_oldest_process_comes_first_and_a_zombie_counts_only_with_threads(tmp_pa
 
 
 def test_concurrent_searches_share_a_scan_that_began_after_them(tmp_path, monkeypatch):
-    scans = []
-    monkeypatch.setattr(host_processes, "_scan_cgroups", lambda _: scans.append(1) or {})
+    scans, all_called = [], threading.Event()
+    monkeypatch.setattr(host_processes, "_scan_cgroups", lambda _: scans.append(all_called.wait(60)) or {})
 
     async def main():
         processes = KernelProcesses(str(tmp_path))
-        await asyncio.gather(*(processes.find(ID) for _ in range(50)))
+        searches = asyncio.gather(*(processes.find(ID) for _ in range(50)))
+        asyncio.get_running_loop().call_soon(all_called.set)  # after the first step of each search
+        await searches
 
     asyncio.run(main())
-    assert len(scans) == 2
+    assert scans == [True, True]
 
 
 @pytest.mark.parametrize(

@@ -41,6 +41,16 @@ def describe_failure(service: Service) -> str:
     return _describe(service) if is_fatal(service) else ""
 
 
+def describe_inherited(service: Service) -> str:
+    """Return the errors that have continued through a rotation of a release that had not worked, or ""."""
+    errors = get_errors(service)
+    if errors is None or not errors.is_confirmed or errors.broken_by != OUTAGE:
+        return ""
+    if service.previous_revision_id not in service.unproven_revisions:
+        return ""
+    return f"{errors.errors} of {errors.requests} {format_subject(errors.url)}, as they did before a rotation"
+
+
 def list_warnings(service: Service) -> list[str]:
     text = "" if is_fatal(service) else _describe(service)
     return [f"service {service.spec.name}: {text}"] if text else []

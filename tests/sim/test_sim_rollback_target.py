@@ -7,6 +7,7 @@ import pytest
 from swarm_agent.objects import features
 from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
+from tests.sim import test_sim_release_checks as requests
 from tests.sim.test_sim_outcomes import STACK, deploy, play, release, routed, service
 
 
@@ -140,6 +141,58 @@ def test_deployment_that_worked_before_or_after_a_rotation_is_a_target(action, r
         assert (await preview(c))["To"] == 2
 
     play(story)
+
+
+@pytest.mark.parametrize(
+    ("works", "target"),
+    [
+        ((False, False), 1),
+        ((False, False, False), 1),
+        ((False, True, False), 2),
+        ((True, False, False), 2),
+    ],
+)
+def test_verdict_before_a_rotation_outlives_the_task_history(works, target):
+    """``works``: whether the image works with each version of the secret."""
+
+    async def story(c):
+        with_secret, registry = await create_secret(c), c["m1"].engine.registry
+        first, *later = (Program() if one else registry["crashes:1"] for one in works)
+        await start(c, with_secret("web:1"))
+        registry["app:1"] = first
+        update = {"Order": "stop-first", "FailureAction": "continue"}
+        await release(c, {**with_secret("app:1"), "UpdateConfig": update})
+        await asyncio.sleep(70)
+        for program in later:
+            registry["app:1"] = program
+            await rotate(c)
+            await asyncio.sleep(400)
+        assert len({task.revision_id for task in c.store.tasks.all()}) == 1
+        await release(c, with_secret("web:2"))
+        assert (await preview(c))["To"] == target
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    ("works", "target"),
+    [((False, False), 1), ((False, False, False), 1), ((False, True), 2), ((True, False), 2)],
+)
+def test_failure_of_requests_outlives_a_rotation(works, target):
+    async def story(c):
+        spec, registry = (await create_secret(c))("app:1"), c["m1"].engine.registry
+        first, *later = (Program() if one else registry["errors:1"] for one in works)
+        registry["app:1"] = first
+        labels = {**requests.FAIL, "swarm-agent.secrets": "track"}
+        state, _ = await requests.deploy(c, "app:1", labels, Container=spec["TaskTemplate"]["ContainerSpec"])
+        assert state == ("succeeded" if works[0] else "failed")
+        for program in later:
+            registry["app:1"] = program
+            await rotate(c)
+        await requests.deploy(c, "web:2", {})
+        assert (await preview(c))["To"] == target
+
+    requests.play_with_traffic("web:1", story)
 
 
 def test_slow_start_is_no_failure_in_the_history():

@@ -9,8 +9,8 @@ It is stored when the next deployment replaces it. For each service that it chan
 4. ``verdict`` finds a failure: failed.
 5. It is being replaced, a task is at fault, and none of the revision works: failed.
 
-A rotated secret gives a service a new revision. That counts as the deployment's if the task history shows
-that the deployment had not worked before. Otherwise the rotation may be at fault.
+A rotated secret gives a service a new revision. That counts as the deployment's if the deployment had not
+worked before (``Service.unproven_revisions``). Otherwise the rotation may be at fault.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from swarm_agent.control.diagnostics.service_state import (
     is_slot_settled,
 )
 from swarm_agent.control.diagnostics.slots import StateReason, describe_exit
-from swarm_agent.control.orchestrator.restart import ended_at, has_failed, ran_long
+from swarm_agent.control.orchestrator.restart import has_failed, has_worked
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.records import Service, Stack
 from swarm_agent.store import View
@@ -76,6 +76,9 @@ def find_failure(view: View, stack: Stack, now: int, *, is_final: bool = False) 
         own = history.list_revisions(view, service, deployed)
         earlier = history.list_revisions(view, service, former[name]) - own if name in former else set()
         if service.revision_id in own:
+            is_unproven = deployed.revision_id in service.unproven_revisions
+            if is_unproven and (errors := route_errors.describe_inherited(service)):
+                return format_failure(name, errors)
             if _may_blame_rotation(view, service, own, deployed.revision_id, now):
                 continue
             failure = _judge_revision(view, service, awaited, last.at, now, is_final=is_final)
@@ -122,18 +125,13 @@ def _may_blame_rotation(view: View, service: Service, own: set[str], deployed: s
     """Return whether a deployment with the revisions ``own`` may have worked until a secret was rotated."""
     if service.revision_id == deployed:
         return False
-    tasks, replaced = list(view.tasks.by("service", service.id)), own - {service.revision_id}
-    if {task.revision_id for task in tasks} <= own - {deployed}:
-        return True  # a crash loop has pushed the earlier tasks out of the history
+    if deployed not in service.unproven_revisions:
+        return True
+    tasks, replaced = view.tasks.by("service", service.id), own - {service.revision_id}
     serves = any(task.ready and task.revision_id in replaced for task in tasks)
     return serves or _has_worked(view, service, replaced, now)
 
 
 def _has_worked(view: View, service: Service, revisions: set[str], now: int) -> bool:
-    """The task that ran long may be gone from the history, but it has reset the count of early exits."""
     tasks = (t for t in view.tasks.by("service", service.id) if t.revision_id in revisions)
-    return service.job is None and any(
-        task.attempt > task.failures
-        or (task.status.started_at and ran_long(task, ended_at(task) if task.status.state.terminal else now))
-        for task in tasks
-    )
+    return service.job is None and any(has_worked(task, now) for task in tasks)

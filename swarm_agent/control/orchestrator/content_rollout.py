@@ -6,16 +6,21 @@ from collections.abc import Iterable
 
 import msgspec
 
+from swarm_agent.control import route_errors
 from swarm_agent.control.controller import Controller, PerServiceController, Wanted
+from swarm_agent.control.orchestrator.restart import has_worked
 from swarm_agent.control.references import KEPT_VERSIONS, owner_of, pinned, references, versions
 from swarm_agent.control.revisions import revise
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import backups
+from swarm_agent.objects import features
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.deployment_records import ContentRef
 from swarm_agent.objects.stored.records import Config, Revision, Secret, Service
 from swarm_agent.store import Change, Store, View
+
+MAX_UNPROVEN = 20
 
 
 class ContentRolloutController(PerServiceController):
@@ -107,8 +112,20 @@ def reconcile_tracking(p: Transaction, service_id: str) -> None:
             previous_spec=service.spec,
             previous_revision_id=revision.id,
             update_status=None,
+            unproven_revisions=_list_unproven(p.view, service, p.now),
         )
     p.put(changed)
+
+
+def _list_unproven(view: View, service: Service, now: int) -> tuple[str, ...]:
+    """Return ``unproven_revisions`` after a rotation. It is stored, as a crash loop erases the task history."""
+    if view.cluster is None or view.cluster.feature_level < features.LEVEL_11:
+        return ()
+    tasks = (t for t in view.tasks.by("service", service.id) if t.revision_id == service.revision_id)
+    has_run = any(has_worked(task, now) or (task.ready and not task.failures) for task in tasks)
+    if has_run and not (route_errors.describe_failure(service) or route_errors.describe_inherited(service)):
+        return ()
+    return (*service.unproven_revisions, service.revision_id)[-MAX_UNPROVEN:]
 
 
 def _following(view: View, service: Service, revision: Revision, newest: dict[str, int]) -> Revision:

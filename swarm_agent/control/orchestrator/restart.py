@@ -66,6 +66,12 @@ def ran_long(task: Task, until: int) -> bool:
     return bool(task.status.started_at) and until - task.status.started_at >= STABLE
 
 
+def has_worked(task: Task, now: int) -> bool:
+    """Whether a task or a predecessor of the same revision ran long, which resets the count of early exits."""
+    until = ended_at(task) if task.status.state.terminal else now
+    return task.attempt > task.failures or ran_long(task, until)
+
+
 def carry_failures(task: Task, now: int) -> int:
     """Return the count of failures that a task leaves to its successor, not counting its own end."""
     return 0 if ran_long(task, ended_at(task) if task.status.state.terminal else now) else task.failures

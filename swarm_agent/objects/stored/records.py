@@ -329,6 +329,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     one_off: OneOff | None = None  # feature level 10
     route_errors: RouteErrors | None = None  # feature level 11; read it with ``control.route_errors``
     had_addresses: bool = False  # a spec has limited ports to some host addresses; feature level 11
+    unproven_revisions: tuple[str, ...] = ()  # rotations replaced them before they worked; feature level 11
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

@@ -46,7 +46,8 @@ def describe_inherited(service: Service) -> str:
     errors = get_errors(service)
     if errors is None or not errors.is_confirmed or errors.broken_by != OUTAGE:
         return ""
-    if service.previous_revision_id not in service.unproven_revisions:
+    is_strict = options(service.spec.labels).route_errors == "fail"
+    if not is_strict or service.previous_revision_id not in service.unproven_revisions:
         return ""
     return f"{errors.errors} of {errors.requests} {format_subject(errors.url)}, as they did before a rotation"
 

@@ -195,6 +195,20 @@ def test_failure_of_requests_outlives_a_rotation(works, target):
     requests.play_with_traffic("web:1", story)
 
 
+def test_bad_rotation_is_not_blamed_on_a_deployment_that_kept_its_tasks():
+    async def story(c):
+        spec, registry = (await create_secret(c))("app:1"), c["m1"].engine.registry
+        registry["app:1"] = Program()
+        await start(c, spec)
+        spec["TaskTemplate"]["Placement"] = {"Constraints": ["node.platform.os==linux"]}
+        await release(c, spec)
+        registry["app:1"] = registry["crashes:1"]
+        await rotate(c)
+        assert await list_states(c) == ["", ""]
+
+    play(story)
+
+
 def test_slow_start_is_no_failure_in_the_history():
     async def story(c):
         await start(c, routed("web:1"))

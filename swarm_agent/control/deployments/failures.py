@@ -125,9 +125,12 @@ def _may_blame_rotation(view: View, service: Service, own: set[str], deployed: s
     """Return whether a deployment with the revisions ``own`` may have worked until a secret was rotated."""
     if service.revision_id == deployed:
         return False
-    if deployed not in service.unproven_revisions:
-        return True
-    tasks, replaced = view.tasks.by("service", service.id), own - {service.revision_id}
+    tasks, replaced = list(view.tasks.by("service", service.id)), own - {service.revision_id}
+    if view.cluster is not None and view.cluster.feature_level >= features.LEVEL_11:
+        if deployed not in service.unproven_revisions:
+            return True
+    elif {task.revision_id for task in tasks} <= own - {deployed}:
+        return True  # a crash loop has pushed the earlier tasks out of the history
     serves = any(task.ready and task.revision_id in replaced for task in tasks)
     return serves or _has_worked(view, service, replaced, now)
 

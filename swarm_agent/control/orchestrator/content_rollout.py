@@ -10,7 +10,7 @@ from swarm_agent.control import route_errors
 from swarm_agent.control.controller import Controller, PerServiceController, Wanted
 from swarm_agent.control.orchestrator.restart import has_worked
 from swarm_agent.control.references import KEPT_VERSIONS, owner_of, pinned, references, versions
-from swarm_agent.control.revisions import revise
+from swarm_agent.control.revisions import revise, up_to_date
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import backups
 from swarm_agent.objects import features
@@ -121,8 +121,11 @@ def _list_unproven(view: View, service: Service, now: int) -> tuple[str, ...]:
     """Return ``unproven_revisions`` after a rotation. It is stored, as a crash loop erases the task history."""
     if view.cluster is None or view.cluster.feature_level < features.LEVEL_11:
         return ()
-    tasks = (t for t in view.tasks.by("service", service.id) if t.revision_id == service.revision_id)
-    has_run = any(has_worked(task, now) or (task.ready and not task.failures) for task in tasks)
+    tasks = list(view.tasks.by("service", service.id))
+    if not tasks:
+        return service.unproven_revisions
+    current = (task for task in tasks if up_to_date(view, task))
+    has_run = any(has_worked(task, now) or (task.ready and not task.failures) for task in current)
     if has_run and not (route_errors.describe_failure(service) or route_errors.describe_inherited(service)):
         return ()
     return (*service.unproven_revisions, service.revision_id)[-MAX_UNPROVEN:]

@@ -119,7 +119,8 @@ def test_other_writer_of_daemon_json_is_noticed(run, ssh):
     run("site")
     restart_engine(ssh, settings)
     wait_for("the finding", is_reported, timeout=90)
-    assert "geerlingguy.docker: live-restore: true" in " ".join(run("site").said.split())
+    output = run("site").said
+    assert "geerlingguy.docker: debug: false; live-restore: true" in " ".join(output.split()), output
     wait_for("the end of the finding", lambda: not is_reported(), timeout=90)
     assert "geerlingguy" not in run("site").said
 

@@ -3,7 +3,9 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
+from swarm_agent.control.route_errors import describe_inherited
 from swarm_agent.objects import features
 from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
@@ -40,6 +42,13 @@ async def create_secret(c):
 
 async def rotate(c):
     await c.api("POST", "/swarm-agent/secrets/key/versions", {"Data": "eQ=="})
+    await asyncio.sleep(60)
+
+
+async def scale(c, replicas):
+    found = await c.api("GET", "/services/shop_web")
+    spec = {**found["Spec"], "Mode": {"Replicated": {"Replicas": replicas}}}
+    await c.api("POST", "/services/shop_web/update", spec, f"version={found['Version']['Index']}")
     await asyncio.sleep(60)
 
 
@@ -195,6 +204,20 @@ def test_failure_of_requests_outlives_a_rotation(works, target):
     requests.play_with_traffic("web:1", story)
 
 
+def test_requests_that_fail_through_a_rotation_are_no_failure_with_warn():
+    async def story(c):
+        container = (await create_secret(c))("errors:1")["TaskTemplate"]["ContainerSpec"]
+        labels = {**requests.FAIL, "swarm-agent.secrets": "track"}
+        await requests.deploy(c, "errors:1", labels, Container=container)
+        await rotate(c)
+        strict = c.service("shop_web")
+        lenient = replace(strict, spec=replace(strict.spec, labels={requests.ERRORS: "warn"}))
+        assert "as they did before a rotation" in describe_inherited(strict)
+        assert describe_inherited(lenient) == ""
+
+    requests.play_with_traffic("web:1", story)
+
+
 def test_bad_rotation_is_not_blamed_on_a_deployment_that_kept_its_tasks():
     async def story(c):
         spec, registry = (await create_secret(c))("app:1"), c["m1"].engine.registry
@@ -205,6 +228,38 @@ def test_bad_rotation_is_not_blamed_on_a_deployment_that_kept_its_tasks():
         registry["app:1"] = registry["crashes:1"]
         await rotate(c)
         assert await list_states(c) == ["", ""]
+
+    play(story)
+
+
+def test_bad_rotation_is_not_blamed_on_a_deployment_without_tasks():
+    async def story(c):
+        with_secret, registry = await create_secret(c), c["m1"].engine.registry
+        registry["app:1"] = Program()
+        await start(c, with_secret("web:1"))
+        await release(c, with_secret("app:1"))
+        await scale(c, 0)
+        assert not list(c.store.tasks.all())
+        registry["app:1"] = registry["crashes:1"]
+        await rotate(c)
+        await scale(c, 1)
+        await release(c, with_secret("web:2"))
+        assert (await preview(c))["To"] == 2
+
+    play(story)
+
+
+def test_failed_deployment_is_skipped_despite_a_rotation_at_level_10(monkeypatch):
+    monkeypatch.delitem(features.LEVELS, features.LEVEL_11)
+
+    async def story(c):
+        with_secret = await create_secret(c)
+        await start(c, with_secret("web:1"))
+        await release(c, with_secret("crashes:1"))
+        await rotate(c)
+        assert (c.store.feature_level, c.service("shop_web").unproven_revisions) == (10, ())
+        await release(c, with_secret("web:2"))
+        assert (await preview(c))["To"] == 1
 
     play(story)
 

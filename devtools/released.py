@@ -24,7 +24,8 @@ LAST_0_6 = "b5096a3e"
 LAST_0_7_0 = "d744720b"
 LAST_0_7_1 = "8581f4b4"
 LAST_0_7 = "af9013d9"
-LATEST = "b3c08148"
+LAST_0_8 = "b3c08148"
+LATEST = "8f9ca460"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 STACK_FIXTURES = FIXTURES.with_name("stacks")
 
@@ -49,7 +50,7 @@ def write_fixtures(commit: str) -> None:
     # Held at level 1, format 1 has other snapshots, and the same level number as format 2.
     variants = {commit: "0", f"{commit}-level-1": "1"} if commit == FORMAT_1 else {commit: "0"}
     calls = [(FIXTURES, name, [level]) for name, level in variants.items()]
-    calls += [(STACK_FIXTURES, commit, [])] if commit == LATEST else []
+    calls += [(STACK_FIXTURES, commit, [])] if commit in (LAST_0_8, LATEST) else []
     for folder, name, more in calls:
         command = [sys.executable, str(folder / "record.py"), str(folder / f"{name}.msgpack.xz"), *more]
         subprocess.run(command, cwd=checkout, env={**os.environ, "PYTHONPATH": str(checkout)}, check=True)

@@ -40,6 +40,7 @@ LEVEL_8 = 8
 LEVEL_9 = 9
 LEVEL_10 = 10
 LEVEL_11 = 11
+LEVEL_12 = 12
 
 
 class Level(NamedTuple):
@@ -175,6 +176,11 @@ LEVELS: dict[int, Level] = {
             revision.privileged
             or revision.host_pid
             or bool(list_writable_archives(revision.template) or list_file_volumes(revision.template))
+        ),
+    ),
+    LEVEL_12: Level(
+        (
+            "host names that stay with the data of a slot",
         ),
     ),
 }

@@ -250,7 +250,7 @@ def test_bad_rotation_is_not_blamed_on_a_deployment_without_tasks():
 
 
 def test_failed_deployment_is_skipped_despite_a_rotation_at_level_10(monkeypatch):
-    monkeypatch.delitem(features.LEVELS, features.LEVEL_11)
+    monkeypatch.setattr(features, "LEVELS", {n: level for n, level in features.LEVELS.items() if n <= 10})
 
     async def story(c):
         with_secret = await create_secret(c)

@@ -16,6 +16,7 @@ from devtools.released import (
     LAST_0_7,
     LAST_0_7_0,
     LAST_0_7_1,
+    LAST_0_8,
     LATEST,
 )
 from swarm_agent.config import AgentConfig, parse_config
@@ -55,7 +56,8 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
         LAST_0_7_0: 9,
         LAST_0_7_1: 9,
         LAST_0_7: 9,
-        LATEST: 10,
+        LAST_0_8: 10,
+        LATEST: 11,
     }
     assert report.required_level == levels.get(release, 4)
     assert read_files(tmp_path) == before

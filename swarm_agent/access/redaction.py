@@ -14,8 +14,9 @@ from msgspec.structs import replace
 from swarm_agent.control.deployments.history import LEADER
 from swarm_agent.control.diagnostics.redaction import redact
 from swarm_agent.objects.findings import Finding
-from swarm_agent.objects.labels.options import PREFIX
+from swarm_agent.objects.labels.options import SECRET_LABELS
 from swarm_agent.objects.ports import hide_holders
+from swarm_agent.objects.spec.hidden_values import hide_label
 from swarm_agent.objects.spec.specs import (
     ContainerSpec,
     DriverSpec,
@@ -31,9 +32,6 @@ from swarm_agent.objects.stored.records import Revision, Service, Stack, Task, U
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 
 HIDDEN: Final = "***"
-_COMMAND_LABELS: Final = frozenset(
-    PREFIX + key for key in ("pre-start", "volume.backup.command", "volume.backup.restore-command")
-)
 # The runtime quotes a command that it cannot start, and the engine the options of a failed mount.
 _QUOTING: Final = re.compile(r"(\bexec:|\bdata:|\btemplate:) .*", re.DOTALL)
 
@@ -66,7 +64,7 @@ def _hide_in_update(status: UpdateStatus) -> UpdateStatus:
 def hide_in_spec(spec: ServiceSpec) -> ServiceSpec:
     return replace(
         spec,
-        labels=_hide_commands(spec.labels),
+        labels=_hide_in_labels(spec.labels),
         task_template=_hide_in_template(spec.task_template),
         networks=_hide_in_networks(spec.networks),
     )
@@ -81,7 +79,7 @@ def hide_in_task(task: Task) -> Task:
     status = replace(
         task.status, err=hide_in_text(task.status.err), message=hide_in_text(task.status.message)
     )
-    return replace(task, status=status, service_labels=_hide_commands(task.service_labels))
+    return replace(task, status=status, service_labels=_hide_in_labels(task.service_labels))
 
 
 def hide_port_holders(task: Task) -> Task:
@@ -192,7 +190,7 @@ def _hide_in_driver(driver: DriverSpec | None, keep: str = "") -> DriverSpec | N
     return replace(driver, options={k: v if k == keep else HIDDEN for k, v in driver.options.items()})
 
 
-def _hide_commands(labels: Labels) -> Labels:
-    if _COMMAND_LABELS.isdisjoint(labels):
+def _hide_in_labels(labels: Labels) -> Labels:
+    if SECRET_LABELS.isdisjoint(labels):
         return labels
-    return {key: HIDDEN if key in _COMMAND_LABELS else value for key, value in labels.items()}
+    return {key: hide_label(key, value) if key in SECRET_LABELS else value for key, value in labels.items()}

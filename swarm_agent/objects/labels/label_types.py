@@ -42,6 +42,13 @@ class LabelRefusal(NamedTuple):
     reason: str
 
 
+class LabelSecrecy(enum.Enum):
+    """Whether a label's value may contain a password, as a command can."""
+
+    PUBLIC = enum.auto()
+    SECRET = enum.auto()  # viewers, plans and diffs get ``***``, which its parser must accept
+
+
 @dataclass(frozen=True)
 class ServiceLabel:
     """No field has a default, so that a declaration cannot omit one."""
@@ -50,11 +57,14 @@ class ServiceLabel:
     value: LabelValue
     level: LabelLevel
     rule: LabelRule | LabelRefusal
+    secrecy: LabelSecrecy
     effect: str  # for docs/reference/labels.md
 
     def __post_init__(self) -> None:
-        if not (self.level and self.rule and self.effect and self.value.text):
-            raise ValueError(f"the label for {self.field} needs a level, a rule and a description")
+        if not (self.level and self.rule and self.secrecy and self.effect and self.value.text):
+            raise ValueError(
+                f"the label for {self.field} needs a level, a rule, its secrecy and a description"
+            )
 
 
 def one_of(*allowed: str) -> LabelValue:

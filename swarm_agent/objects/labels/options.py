@@ -20,12 +20,13 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels import autoscale_options, http_routes, readiness, volume_options
 from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS, Affinity, Dependency, MinHealthy
 from swarm_agent.objects.labels.host_paths import DeviceMapping
-from swarm_agent.objects.labels.label_types import LabelLevel, LabelRule, ServiceLabel, one_of
+from swarm_agent.objects.labels.label_types import LabelLevel, LabelRule, LabelSecrecy, ServiceLabel, one_of
 from swarm_agent.objects.labels.port_addresses import AddressEntry
 from swarm_agent.objects.spec.defaults import SECOND
 
 PREFIX = "swarm-agent."
 SERVICE_LABELS = tuple(PREFIX + key for key in OPTIONS)
+SECRET_LABELS = frozenset(PREFIX + key for key, one in OPTIONS.items() if one.secrecy is LabelSecrecy.SECRET)
 DEFAULTS = f"{PREFIX}defaults"
 LOGS = f"{PREFIX}logs"
 NAMES = f"{PREFIX}names"
@@ -56,6 +57,7 @@ SOCKET = ServiceLabel(
     one_of(*SOCKETS),
     LabelLevel(8, "the discovery socket", applies=lambda labels: labels[SOCKET_LABEL] == DISCOVERY),
     LabelRule.LISTED,
+    LabelSecrecy.PUBLIC,
     "Chooses where a mount of [the Docker socket](../services.md#the-docker-socket) leads.",
 )
 

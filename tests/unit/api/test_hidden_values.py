@@ -223,6 +223,21 @@ def test_engine_error_loses_its_credentials(error, hidden):
     assert hidden_values.hide_in_error(error) == hidden
 
 
+def test_settings_of_single_volumes_lose_only_their_commands():
+    def settings(command, restore):
+        return json.dumps(
+            {"data": {"command": command, "restore-command": restore}, "files": {"exclude": "a"}}
+        )
+
+    path = "Labels.swarm-agent.volume.backup.per-volume"
+    before, after = settings(f"dump {PASSWORD}", f"load {PASSWORD}"), settings("dump", f"load {PASSWORD}")
+    assert hidden_values.hide_change(path, before, after) == (
+        settings("(old value)", "***"),
+        settings("(new value)", "***"),
+    )
+    assert hidden_values.hide_change(path, None, before[:-1]) == (None, "(new value)")
+
+
 def test_collection_has_the_same_rules():
     copy = Path(__file__).resolve().parents[3] / "plugins/module_utils/_hidden_values.py"
     assert copy.read_text() == Path(hidden_values.__file__).read_text()

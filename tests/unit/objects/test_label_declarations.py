@@ -4,24 +4,42 @@ import dataclasses
 
 import pytest
 
+from swarm_agent.access.redaction import hide_in_spec
 from swarm_agent.objects import features
 from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS
-from swarm_agent.objects.labels.label_types import LabelLevel, ServiceLabel
-from swarm_agent.objects.labels.options import PREFIX, SOCKET, SOCKET_LABEL
-from swarm_agent.objects.spec.specs import ServiceSpec
+from swarm_agent.objects.labels.label_types import LabelLevel, LabelSecrecy, ServiceLabel
+from swarm_agent.objects.labels.options import PREFIX, SECRET_LABELS, SOCKET, SOCKET_LABEL, find_label
+from swarm_agent.objects.spec import hidden_values
+from swarm_agent.objects.spec.specs import ServiceSpec, TaskTemplate
 
 VERIFY = f"{PREFIX}volume.backup.verify"
 ROUTE = {f"{PREFIX}http.hosts": "a.example", f"{PREFIX}http.port": "80"}
 AUTOSCALING = {f"{PREFIX}autoscale.max": "3", f"{PREFIX}autoscale.cpu": "70%"}
 
 
-@pytest.mark.parametrize("part", ["level", "rule", "effect"])
+@pytest.mark.parametrize("part", ["level", "rule", "secrecy", "effect"])
 def test_incomplete_declaration_is_rejected(part):
     others = {name: value for name, value in vars(OPTIONS["drain"]).items() if name != part}
     with pytest.raises(TypeError, match=part):
         ServiceLabel(**others)
-    with pytest.raises(ValueError, match="needs a level, a rule and a description"):
+    with pytest.raises(ValueError, match="needs a level, a rule, its secrecy and a description"):
         dataclasses.replace(OPTIONS["drain"], **{part: None})
+
+
+def test_plans_hide_the_labels_that_are_declared_as_secret():
+    assert set(hidden_values.SECRET_LABELS) == SECRET_LABELS
+    # A label whose name varies would need a pattern there.
+    routes = [label for label in OPTIONS.values() if label.field.startswith("http.")]
+    assert {label.secrecy for label in (SOCKET, *routes, *VERSIONS.values())} == {LabelSecrecy.PUBLIC}
+
+
+@pytest.mark.parametrize("name", sorted(SECRET_LABELS))
+def test_viewer_gets_a_valid_label_without_its_secret(name):
+    """A viewer's requests parse the hidden labels."""
+    value = '{"data": {"command": "dump -p hunter2"}}' if name.endswith("per-volume") else "dump -p hunter2"
+    hidden = hide_in_spec(ServiceSpec(labels={name: value}, task_template=TaskTemplate())).labels[name]
+    assert "hunter2" not in hidden
+    find_label(name).value.parse(hidden)
 
 
 def test_declared_levels_exist():

@@ -2,7 +2,7 @@
 """Hides the values of a spec in Docker's JSON that may be secret, and keeps its keys and lists. Pure.
 
 1. Variables keep their names. Commands, health checks and the options of drivers are hidden whole.
-2. So are labels that hold a command, or whose name suggests a credential.
+2. So are labels that are declared as secret, or whose name suggests a credential.
 3. Other texts lose the credentials of URLs, and options such as ``password=``.
 4. In a comparison, a hidden value that differs becomes ``OLD`` or ``NEW``, and any other ``HIDDEN``.
 
@@ -11,6 +11,7 @@ Modules cannot import the agent, so the collection has a copy of this file, and 
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterable
 from typing import Any
@@ -19,10 +20,14 @@ HIDDEN = "***"
 OLD = "(old value)"
 NEW = "(new value)"
 
+_BACKUP = "swarm-agent.volume.backup."
+_PER_VOLUME = f"{_BACKUP}per-volume"
+# A test keeps these equal to the labels that objects/labels/declarations.py declares as secret.
+SECRET_LABELS = ("swarm-agent.pre-start", f"{_BACKUP}command", f"{_BACKUP}restore-command", _PER_VOLUME)
+
 _SECRET_PATH = re.compile(
     r"ContainerSpec\.(?:Command|Args|Healthcheck\.Test)$"
     r"|(?:(?:LogDriver|DriverConfig)\.Options|DriverOpts)\."
-    r"|Labels\.swarm-agent\.(?:pre-start|volume\.backup\.(?:restore-)?command)$"
     r"|Labels\.(?!swarm-agent\.|com\.docker\.).*(?i:pass|secret|token|auth|credential|key)"
 )
 _URL_CREDENTIALS = re.compile(
@@ -69,6 +74,11 @@ def hide_fields(fields: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
     return hidden
 
 
+def hide_label(name: str, value: str) -> str:
+    """Return what replaces the value of one of ``SECRET_LABELS``. It is still valid for that label."""
+    return _hide_label(name, value, value, HIDDEN)
+
+
 def is_environment(path: str) -> bool:
     return path.endswith("ContainerSpec.Env")
 
@@ -106,6 +116,8 @@ def _hide(path: str, value: Any, other: Any, marker: str) -> Any:
         return {key: _hide(f"{path}.{key}", one, others.get(key), marker) for key, one in value.items()}
     if isinstance(value, list):
         return _hide_list(path, value, other if isinstance(other, list) else [], marker)
+    if (label := path.rpartition("Labels.")[2]) in SECRET_LABELS:
+        return _hide_label(label, value, other, marker)
     if _SECRET_PATH.search(path):
         return HIDDEN if value == other else marker
     if not isinstance(value, str) or path.endswith("Constraints"):
@@ -114,6 +126,27 @@ def _hide(path: str, value: Any, other: Any, marker: str) -> Any:
         isinstance(other, str) and value != other and hide_credentials(value) == hide_credentials(other)
     )
     return hide_credentials(value, marker if is_only_difference else HIDDEN)
+
+
+def _hide_label(name: str, value: Any, other: Any, marker: str) -> str:
+    """The settings of single volumes are values of backup labels, so only the secret ones are hidden."""
+    volumes = _parse_volumes(value) if name == _PER_VOLUME else None
+    if volumes is None:
+        return HIDDEN if value == other else marker
+    others = _parse_volumes(other) or {}
+    for volume, settings in volumes.items():
+        for key, text in settings.items():
+            if _BACKUP + key in SECRET_LABELS:
+                settings[key] = HIDDEN if text == others.get(volume, {}).get(key) else marker
+    return json.dumps(volumes)
+
+
+def _parse_volumes(value: Any) -> dict[str, dict[str, Any]] | None:
+    try:
+        found = json.loads(value)
+    except (TypeError, ValueError, RecursionError):
+        return None
+    return found if isinstance(found, dict) and all(isinstance(one, dict) for one in found.values()) else None
 
 
 def _hide_list(path: str, items: list[Any], others: list[Any], marker: str) -> list[Any]:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import argparse
+import codecs
 import contextlib
 import importlib
+import io
 import os
 import signal
 import sys
@@ -136,7 +138,24 @@ def _find_command_name(words: list[str]) -> str:
     return words[0] if words else ""
 
 
+def _encode_leniently(error: UnicodeError) -> tuple[str | bytes, int]:
+    """Extend ASCII to UTF-8, so that redirected output keeps users' text. Other encodings get escapes."""
+    if isinstance(error, UnicodeEncodeError) and error.encoding in ("ascii", "utf-8"):
+        with contextlib.suppress(UnicodeEncodeError):
+            return error.object[error.start : error.end].encode(errors="surrogateescape"), error.end
+    return codecs.backslashreplace_errors(error)
+
+
+def _configure_output() -> None:
+    """Let all output succeed in any locale."""
+    codecs.register_error("swarmctl", _encode_leniently)
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            stream.reconfigure(errors="swarmctl")
+
+
 def main(argv: list[str] | None = None) -> None:
+    _configure_output()
     words = sys.argv[1:] if argv is None else argv
     arguments = arguments_parser(_find_command_name(words)).parse_args(words)
     if new := DEPRECATED.get(arguments.command):

@@ -18,7 +18,7 @@ def plot(path: str, arguments: argparse.Namespace) -> None:
         print(picture)
         return
     try:
-        Path(arguments.output).write_text(f"{picture}\n")
+        Path(arguments.output).write_text(f"{picture}\n", encoding="utf-8")
     except OSError as err:
         raise Failed(f"cannot write {arguments.output}: {err.strerror}") from err
 

@@ -30,6 +30,7 @@ from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import EXIT_INTERRUPTED, ProgressDisplay, Sight, watch
 from swarm_agent.objects.backup_key import new_backup_key, shown
 from swarm_agent.objects.text_files import decode_text
+from swarm_agent.system.bounded_read import MAX_BACKUP_BYTES, MAX_CONTENT_BYTES, InputTooLarge, read_file
 
 STATE_BACKUP: Final = "/swarm-agent/state-backup"
 DEFAULT_MARK: Final = ".by-default"  # ends the name of a file with the SHA-256 of the backup beside it
@@ -199,7 +200,7 @@ def recover(path: str, arguments: argparse.Namespace) -> None:
     connection = ApiConnection(path)
     connection.timeout = RECOVER_S
     try:
-        data = Path(arguments.file).read_bytes()
+        data = read_file(arguments.file, MAX_BACKUP_BYTES)
         mark = Path(f"{arguments.file}{DEFAULT_MARK}")
         if mark.exists() and mark.read_bytes() == _compute_digest(data):
             query += "&ByDefault=true"
@@ -259,11 +260,11 @@ def _mib(size: int) -> str:
 def _backup_key(path: str, *, make: bool) -> str:
     """The key in the file ``path``. With ``make``, a file that does not exist is created with a new key."""
     try:
-        return decode_text(Path(path).read_bytes()).strip()
+        return decode_text(read_file(path, MAX_CONTENT_BYTES)).strip()
     except FileNotFoundError as err:
         if not make:
             raise Failed(f"{path}: no such file. The key file was created together with the backup") from err
-    except UnicodeError as err:
+    except (UnicodeError, InputTooLarge) as err:
         raise Failed(f"{path} is not a key file: {err}") from err
     except OSError as err:
         raise Failed(str(err)) from err

@@ -6,20 +6,18 @@ import argparse
 import base64
 import sys
 from http import HTTPStatus
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.input_files import read_bytes
 from swarm_agent.cli.terminal import print_table
+from swarm_agent.system.bounded_read import MAX_CONTENT_BYTES
 
 
 def set_version(path: str, arguments: argparse.Namespace) -> None:
     """Add a version; services that track the secret or config are updated to it."""
-    try:
-        data = sys.stdin.buffer.read() if arguments.file == "-" else Path(arguments.file).read_bytes()
-    except OSError as err:
-        raise Failed(f"cannot read {arguments.file}: {err.strerror}") from err
+    data = read_bytes(arguments.file, MAX_CONTENT_BYTES)
     body = {"Data": base64.b64encode(data).decode()}
     if arguments.create and _create(path, arguments.kind, {"Name": arguments.name, **body}):
         print(f"{arguments.name}: created")

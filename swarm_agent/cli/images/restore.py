@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from swarm_agent.cli.client import Failed, add_command
 from swarm_agent.cli.images.transport import open_store
+from swarm_agent.system.bounded_read import MAX_CONTENT_BYTES, read_file
 
 if TYPE_CHECKING:
     from swarm_agent.volumes.restic import ResticRepository
@@ -36,9 +37,11 @@ def open_repository(arguments: argparse.Namespace, scratch: Path | None = None) 
     try:
         base = volume_options.parse_repository(arguments.repository)
         subject = arguments.password_file
-        password = backup_credentials.parse_password(Path(subject).read_bytes())
+        password = backup_credentials.parse_password(read_file(subject, MAX_CONTENT_BYTES))
         subject = arguments.env_file
-        variables = backup_credentials.parse_variables(Path(subject).read_bytes()) if subject else {}
+        variables = (
+            backup_credentials.parse_variables(read_file(subject, MAX_CONTENT_BYTES)) if subject else {}
+        )
     except (OSError, ValueError) as err:
         raise Failed(f"{subject}: {err}") from err
     with tempfile.TemporaryDirectory(dir=scratch) as cache:

@@ -12,6 +12,7 @@ from pathlib import Path
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import build_images
+from swarm_agent.cli.input_files import read_standard_input
 from swarm_agent.cli.projects import project_file
 from swarm_agent.cli.projects.short_names import find_stack
 from swarm_agent.cli.projects.stack_name import find_declared_name
@@ -22,6 +23,7 @@ from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.nodes import ComposeError
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.text_files import decode_text
+from swarm_agent.system.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 
 STACK_PATIENCE_S = 300.0  # the largest stack takes a busy manager tens of seconds
 _TARGET = "/swarm-agent/compose"
@@ -163,12 +165,14 @@ def _standard_input() -> Path:
 
 def _content(file: Path) -> str | None:
     """In base64; None if there is no such file."""
+    limit = MAX_PROJECT_FILE_BYTES
     try:
-        data = sys.stdin.buffer.read() if file == _standard_input() else file.read_bytes()
+        data = read_standard_input(limit) if file == _standard_input() else read_file(file, limit)
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as err:
-        raise Failed(f"cannot read {file}: {err.strerror}") from err
+        name = "standard input" if file == _standard_input() else file
+        raise Failed(f"cannot read {name}: {err.strerror}") from err
     return base64.b64encode(data).decode()
 
 
@@ -182,7 +186,7 @@ def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str
     own = {k.decode(errors="replace"): v.decode(errors="replace") for k, v in os.environb.items()}
     for name in arguments.env_file or [folder / ".env"]:
         try:
-            text = decode_text(Path(name).read_bytes(), keep_crlf=True)
+            text = decode_text(read_file(name, MAX_PROJECT_FILE_BYTES), keep_crlf=True)
             values = parse_env_file(
                 text,
                 str(name),

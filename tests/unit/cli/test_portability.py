@@ -26,7 +26,7 @@ def test_client_imports_only_portable_modules():
     packages = {name.split(".")[1] for name in modules if name.startswith("swarm_agent.")}
     assert packages == {"cli", "compose", "images", "objects", "system", "version"}
     assert {name.split(".")[2] for name in modules if name.startswith("swarm_agent.images.")} == {"builds"}
-    assert [name for name in modules if ".system." in name] == ["swarm_agent.system.log_format"]
+    assert {name.split(".")[2] for name in modules if ".system." in name} == {"bounded_read", "log_format"}
     assert not {"uvloop", "grpc", "ctypes"} & set(modules)
 
 

@@ -9,6 +9,7 @@ import hashlib
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _community_options, _content_versions, _missing, _numbered_contents, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_CONTENT_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 MUTUALLY_EXCLUSIVE = [("data", "data_src")]
@@ -63,8 +64,7 @@ class ContentModule:
         """The content as bytes; None if it is not stated."""
         if self.params["data_src"] is not None:
             try:
-                with open(self.params["data_src"], "rb") as file:
-                    return file.read()
+                return read_file(self.params["data_src"], MAX_CONTENT_BYTES)
             except OSError as error:
                 kind = _missing.MissingFile if isinstance(error, FileNotFoundError) else Invalid
                 raise kind("data_src", "cannot read %s on this host: %s" % (self.params["data_src"], error.strerror)) from error

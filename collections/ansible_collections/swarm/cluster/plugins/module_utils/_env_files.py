@@ -9,6 +9,10 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import (
+    MAX_PROJECT_FILE_BYTES,
+    read_file,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 _DEFINED = re.compile(r"^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*[=:]", re.MULTILINE)
@@ -19,9 +23,10 @@ def describe_unread(files: Sequence[str], contents: Mapping[str, str], given: Ma
     """Return a warning if the Compose files use variables that only the .env beside the first one has."""
     try:
         path = Path(files[0]).with_name(".env")
-        defined = _DEFINED.findall(path.read_text("utf-8-sig", "replace")) if path.is_file() else []
+        data = read_file(path, MAX_PROJECT_FILE_BYTES) if path.is_file() else b""
     except (IndexError, OSError):
         return []
+    defined = _DEFINED.findall(data.decode("utf-8-sig", "replace").replace("\r", "\n"))
     texts = (base64.b64decode(contents[file]).decode(errors="replace") for file in files)
     used = {name for text in texts for name in _USED.findall(text)}
     names = ", ".join(sorted(used.intersection(defined).difference(given)))

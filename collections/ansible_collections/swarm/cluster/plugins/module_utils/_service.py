@@ -10,6 +10,7 @@ import shlex
 
 from ansible.module_utils.common.validation import check_type_dict
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
+from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, as_set, plain
 from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._port_addresses import merge_ports
@@ -162,8 +163,7 @@ def _environment(params, put):
 
 def _env_file(path, option):
     try:
-        with open(path, encoding="utf-8") as file:
-            lines = file.read().splitlines()
+        lines = read_file(path, MAX_PROJECT_FILE_BYTES).decode().splitlines()
     except (OSError, UnicodeDecodeError) as error:
         raise (MissingFile if isinstance(error, FileNotFoundError) else Invalid)(option, "cannot read %s on this host: %s" % (path, error)) from error
     return [

@@ -100,6 +100,21 @@ def test_installation_waits_for_a_lock(tree, monkeypatch, lock, offline):
     assert apt.list_installed([]) == {"sample": "1"}
 
 
+@pytest.mark.parametrize(
+    "error",
+    [
+        "dpkg: error: dpkg frontend lock was locked by another process with pid 23",  # Debian 12
+        "dpkg: error: dpkg frontend lock was locked by /usr/bin/apt-get process with pid 23",  # Debian 13
+        "dpkg: error: dpkg database lock was locked by /usr/bin/python3.13 process with pid 23",
+        "E: Could not get lock /var/lib/dpkg/lock-frontend. It is held by process 23 (python3)",  # both
+    ],
+)
+def test_lock_is_recognised_in_each_debian_release(tree, monkeypatch, error):
+    tree.add_program("installer", f'echo "{error}"; exit 2')
+    replace_waiting(monkeypatch, lambda: tree.add_program("installer"))
+    assert _packages.call("installer") == (0, "")
+
+
 def test_lock_that_stays_is_reported_with_its_holder(tree, monkeypatch):
     monkeypatch.setattr(_packages, "LOCK_TIMEOUT_S", 0)
     with (tree.root / "var/lib/apt/lists/lock").open("w") as file:

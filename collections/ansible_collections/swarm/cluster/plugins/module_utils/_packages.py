@@ -26,7 +26,7 @@ LOCK_INTERVAL_S = 2.0
 KERNELS = Path("/lib/modules")
 # The errors of apt, dpkg, dnf 5 and rpm for a lock that another process holds. dnf 4 waits for its own locks.
 _LOCKED = re.compile(
-    r"^E: Could not get lock .*|^dpkg: error: .* locked by another process.*"
+    r"^E: Could not get lock .*|^dpkg: error: .* locked by .+ process.*"
     r"|Failed to obtain rpm transaction lock.*|can't create transaction lock on .*temporarily unavailable.*",
     re.MULTILINE,
 )

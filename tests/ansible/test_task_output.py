@@ -83,3 +83,23 @@ def test_missing_output_is_marked(data, stdout, stderr, truncated, problem):
 def test_invalid_exec_option_is_rejected_by_name(capsys, tmp_path, options, path):
     options = {"task": "web", "argv": ["true"], **options}
     assert run_module(capsys, str(tmp_path / "unused"), "swarm_exec", **options)["path"] == path
+
+
+@pytest.mark.parametrize(
+    ("options", "is_expanded"),
+    [
+        ({}, True),
+        ({"expand_argument_vars": False}, False),
+        ({"one_off": True}, False),
+        ({"one_off": True, "expand_argument_vars": True}, True),
+    ],
+)
+def test_exec_expands_variables_unless_they_are_literal(capsys, tmp_path, monkeypatch, options, is_expanded):
+    (tmp_path / "swarmctl").write_text('#!/bin/sh\necho "$@"\n')
+    (tmp_path / "swarmctl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setenv("HOME", "/home/jo")
+    options = {"task": "web", "argv": ["ls", "~", "$HOME"], "env": {"A": "a$HOME"}, **options}
+    result = run_module(capsys, str(tmp_path / "unused"), "swarm_exec", **options)
+    expected = "A=a/home/jo web -- ls /home/jo /home/jo" if is_expanded else "A=a$HOME web -- ls ~ $HOME"
+    assert result["stdout"].endswith(f"{expected}\n")

@@ -37,7 +37,7 @@ options:
       - Run the command in a new task, as C(swarmctl run) does. It has the service's image, entrypoint, variables, secrets, configs, networks and
         mounts, and is removed afterwards. The service may be down, scaled to 0 or a job.
       - O(task) names the service. V(db.2) selects the data of its second replica.
-      - The command is never repeated. Unlike in a running task, C($NAME) and C(~) are not expanded on the host.
+      - The command is never repeated.
     type: bool
     default: false
     version_added: 0.9.0
@@ -58,6 +58,13 @@ options:
       - Additional environment variables.
     type: dict
     default: {}
+  expand_argument_vars:
+    description:
+      - Replace C($NAME) and a leading C(~) in the options with their values on the manager, as M(ansible.builtin.command) does.
+      - With V(false), O(argv) and O(env) reach the container as they are written. Use that for passwords and for shell scripts.
+      - The default is V(true) for a running task, and V(false) with O(one_off=true).
+    type: bool
+    version_added: 0.10.0
   user:
     description:
       - The user to run it as.
@@ -85,6 +92,12 @@ EXAMPLES = r"""
   swarm.cluster.swarm_exec:
     task: web.1
     argv: [nginx, -s, reload]
+
+- name: Use a variable of the container
+  swarm.cluster.swarm_exec:
+    task: web.1
+    argv: [sh, -c, 'ls "$HOME"']
+    expand_argument_vars: false
 
 - name: Migrate the database in a one-off task
   swarm.cluster.swarm_exec:
@@ -145,7 +158,8 @@ def build_words(params):
 def run(module):
     params = module.params
     check_options(params)
-    code, out, err = _swarmctl.run(module, build_words(params), params["stdin"] or "", params["wait_timeout"], expand=not params["one_off"])
+    expand = not params["one_off"] if params["expand_argument_vars"] is None else params["expand_argument_vars"]
+    code, out, err = _swarmctl.run(module, build_words(params), params["stdin"] or "", params["wait_timeout"], expand=expand)
     result = {"changed": True, "rc": code, "stdout": out, "stderr": err}
     if code:
         cause = "the command exited with %d: %s" % (code, err.strip() or out.strip())
@@ -163,6 +177,7 @@ def main():
         entrypoint={"type": "list", "elements": "str"},
         argv={"type": "list", "elements": "str", "required": True},
         env={"type": "dict", "default": {}},
+        expand_argument_vars={"type": "bool"},
         user={"type": "str"},
         chdir={"type": "str"},
         stdin={"type": "str"},

@@ -6,10 +6,12 @@ had it, the host itself would lose its LAN.
 
 from __future__ import annotations
 
+import functools
 import ipaddress
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from swarm_agent.network.model.reserved import NEIGHBORHOOD
 from swarm_agent.objects.stored.records import HostNet, Network, Node
 from swarm_agent.objects.underlay import NODE_NETWORK, VXLAN_PORT, Underlay
 from swarm_agent.store.uniqueness import all_subnets_of, parse_span
@@ -72,19 +74,28 @@ def free(
     If the hosts' routes leave none (a VPN may route all of 10.0.0.0/8), avoid only the subnets in which hosts have addresses. If these leave none
     either (a very large LAN), avoid only the block around each host's address: an overlay that works only between tasks is better than none.
 
+    In each case, prefer a block outside the /16 around each host's address. That is probably a cloud network, whose other subnets have no route of
+    their own.
+
     Raises:
         Exhausted: there is no free block.
     """
     ours = list(taken)
     hosts = [node.description for node in nodes]
     used = {s.subnet for host in hosts for s in host.subnets}
-    connected = (s.subnet for host in hosts for s in host.subnets if s.connected)
-    addresses = (address for host in hosts for address in host.addresses)
+    connected = {s.subnet for host in hosts for s in host.subnets if s.connected}
+    addresses = {address for host in hosts for address in host.addresses}
+    nearby = set(map(_widen, addresses))
     for avoided in (used, connected, addresses):
-        found = _free([*ours, *avoided], pools, size)
+        found = _free([*ours, *avoided, *nearby], pools, size) or _free([*ours, *avoided], pools, size)
         if found is not None:
             return found
     raise Exhausted("no free subnet in the default address pools")
+
+
+@functools.lru_cache(maxsize=16384)  # each new network needs this for all hosts
+def _widen(address: str) -> str:
+    return str(ipaddress.ip_network(f"{address}/{NEIGHBORHOOD}", strict=False))
 
 
 def _free(taken: list[str], pools: tuple[str, ...], size: int) -> ipaddress.IPv4Network | None:

@@ -23,7 +23,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Cluster, Network
 from swarm_agent.objects.underlay import DEFAULT_ADDR_POOL
 
-_NEIGHBORHOOD = 16
+NEIGHBORHOOD = 16  # the prefix length of a typical cloud network
 
 
 def describe_pools(cluster: Cluster, networks: Iterable[Network]) -> AddressPools:
@@ -54,7 +54,7 @@ def list_reserved(view: NetworkView, members: Iterable[str]) -> tuple[str, ...]:
     for member in members:
         number, _ = _parse(member)
         if any(first <= number <= last for first, last in view.pools.whole):
-            routed.append(_parse(f"{member}/{_NEIGHBORHOOD}"))
+            routed.append(_parse(f"{member}/{NEIGHBORHOOD}"))
     spans = list(view.pools.reserved)
     for start, end in _merge(routed):
         parts = ((first, min(last, start - 1)) for first, last in spans)

@@ -53,7 +53,33 @@ def test_a_route_to_everywhere_does_not_leave_nothing() -> None:
     wide = HostSubnet(subnet="10.0.0.0/8", device="wg0")
     assert str(free([], [node("a", wide, lan("10.0.0.0/24"))], TENS, 24)) == "10.0.1.0/24"
     flat = node("a", lan("10.0.0.0/8"), addresses=("10.0.0.7", "10.0.1.9"))
-    assert str(free([], [flat], TENS, 24)) == "10.0.2.0/24"
+    assert str(free([], [flat], TENS, 24)) == "10.1.0.0/24"
+    assert str(free([], [flat], ("10.0.0.0/16",), 24)) == "10.0.2.0/24"
+
+
+@pytest.mark.parametrize(
+    ("pools", "taken", "routes", "expected"),
+    [
+        (TENS, [], [], "10.2.0.0/24"),
+        (TENS, [], ["10.0.0.0/8"], "10.2.0.0/24"),
+        (("10.0.0.0/16", "172.30.0.0/16"), [], [], "172.30.0.0/24"),
+        (("10.0.100.0/22",), ["10.0.100.0/24"], [], "10.0.102.0/24"),
+        (("10.0.0.0/14",), ["10.2.0.0/15"], [], "10.0.0.0/24"),
+        (("10.0.0.0/14",), [], ["10.2.0.0/15"], "10.0.0.0/24"),
+    ],
+)
+def test_cloud_networks_of_hosts_are_avoided_if_the_pools_allow_it(pools, taken, routes, expected) -> None:
+    routed = (HostSubnet(subnet=route, device="wg0") for route in routes)
+    nodes = [
+        node("a", lan("10.0.101.0/24"), *routed, addresses=("10.0.101.7",)),
+        node("b", addresses=("10.1.5.9",)),
+    ]
+    assert str(free(taken, nodes, pools, 24)) == expected
+
+
+def test_stated_subnet_may_be_in_the_cloud_network_of_a_host() -> None:
+    nodes = [node("a", lan("10.0.101.0/24"), addresses=("10.0.101.7",))]
+    assert collision(ipaddress.IPv4Network("10.0.1.0/24"), nodes) is None
 
 
 def test_a_collision_names_node_and_device() -> None:

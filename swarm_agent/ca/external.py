@@ -26,6 +26,7 @@ from swarm_agent.objects.errors import UNDECODABLE, InvalidSpec, Unavailable
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import CAConfig, ExternalCA
 from swarm_agent.objects.stored.records import Cluster, RootCA
+from swarm_agent.system.web_clients import USER_AGENT, create_client_context
 
 TIMEOUT_S: Final = 5.0  # for each server
 MAX_ANSWER: Final = 256 << 10
@@ -212,9 +213,7 @@ class ExternalSigner:
         self, used: RootCA, urls: tuple[str, ...], wanted: _SignRequest, fault: Callable[[bytes], str]
     ) -> bytes:
         """``fault``: what is wrong with a certificate, or ""; it may raise ValueError."""
-        context = ssl.create_default_context()  # a company's own CA is usually there
-        # Python 3.13 turns this on, which rejects roots from a plain `openssl req -x509`: no key usage.
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        context = create_client_context()  # a company's own CA is usually among the host's roots
         context.load_verify_locations(cadata=used.cert.decode())
         identity = self._identity()
         if identity is not None:
@@ -242,7 +241,8 @@ class ExternalSigner:
 
 def _posted(url: str, body: bytes, context: ssl.SSLContext) -> bytes:
     """Blocks. Refusals with an HTTP status have the answer that says why."""
-    request = urllib.request.Request(url, body, {"Content-Type": "application/json"})  # noqa: S310 - ``checked`` lets in https alone
+    headers = {"Content-Type": "application/json", "User-Agent": USER_AGENT}
+    request = urllib.request.Request(url, body, headers)  # noqa: S310 - ``checked`` lets in https alone
     try:
         with urllib.request.urlopen(request, timeout=TIMEOUT_S, context=context) as answer:  # noqa: S310
             return _read(answer)

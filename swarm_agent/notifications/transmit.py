@@ -13,6 +13,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from swarm_agent.system.one_shot import find_trusted_roots
+from swarm_agent.system.web_clients import USER_AGENT, disable_strict_verification
 
 if TYPE_CHECKING:
     from apprise import NotifyBase
@@ -93,8 +94,9 @@ def _escape_chat(text: str) -> str:
 def ping(url: str) -> str:
     import requests  # noqa: PLC0415
 
+    headers = {"User-Agent": USER_AGENT}
     try:
-        with requests.get(url, timeout=SOCKET_TIMEOUT_S, stream=True) as response:
+        with requests.get(url, headers=headers, timeout=SOCKET_TIMEOUT_S, stream=True) as response:
             return "" if response.ok else explain_failure(f"status {response.status_code}")
     except requests.RequestException as error:
         return explain_failure(str(error))
@@ -121,6 +123,7 @@ def main() -> None:
         try:
             # for HTTPS and mail alike
             os.environ["SSL_CERT_FILE"] = os.environ["REQUESTS_CA_BUNDLE"] = find_trusted_roots()
+            disable_strict_verification()
             result.write(execute(request))
         except Exception as error:  # noqa: BLE001 - its text may quote the URL
             result.write(f"the sending process failed with {type(error).__name__}")

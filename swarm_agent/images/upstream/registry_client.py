@@ -31,6 +31,7 @@ from swarm_agent.objects.image_facts import ImageFacts, merge_facts
 from swarm_agent.objects.images import parse_image
 from swarm_agent.objects.registries import HUB, repository
 from swarm_agent.system.threads import run_detached
+from swarm_agent.system.web_clients import USER_AGENT, create_client_context
 
 TIMEOUT_S = 15.0  # for all sources of an image together
 STEP_BYTES = 8 << 20  # of a layer after decompression
@@ -194,7 +195,7 @@ class RegistryRepository:
                 yield data
 
     def _build_context(self) -> ssl.SSLContext:
-        context, folder = ssl.create_default_context(), CERTIFICATES / self._host
+        context, folder = create_client_context(), CERTIFICATES / self._host
         if self._source.insecure:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         for authority in folder.glob("*.crt"):
@@ -257,7 +258,8 @@ class RegistryRepository:
         self._check_url(url)
         if not authorization.isprintable():  # the library's error would quote it
             raise Unavailable("the login or token has control characters")
-        request = urllib.request.Request(url, body, {"Accept": ", ".join(manifests.MEDIA_TYPES)})  # noqa: S310
+        headers = {"Accept": ", ".join(manifests.MEDIA_TYPES), "User-Agent": USER_AGENT}
+        request = urllib.request.Request(url, body, headers)  # noqa: S310
         if authorization:  # a redirect leads to a storage service, which must not get it
             request.add_unredirected_header("Authorization", authorization)
         opener = urllib.request.build_opener(

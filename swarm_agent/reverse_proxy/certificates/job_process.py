@@ -9,6 +9,7 @@ import sys
 import msgspec
 
 from swarm_agent.reverse_proxy.certificates import jobs, name_check
+from swarm_agent.system.web_clients import disable_strict_verification
 
 
 def execute(job: jobs.CertificateJob, timeout_s: float) -> jobs.JobResult:
@@ -25,6 +26,7 @@ def main() -> None:
     with os.fdopen(os.dup(1), "wb") as output:
         os.dup2(2, 1)  # nothing else reaches the agent
         try:
+            disable_strict_verification()
             result = execute(job, timeout_s)
         except Exception as error:  # noqa: BLE001 - its text may quote a key
             result = jobs.describe_crash(job, f"the certificate process failed with {type(error).__name__}")

@@ -25,7 +25,7 @@ _DOWNLOADER = """
 import sys
 url, path, timeout, *sys.path = sys.argv[1:]
 from ansible.module_utils.urls import open_url
-with open_url(url, timeout=float(timeout)) as response, open(path, "wb") as file:
+with open_url(url, timeout=float(timeout), http_agent="swarm-agent") as response, open(path, "wb") as file:
     file.write(response.read())
 """
 

@@ -174,6 +174,7 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     spec: Maybe[StackSpec] = UNSET
     registry_auth: Maybe[dict[str, str]] = UNSET
     warnings: Maybe[list[str]] = UNSET
+    cautions: Maybe[list[str]] = UNSET  # warnings that do not fail --strict
     notes: Maybe[list[str]] = UNSET
     builds: Maybe[list[ServiceBuild]] = UNSET
     build_variables: Maybe[dict[str, str]] = UNSET  # for a client that does not parse its env files

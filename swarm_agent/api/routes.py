@@ -255,7 +255,7 @@ ROUTES = add_dry_runs(
           headers=LOGIN),
     route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
           "Convert Compose files to a stack spec", answers.ComposeReadView, takes=stacks.ComposeRequest,
-          query=("build", "mounts", "resolve", "only")),
+          query=("build", "mounts", "resolve", "only", "env_file", "cautions")),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks", stacks.list_,
           "List stacks", [answers.StackListedView]),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks/{id}", stacks.inspect,

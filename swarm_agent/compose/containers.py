@@ -83,6 +83,8 @@ def _environment(service: ComposeFields) -> tuple[str, ...]:
     own = service.pairs("environment") or {}
     for item in service.items("env_file"):
         found |= _env_file(item, own, found)
+        if service.reading.sources.contents.get(path := item.text("path") or "") is None:
+            service.reading.skipped_files.setdefault(service.path, []).append(path)
     found |= own
     inherited = sum(len(client.get(name, "")) for name, value in found.items() if value is None)
     service.reading.output.charge(service.place, 0, inherited)

@@ -83,6 +83,7 @@ class _Loader:
         return out
 
     def _unset(self, node: YamlNode, name: str) -> None:
+        self._reading.unset.setdefault(name, set()).add(node.place)
         self._reading.warn(node.place, "", f"variable {name} is not set and counts as empty")
 
     def _long(self, document: YamlNode, folder: Folder) -> YamlNode:

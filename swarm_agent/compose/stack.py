@@ -33,6 +33,7 @@ class Project(msgspec.Struct, frozen=True, kw_only=True):
     spec: StackSpec
     defaults: str = DOCKER
     warnings: tuple[Remark, ...] = ()
+    cautions: tuple[Remark, ...] = ()  # warnings that do not fail --strict
     notes: tuple[Remark, ...] = ()
     builds: tuple[ServiceBuild, ...] = ()
     fields: dict[str, ComposeFields] = {}  # of each object, by "KIND NAME"

@@ -13,16 +13,20 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.stack_backups import resolve_folders
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.leader.stack_draft import list_of_stack
+from swarm_agent.compose.blanked_variables import ENV_FILE
 from swarm_agent.compose.relative.backed_up import CheckoutCoverage, note_sent
 from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
 from swarm_agent.compose.relative.left_data import LeftData
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, list_paths
-from swarm_agent.compose.relative.writable import recognize_seeded
+from swarm_agent.compose.relative.sent_files import MountConsent, SentFiles
+from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.objects import features
 from swarm_agent.objects.data_surveys import DataQuery
+from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.spec.contents import content_ids
 from swarm_agent.objects.spec.project_files import MAX_BYTES, MAX_ENTRIES
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Service
@@ -33,10 +37,17 @@ MAX_PATHS = 500  # each has up to two candidates on the nodes
 
 
 async def resolve_relative_mounts(
-    backend: Reader, project: Project, folder: str, local: Mapping[str, LocalPath], *, is_admin: bool
+    backend: Reader,
+    project: Project,
+    folder: str,
+    local: Mapping[str, LocalPath],
+    consent: MountConsent,
+    *,
+    is_admin: bool,
 ) -> Project | NeededMounts:
     """Return the project with its final mounts and the notes about them, or what the client has to send."""
     paths = await asyncio.to_thread(list_paths, project, folder)
+    project = _check_consent(backend, project, paths, consent)
     if not paths:
         return project
     if not readiness.is_managing(backend) or backend.store.feature_level < features.LEVEL_10:
@@ -56,10 +67,11 @@ async def resolve_relative_mounts(
         [one.id for one in known if one.seen and not any(store.services.by("host-path", one.id))],
         [one.id for one in known if one.seen and project.name in one.writers],
     )
-    paths = [recognize_seeded(path, deployed.mounted, deployed.volumes) for path in paths]
+    paths = [deployed.recognize(path, is_requested=path.absolute in consent.send_files) for path in paths]
+    files = _read_sent_files(store, project.name)
     candidates = {one: path for path in paths for one in deployed.list_candidates(path)}
     on_nodes = await _survey(backend, project.name, candidates) if candidates and not is_restricted else {}
-    resolver = MountResolver(project, paths, deployed, on_nodes)
+    resolver = MountResolver(project, paths, deployed, on_nodes, files, consent)
     coverage = None
     if project.spec.backup is not None and is_admin and not is_restricted:
         coverage = CheckoutCoverage(
@@ -70,10 +82,40 @@ async def resolve_relative_mounts(
         return NeededMounts(queries, MAX_BYTES, MAX_ENTRIES)
     if sent := coverage.list_sent(local) if coverage else []:
         on_nodes = on_nodes | {path.absolute: PathOnNodes() for path in sent}
-        resolver = MountResolver(note_sent(project, sent), paths, deployed, on_nodes)
+        resolver = MountResolver(note_sent(project, sent), paths, deployed, on_nodes, files, consent)
     left = await _find_left_data(backend, folder, list(filter(deployed.may_leave_data, paths)), deployed)
     project = await asyncio.to_thread(resolver.resolve, local, left)
     return resolve_folders(coverage.add_directories(project, local) if coverage else project, paths)
+
+
+def _check_consent(
+    backend: Reader, project: Project, paths: Sequence[MountedPath], consent: MountConsent
+) -> Project:
+    """Only warn of an unknown path, because its service may be in an inactive profile."""
+    if (
+        consent.send_files
+        and readiness.is_managing(backend)
+        and backend.store.feature_level < features.LEVEL_11
+    ):
+        raise FailedPrecondition(
+            "sending the files of a data folder needs feature level 11: upgrade all managers"
+        )
+    allowed = {one for one in consent.allow_empty if posixpath.basename(one) != ENV_FILE}
+    unknown = sorted((allowed | consent.send_files) - {path.absolute for path in paths})
+    place = next(iter(project.fields.values())).place
+    cautions = (Remark(*place, "", f"an option names {one}, which is no relative mount") for one in unknown)
+    return replace(project, cautions=(*project.cautions, *cautions))
+
+
+def _read_sent_files(view: View, stack: str) -> SentFiles:
+    configs: dict[str, dict[str, bytes]] = {}
+    for service in list_of_stack(view, Service, stack):
+        own = configs[service.spec.name or ""] = {}
+        revision = view.revisions.get(service.revision_id)
+        for content in filter(None, map(view.contents.get, content_ids(revision) if revision else ())):
+            if config := view.configs.get(content.owner):
+                own[config.spec.name or ""] = content.data
+    return SentFiles(configs)
 
 
 async def _find_left_data(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
 from typing import Annotated, TypeVar
 from urllib.parse import quote
@@ -26,11 +26,12 @@ from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.api.recommended_defaults import add_swarm_state
 from swarm_agent.api.volume_views import describe_stores
-from swarm_agent.compose import validation
+from swarm_agent.compose import blanked_variables, validation
 from swarm_agent.compose.advice import list_volume_notes
 from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.relative.paths import LocalPath, NeededMounts
+from swarm_agent.compose.relative.sent_files import MountConsent
 from swarm_agent.compose.sources import FilesNeeded, Remark, Sources
 from swarm_agent.compose.stack import Project, read_defaults, read_stack
 from swarm_agent.control.deployments import databases, history, networks, stack_warnings
@@ -64,7 +65,10 @@ _NOT_OFFERED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FO
 # --- from files to specs -------------------------------------------------------------------------------------------------
 class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True):
     """The body of ``POST /swarm-agent/compose``. ``contents``: base64 by absolute path; null if there is no such file. ``digests``: whether to ask registries for the digests
-    of tags. ``registries``: logins in the form of Docker's ``X-Registry-Config``."""
+    of tags. ``registries``: logins in the form of Docker's ``X-Registry-Config``.
+
+    The paths in ``allow_empty`` and ``send_files`` begin at the folder of the first file.
+    """
 
     files: tuple[str, ...]
     contents: dict[str, bytes | None]
@@ -75,6 +79,8 @@ class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal",
     digests: bool = True
     registries: dict[str, Json] = {}
     mounts: dict[str, LocalPath] = {}
+    allow_empty: tuple[str, ...] = ()
+    send_files: tuple[str, ...] = ()
 
 
 async def read(backend: Reader, request: Request) -> Response:
@@ -83,6 +89,8 @@ async def read(backend: Reader, request: Request) -> Response:
     A client that builds images passes ``build=missing`` or ``build=all``: in the query, which older agents ignore.
     With ``mounts=1``, it describes the paths of ``NeededMounts`` under ``Mounts``.
     ``resolve`` decides which tags keep their digest. With ``only=defaults``, the response has only ``Defaults``.
+    ``env_file`` is ``read`` or ``missing``: whether ``Environment`` includes a file with variables.
+    With ``cautions=1``, warnings that do not fail ``--strict`` are under ``Cautions`` instead of ``Notes``.
     """
     build = request.query.get("build", "")
     if build not in ("", "missing", "all"):
@@ -117,6 +125,7 @@ async def read(backend: Reader, request: Request) -> Response:
         if "only" in request.query:
             return json_response({"Defaults": await asyncio.to_thread(read_defaults, sources, given.name)})
         project = await _read_project(backend, sources, given)
+        await asyncio.to_thread(_refuse_blanked, sources, project, given, request.query.get("env_file", ""))
     except FilesNeeded as needed:
         return json_response({"Needed": needed.paths})
     if not _is_admin(request):  # anchors can multiply a small file
@@ -125,8 +134,9 @@ async def read(backend: Reader, request: Request) -> Response:
     await asyncio.to_thread(validation.check_project, project)
     if request.query.get("mounts") == "1":
         folder = posixpath.dirname(given.files[0])
+        consent = MountConsent(_locate(given, given.allow_empty), _locate(given, given.send_files))
         resolved = await resolve_relative_mounts(
-            backend, project, folder, given.mounts, is_admin=_is_admin(request)
+            backend, project, folder, given.mounts, consent, is_admin=_is_admin(request)
         )
         if isinstance(resolved, NeededMounts):
             return json_response({"NeededMounts": msgspec.to_builtins(resolved)})
@@ -160,6 +170,7 @@ async def read(backend: Reader, request: Request) -> Response:
     labelled = stack_labels.fill_labels(spec).services
     advice = list_volume_notes(project.name, labelled, project.fields, warned)
     auth = {service.name: _login(_image(service), given.registries) for service in spec.services}
+    cautions, is_apart = list(map(str, project.cautions)), request.query.get("cautions") == "1"
     return json_response(
         {
             "Name": project.name,
@@ -167,11 +178,31 @@ async def read(backend: Reader, request: Request) -> Response:
             "Spec": msgspec.to_builtins(spec),
             "RegistryAuth": {name: login for name, login in auth.items() if login},
             "Warnings": [*map(str, project.warnings), *unknown, *unmet],
-            "Notes": [*map(str, project.notes), *map(str, advice)],
+            "Notes": [*map(str, project.notes), *map(str, advice), *(() if is_apart else cautions)],
+            **({"Cautions": cautions} if is_apart else {}),
             **({"Builds": msgspec.to_builtins(project.builds)} if build else {}),
             **({"BuildVariables": project.build_variables} if build and given.env_files else {}),
         }
     )
+
+
+def _locate(given: ComposeRequest, paths: Iterable[str]) -> frozenset[str]:
+    folder = posixpath.dirname(given.files[0])
+    return frozenset(posixpath.normpath(posixpath.join(folder, path)) for path in paths)
+
+
+def _refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> None:
+    """Raise BadProject if deployed values would be lost for lack of a .env. May raise FilesNeeded."""
+    (path,) = _locate(given, [blanked_variables.ENV_FILE])
+    is_allowed = blanked_variables.ENV_FILE in map(posixpath.basename, given.allow_empty)
+    if is_allowed or given.env_files or env_file == "read":
+        return
+    if not (blanked := blanked_variables.list_blanked(sources, project)):
+        return
+    if not env_file and path not in given.contents:  # a client before 0.10.0
+        raise FilesNeeded((path,))
+    if env_file or given.contents[path] is None:
+        raise blanked_variables.build_refusal(project, blanked)
 
 
 async def _read_project(backend: Reader, sources: Sources, given: ComposeRequest) -> Project:

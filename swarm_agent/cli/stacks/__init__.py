@@ -84,6 +84,21 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "--prune", action="store_true", help="remove services that are no longer in the files"
     )
     command.add_argument(
+        "--allow-empty",
+        action="append",
+        default=[],
+        metavar="PATH",
+        help="deploy although this relative mount, or .env, is missing or empty and its contents are "
+        "deployed; may be repeated",
+    )
+    command.add_argument(
+        "--send-files",
+        action="append",
+        default=[],
+        metavar="PATH",
+        help="from now on, copy the local files of this data folder into its volume; may be repeated",
+    )
+    command.add_argument(
         "--strict",
         action="store_true",
         help="change nothing if the swarm would not do all that the files declare",

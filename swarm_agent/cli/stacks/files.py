@@ -36,7 +36,11 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     body = _build_request(names, arguments, warnings)
     folders = [Path(body["Files"][0]).parent, *(() if arguments.compose_file else [Path.cwd()])]
     env_files = [Path(name).absolute() for name in arguments.env_file or [one / ".env" for one in folders]]
-    target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1"
+    target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
+    is_read = arguments.env_file or any(file.is_file() for file in env_files)
+    target += f"&env_file={'read' if is_read else 'missing'}"
+    consent = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files}
+    body |= {name: paths for name, paths in consent.items() if paths}  # older agents reject these fields
     if body["Digests"]:
         target += f"&resolve={arguments.resolve_image or 'default'}"
     try:
@@ -62,7 +66,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     for note in answer.get("Notes", ()):
         print(f"note: {_shorten_positions(note)}", file=sys.stderr)
     warnings += answer["Warnings"]
-    for warning in warnings:
+    for warning in (*warnings, *answer.get("Cautions", ())):
         print(f"warning: {_shorten_positions(warning)}", file=sys.stderr)
     if warnings and arguments.strict:
         raise Failed("nothing was changed, because there are warnings and --strict was given")

@@ -3,12 +3,13 @@
 1. A path that the stack's policy lists, or that has ``create_host_path``, is a path of the nodes.
 2. What the stack has as a volume or as configs is not looked up on the nodes, unless a service binds it.
 3. A path that a node has stays a bind mount.
-4. A folder that is a volume stays one while a service may write to it, whatever the client has there. A
+4. A folder that is a volume stays one while a service may write to it, and receives files only on request. A
    file's volume stays as it is if the client has no such file, or a database.
 5. The client's files travel as configs. ``writable`` decides whether a service may change them.
 6. A folder with no files, only logs or a database becomes a volume, unless its data may be on a node.
 
 Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
+``sent_files`` refuses a path whose deployed files the client lacks.
 ``left_data`` decides about a path for which Docker Compose has data elsewhere.
 With ``x-swarm-backup``, ``backed_up`` exempts some files from rule 3.
 """
@@ -22,14 +23,20 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.compose.relative import left_data, writable
+from swarm_agent.compose.relative import left_data, sent_files, writable
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, MountQuery, build_query, list_mounts
+from swarm_agent.compose.relative.sent_files import MountConsent, SentFiles
 from swarm_agent.compose.relative.specs import MountRewriter
 from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.project_files import MAX_BYTES, MAX_ENTRIES, ArchiveEntry
+from swarm_agent.objects.spec.project_files import (
+    MAX_BYTES,
+    MAX_ENTRIES,
+    ArchiveEntry,
+    list_writable_archives,
+)
 from swarm_agent.objects.spec.specs import ServiceSpec
 
 FILE_NAME = re.compile(r"[^.].*\.(?!d$)[a-zA-Z][a-zA-Z0-9]*|[A-Z][a-z]+file|\.env|\.ht[a-z]+")
@@ -73,12 +80,14 @@ class DeployedMounts:
         written: Sequence[str],
     ) -> None:
         self.mounted: set[str] = set()
+        self._filled: set[str] = set()
         self._allowed = allowed
         self.abandoned = abandoned
         self.written = written
         self._configs: set[str] = set()
         self._binds: dict[tuple[str | None, str], str] = {}
         for service in services:
+            self._filled.update(list_writable_archives(service.task_template).values())
             for config in defaults.container(service.task_template).configs or ():
                 self._configs.add(re.sub(r"\.[0-9]+of[0-9]+$", "", config.config_name or ""))
             for mount in list_mounts(service):
@@ -89,6 +98,12 @@ class DeployedMounts:
                     self._binds[service.name, target] = posixpath.normpath(mount.source or "")
         self.volumes = {*volumes, *self.mounted}
         self._sources = set(self._binds.values())
+
+    def recognize(self, path: MountedPath, *, is_requested: bool) -> MountedPath:
+        """Return the path with the volume that it has. ``is_requested``: to send a data folder's files."""
+        path = writable.recognize_seeded(path, self.mounted, self.volumes)
+        is_filled = path.volume in self._filled or (is_requested and path.volume in self.volumes)
+        return path._replace(is_filled=is_filled and not path.suffix)
 
     def list_replaced(self, path: MountedPath) -> list[str]:
         """Return the host paths that the services have where they are to mount this path."""
@@ -128,13 +143,18 @@ class MountResolver:
         paths: Sequence[MountedPath],
         deployed: DeployedMounts,
         on_nodes: Mapping[str, PathOnNodes],
+        sent: SentFiles,
+        consent: MountConsent,
     ) -> None:
+        self._sent = sent
+        self._consent = consent
         self._project = project
         self._deployed = deployed
         self._on_nodes = on_nodes
         self._rewriter = MountRewriter(project)
         self._errors: list[Remark] = []
         self._warnings: list[Remark] = []
+        self._cautions: list[Remark] = []
         self._data: list[MountedPath] = []
         self._seeded: list[MountedPath] = []
         self._notes: list[Remark] = []
@@ -168,6 +188,8 @@ class MountResolver:
                 self._errors.append(path.remark(f"cannot be read: {found.error}"))
             elif found.kind in _REFUSALS and not (path.is_file and found.kind == "database file"):
                 self._errors.append(path.remark(_REFUSALS[found.kind]))
+            elif refusal := self._describe_vanished(path, found):
+                self._errors.append(path.remark(refusal))
             elif found.kind == "files":
                 self._ship(path, found)
             elif not self._keep_on_nodes(path, is_data=True):
@@ -178,7 +200,14 @@ class MountResolver:
         self._advise_read_only()
         project = self._rewriter.finish()
         notes, warnings = (*project.notes, *sorted(self._notes)), (*project.warnings, *self._warnings)
-        return replace(project, notes=notes, warnings=warnings)
+        return replace(project, notes=notes, warnings=warnings, cautions=(*project.cautions, *self._cautions))
+
+    def _describe_vanished(self, path: MountedPath, found: LocalPath) -> str:
+        absence = (
+            "" if path.absolute in self._consent.allow_empty else sent_files.describe_absence(path, found)
+        )
+        holders = self._sent.list_holders(path) if absence else []
+        return sent_files.format_refusal(path, found, _join(holders)) if holders else ""
 
     def _check_left(
         self, path: MountedPath, left: Sequence[left_data.LeftData], local: LocalPath | None
@@ -299,11 +328,29 @@ class MountResolver:
         self._data.append(path)
         is_new = path.volume not in self._deployed.volumes
         text = f"{_STATES.get(found.kind, 'has no files')}, so its data is kept in volume {path.volume}"
-        if found.kind == "data":
-            text += "; its local files are sent only if all its mounts have :ro"
         self._notes.append(path.remark(text))
         if not path.is_file:
             self._warn_of_folder(path, found, is_new=is_new)
+            self._warn_of_unsent(path, found)
+
+    def _warn_of_unsent(self, path: MountedPath, found: LocalPath) -> None:
+        """Never advise to send a local database, which is normal in a data folder."""
+        databases = [name for name, reason in found.omitted.items() if reason in ("database", "unreadable")]
+        unsent = found.unsent or ()
+        names = ", ".join(unsent[:_MAX_NAMES]) + (" and more" if unsent[_MAX_NAMES:] else "")
+        files = f"has local files that are not sent{f' ({names})' if names else ''}"
+        if found.kind == "database" and path.is_seeded:
+            text = f"{files}, because it has a database or an unreadable folder: move {_join(databases)} away"
+        elif found.kind == "data" and not databases and found.unsent != ():
+            text = (
+                f"{files}, because it is volume {path.volume}. To copy them into it from now on, "
+                f"{sent_files.format_option('send-files', str(path))}: "
+                "its other files stay, and a copy is kept of each that is replaced"
+            )
+        else:
+            self._notes += [path.remark(files)] if unsent else []
+            return
+        self._cautions.append(path.remark(text))
 
     def _warn_of_folder(self, path: MountedPath, found: LocalPath, *, is_new: bool) -> None:
         names = map(posixpath.basename, (path.relative, path.uses[0].target))

@@ -40,7 +40,10 @@ class NeededMounts(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class LocalPath(msgspec.Struct, frozen=True, rename="pascal"):
-    """What the client has at a path. Omitted has the reason for each file or folder that it held back."""
+    """What the client has at a path. Omitted has the reason for each file or folder that it held back.
+
+    If a folder is data or has a database, Unsent has the first names of its other files, without logs.
+    """
 
     kind: Literal[
         "files",
@@ -57,6 +60,7 @@ class LocalPath(msgspec.Struct, frozen=True, rename="pascal"):
     entries: tuple[ArchiveEntry, ...] = ()
     omitted: dict[str, str] = {}
     error: str = ""
+    unsent: tuple[str, ...] | None = None  # None from clients before 0.10.0
 
 
 class PathUse(NamedTuple):
@@ -77,13 +81,14 @@ class MountedPath(NamedTuple):
     relative: str
     uses: list[PathUse]
     suffix: str = ""  # of its volume, if that also receives the client's files
+    is_filled: bool = False  # its volume began as data, and receives the client's files under that name
 
     def __str__(self) -> str:
         return self.relative if self.relative.split("/")[0] in (".", "..") else f"./{self.relative}"
 
     @property
     def is_seeded(self) -> bool:
-        return bool(self.suffix)
+        return bool(self.suffix) or self.is_filled
 
     @property
     def is_file(self) -> bool:

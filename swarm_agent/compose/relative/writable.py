@@ -1,6 +1,6 @@
 """Decides whether the client's files at a relative path without ``:ro`` are writable.
 
-1. A path that the stack mounts as a seeded volume stays one.
+1. A path that the stack mounts as a seeded volume stays one. A data folder becomes one on request.
 2. Every service that may write to the path must have writable files. Its label decides, then the label that
    it was deployed with, then the recommended defaults, unless it is being switched to them.
 3. A path becomes a seeded volume if none of its services has several tasks, which it would tie to one node.
@@ -49,9 +49,9 @@ def recognize_seeded(path: MountedPath, mounted: Container[str], existing: Conta
 
 def choose_seeded(path: MountedPath, *, is_folder: bool) -> MountedPath | None:
     """Return the path with the volume that receives its files; None if they are read-only."""
-    seeded = path._replace(suffix=FOLDER_SUFFIX if is_folder else FILE_SUFFIX)
-    if path.suffix == seeded.suffix:
-        return seeded if path.is_writable else None
+    seeded = path._replace(suffix=FOLDER_SUFFIX if is_folder else FILE_SUFFIX, is_filled=False)
+    if path.suffix == seeded.suffix or (path.is_filled and is_folder):
+        return path if path.is_writable else None
     is_single = not any(
         defaults.is_global(use.service) or defaults.replicas(use.service) > 1 for use in path.uses
     )

@@ -20,6 +20,7 @@ from typing import Any
 Json = dict[str, Any]
 
 _MARGIN = 5000  # entries that are listed past the limit, in search of a database
+_MAX_NAMES = 10
 _IGNORED = (".git", ".hg", ".svn", ".DS_Store", "__pycache__")
 _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".empty", ".placeholder")
 _VARIABLES = re.compile(r".*\.env|\.envrc|\.env\.(?!(example|sample|dist|template)$).*")
@@ -49,6 +50,8 @@ def read_mounts(needed: Json) -> Json:
             found[path] = {"Kind": "error", "Error": f"{_show(error.filename or path)}: {error.strerror}"}
             continue
         found[path] = {"Kind": kind, "Entries": entries, "Omitted": scan.omitted}
+        if kind in ("data", "database"):
+            found[path]["Unsent"] = scan.list_names()
         if kind == "files":
             room = room[0] - scan.size, room[1] - len(entries)
         elif kind in ("data", "database", "logs"):
@@ -136,6 +139,12 @@ class _Scan:
 
     def _omit(self, path: Path, reason: str) -> None:
         self.omitted[_show(path.relative_to(self._root))] = reason
+
+    def list_names(self) -> list[str]:
+        """Return the first files that somebody may expect to be deployed."""
+        files = (path for path, status in self._listed.items() if not stat.S_ISDIR(status.st_mode))
+        named = (path for path in files if path.name not in _PLACEHOLDERS and not _LOG.fullmatch(path.name))
+        return [_show(path.relative_to(self._root)) for path in named][:_MAX_NAMES]
 
     def read(self) -> list[Json]:
         entries = []

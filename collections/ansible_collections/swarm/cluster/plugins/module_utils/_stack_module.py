@@ -148,6 +148,7 @@ class StackModule:
             resolve=self.params["resolve_image"],
             env_files=self.params["env_files"],
             with_logins=self.params["with_registry_auth"],
+            **build_consent(self.params),
         )
 
     def present(self) -> Json:
@@ -346,6 +347,12 @@ class StackModule:
             time.sleep(0.5)
 
 
+def build_consent(params: Json) -> Json:
+    """Return the request's fields for the options that are used, because older agents reject them."""
+    fields = {"AllowEmpty": params["allow_empty"], "SendFiles": params["send_files"]}
+    return {name: paths for name, paths in fields.items() if paths}
+
+
 def build_resume(changed: Collection[str], deployment: int, change: str = "") -> Json:
     """The value with which a later run waits for this change."""
     resume: Json = {"changed": sorted(changed)}
@@ -374,6 +381,8 @@ def build_argument_spec() -> Json:
         request={"type": "dict"},
         profiles={"type": "list", "elements": "str", "default": []},
         prune={"type": "bool", "default": False},
+        allow_empty={"type": "list", "elements": "str", "default": []},
+        send_files={"type": "list", "elements": "str", "default": []},
         follow_external={"type": "bool", "default": False},
         resolve_image={"type": "str", "choices": ["always", "changed", "never"]},
         with_registry_auth={"type": "bool", "default": False},

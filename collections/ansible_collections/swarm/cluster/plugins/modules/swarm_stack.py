@@ -124,6 +124,23 @@ options:
       - Remove services that are no longer in O(compose).
     type: bool
     default: false
+  allow_empty:
+    description:
+      - Relative mounts, such as V(./dist), that may be missing or empty although their contents are deployed. The module fails otherwise.
+      - V(.env) allows unset variables to blank deployed values. That is refused otherwise, unless O(env_files) is given.
+      - Paths begin at the first Compose file's directory. Needs swarm-agent 0.10.0 on the managers.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.10.0
+  send_files:
+    description:
+      - Relative mounts that have become data volumes, and whose local files are to be copied into these from now on.
+      - A volume keeps its other files, and a copy of each that is replaced. Needs swarm-agent 0.10.0 on the managers.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.10.0
   follow_external:
     description:
       - Give the services the current version of each external secret and config, unless one of their labels selects a version.

@@ -25,7 +25,7 @@ from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
 from ansible_collections.swarm.cluster.plugins.action.swarm_takeover import find_source
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _stack
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _stack, _stack_module
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 
@@ -152,6 +152,7 @@ def prepare_project(action: Any, params: Json, task_vars: Json) -> str:
             Profiles=params["profiles"],
             Digests=params["resolve_image"] in (None, "always"),
             resolve=params["resolve_image"],
+            **_stack_module.build_consent(params),
         )
         variables |= project.pop("BuildVariables", {})
         if params["strict"] and project["Warnings"]:

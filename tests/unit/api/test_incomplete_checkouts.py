@@ -1,0 +1,198 @@
+"""A checkout that lacks deployed files or variables is refused, and files that are not sent are named."""
+
+import base64
+import json
+import shutil
+
+import pytest
+
+from swarm_agent.cli.stacks.project_files import read_mounts
+from tests.unit.api import test_relative_mounts
+from tests.unit.api.test_stack_defaults import set_label
+from tests.unit.api.test_writable_mounts import start
+
+run = test_relative_mounts.run
+BLANKED = "would lose the deployed values of"
+
+
+async def deploy(shop, *options):
+    return "\n".join(await shop.deploy(*options))
+
+
+async def read_as_released_client(shop):
+    """Return the status and the body of the last response to the requests of swarmctl 0.9.0."""
+
+    def encode(path):
+        return base64.b64encode(path.read_bytes()).decode() if path.exists() else None
+
+    file = shop.folder / "compose.yaml"
+    body = {"Files": [str(file)], "Contents": {str(file): encode(file)}, "Name": "shop", "Digests": False}
+    while True:
+        status, found = await shop.home.ask("POST", "/swarm-agent/compose?mounts=1", body)
+        if "Needed" in found:
+            body["Contents"] |= {name: encode(shop.folder / name) for name in found["Needed"]}
+        elif "NeededMounts" in found:
+            body["Mounts"] = read_mounts(found["NeededMounts"])
+            for one in body["Mounts"].values():
+                one.pop("Unsent", None)
+        else:
+            return status, found
+
+
+@pytest.mark.parametrize(("mode", "is_recommended"), [("ro", True), ("rw", True), ("rw", False)])
+def test_missing_or_empty_folder_is_refused_until_it_is_allowed(run, mode, is_recommended):
+    async def story(shop):
+        if is_recommended:
+            await set_label(shop)
+        shop.put("dist/assets/index.html")
+        await shop.mount(f"./dist:/html:{mode}")
+        before = shop.service.spec
+        (shop.folder / "dist/assets/index.html").unlink()
+        assert "./dist is empty, but its contents are deployed in shop_web" in await deploy(shop)
+        for name in (".gitkeep", ".env"):
+            (shop.folder / "dist" / name).touch()
+            assert "./dist is empty" in await deploy(shop)
+            (shop.folder / "dist" / name).unlink()
+        shutil.rmtree(shop.folder / "dist")
+        output = await deploy(shop, "--allow-empty", "./other")
+        assert "./dist does not exist, but" in output
+        assert "--allow-empty ./dist" in output
+        status, refusal = await read_as_released_client(shop)
+        assert (status, "remove the mount" in refusal["message"]) == (400, True)
+        assert shop.service.spec == before
+        assert "shop_web updated" in await deploy(shop, "--allow-empty", "dist/")
+        assert "nothing has changed" in await deploy(shop)
+
+    run(story)
+
+
+@pytest.mark.parametrize("size", [0, 3, 1_100_000])
+def test_file_is_refused_only_if_it_loses_contents(run, size):
+    async def story(shop):
+        shop.put("app.conf", b"x" * size)
+        await shop.mount("./app.conf:/app.conf:ro")
+        shop.put("app.conf", b"")
+        assert ("./app.conf is empty, but" in await deploy(shop)) == bool(size)
+        (shop.folder / "app.conf").unlink()
+        assert ("./app.conf does not exist, but" in await deploy(shop)) == bool(size)
+
+    run(story)
+
+
+def test_missing_folder_is_refused_for_a_renamed_service(run):
+    async def story(shop):
+        shop.put("dist/a")
+        await shop.mount("./dist:/html:ro")
+        shutil.rmtree(shop.folder / "dist")
+        shop.write("compose.yaml", "services: {site: {image: a, volumes: ['./dist:/html:ro']}}")
+        assert "./dist does not exist, but" in await deploy(shop, "--prune")
+        assert "shop_site created" in await deploy(shop, "--allow-empty", "./dist")
+        assert "nothing has changed" in await deploy(shop)
+
+    run(story)
+
+
+@pytest.mark.parametrize("is_recommended", [True, False])
+def test_files_of_a_data_folder_are_named_and_sent_on_request(run, is_recommended):
+    async def story(shop):
+        if is_recommended:
+            await set_label(shop)
+        shop.put("plugins/.gitkeep")
+        await shop.mount("./plugins:/plugins")
+        volume = (await start(shop))[1]
+        (volume / "live").write_text("live")
+        shop.put("plugins/seo/main.php", b"one")
+        output = await deploy(shop, "--strict")
+        assert "warning: compose.yaml:1: ./plugins has local files that are not sent (seo/main.php)" in output
+        assert ("--send-files ./plugins" in output, "exit" in output) == (True, False)
+        assert "local files that are not sent" in str((await read_as_released_client(shop))[1]["Notes"])
+        for data, options in ((b"one", ["--send-files", "./plugins"]), (b"two", [])):
+            shop.put("plugins/seo/main.php", data)
+            assert "not sent" not in await deploy(shop, *options)
+            await start(shop)
+            assert shop.sources == ["shop_dir.plugins"]
+            assert ((volume / "seo/main.php").read_bytes(), (volume / "live").read_text()) == (data, "live")
+
+    run(story)
+
+
+@pytest.mark.parametrize("name", ["PG_VERSION", "app.sqlite3", "error.log"])
+def test_local_database_or_log_in_a_data_folder_gets_no_warning(run, name):
+    async def story(shop):
+        await shop.mount("./data:/data")
+        shop.put(f"data/{name}")
+        assert "warning" not in await deploy(shop)
+
+    run(story)
+
+
+@pytest.mark.parametrize("is_recommended", [True, False])
+def test_local_database_does_not_hide_deployed_files_silently(run, is_recommended):
+    async def story(shop):
+        if is_recommended:
+            await set_label(shop)
+        shop.put("app/settings.json")
+        await shop.mount("./app:/app")
+        shop.put("app/app.sqlite3")
+        expected = (
+            "not sent (settings.json), because it has a database" if is_recommended else "move the database"
+        )
+        assert expected in await deploy(shop)
+
+    run(story)
+
+
+@pytest.mark.parametrize(
+    ("fields", "named"),
+    [
+        ({"environment": {"PW": "${PW}"}, "ports": ["${PORT}:80"]}, "PW"),
+        ({"environment": ["URL=pg://app:${PW}@db/$NEVER"]}, "URL"),
+        ({"environment": ["PW"]}, "PW"),
+        ({"env_file": [{"path": ".env", "required": False}]}, "DATA, PORT, PW"),
+        ({"env_file": "app.env"}, "URL"),
+        ({"command": "redis-server --requirepass $PW --save 1"}, "command"),
+        ({"deploy": {"labels": {"a": "x$PW"}}}, "deploy labels a"),
+        ({"volumes": ["${DATA}/db:/db"]}, "volumes /db"),
+    ],
+)
+def test_missing_env_file_is_refused_until_it_is_allowed(run, fields, named):
+    async def story(shop):
+        shop.write("app.env", "URL=pg://app:${PW}@db")
+        shop.write(".env", "PW=hush\nDATA=/srv/shop\nPORT=8080")
+        shop.write("compose.yaml", json.dumps({"services": {"web": {"image": "a", **fields}}}, indent=1))
+        await deploy(shop)
+        before = shop.service.spec
+        (shop.folder / ".env").unlink()
+        output = await deploy(shop)
+        assert f"services.web: {BLANKED} {named}\n" in output
+        assert ("--allow-empty .env" in output, "hush" in output) == (True, False)
+        assert BLANKED in (await read_as_released_client(shop))[1]["message"]
+        assert shop.service.spec == before
+        assert "shop_web updated" in await deploy(shop, "--allow-empty", ".env")
+        assert "nothing has changed" in await deploy(shop)
+
+    run(story)
+
+
+def test_other_unset_variables_stay_warnings(run, monkeypatch):
+    async def story(shop):
+        async def change(environment):
+            output = await shop.mount(more=f"environment: {environment}")
+            assert "exit" not in output
+            return output
+
+        assert "variable PW is not set" in await change(
+            {"URL": "${PW}@primary", "MODE": "${PW:-a}", "A": "b"}
+        )
+        await change({"URL": "${PW}@db", "MODE": "${PW:-a}", "A": ""})
+        shop.write(".env", "PW=hush")
+        await change({"PW": "$PW"})
+        shop.write(".env", "")
+        assert (await read_as_released_client(shop))[0] == 200
+        assert "variable PW is not set" in await change({"PW": "$PW"})
+        (shop.folder / ".env").unlink()
+        for value in ("hush", ""):
+            monkeypatch.setenv("PW", value)
+            await change({"PW": "$PW"})
+
+    run(story)

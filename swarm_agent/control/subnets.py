@@ -85,7 +85,7 @@ def free(
     used = {s.subnet for host in hosts for s in host.subnets}
     connected = {s.subnet for host in hosts for s in host.subnets if s.connected}
     addresses = {address for host in hosts for address in host.addresses}
-    nearby = set(map(_widen, addresses))
+    nearby = set(filter(None, map(_widen, addresses)))
     for avoided in (used, connected, addresses):
         found = _free([*ours, *avoided, *nearby], pools, size) or _free([*ours, *avoided], pools, size)
         if found is not None:
@@ -95,7 +95,10 @@ def free(
 
 @functools.lru_cache(maxsize=16384)  # each new network needs this for all hosts
 def _widen(address: str) -> str:
-    return str(ipaddress.ip_network(f"{address}/{NEIGHBORHOOD}", strict=False))
+    try:
+        return str(ipaddress.IPv4Network(f"{address}/{NEIGHBORHOOD}", strict=False))
+    except ValueError:  # a worker's report must not stop the allocation
+        return ""
 
 
 def _free(taken: list[str], pools: tuple[str, ...], size: int) -> ipaddress.IPv4Network | None:

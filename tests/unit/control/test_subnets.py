@@ -72,7 +72,7 @@ def test_cloud_networks_of_hosts_are_avoided_if_the_pools_allow_it(pools, taken,
     routed = (HostSubnet(subnet=route, device="wg0") for route in routes)
     nodes = [
         node("a", lan("10.0.101.0/24"), *routed, addresses=("10.0.101.7",)),
-        node("b", addresses=("10.1.5.9",)),
+        node("b", addresses=("10.1.5.9", "no address")),
     ]
     assert str(free(taken, nodes, pools, 24)) == expected
 

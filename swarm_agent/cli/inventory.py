@@ -152,6 +152,8 @@ def write_inventory(path: str, arguments: argparse.Namespace) -> None:
     if first.user != "root":
         print(f"  ssh -t {first.url} sudo usermod -aG docker {first.user}")
     print("  swarmctl stack deploy" if is_remembered else f"  swarmctl -H {first.url} stack deploy NAME")
+    if first.user != "root":
+        print(wrap(f"If ssh shares logins (ControlPersist), run ssh -O exit {first.url} after usermod."))
     if any(login.user != "root" for login in logins):
         print(wrap("If sudo needs a password, add --ask-become-pass to the first command."))
 

@@ -262,6 +262,36 @@ def test_followed_log_continues_after_silence(laptop, manager, own_master, kind)
     assert "reconnecting" in errors
 
 
+@pytest.mark.parametrize("kind", ["one session", "forced command", "jump host"])
+def test_heartbeat_detects_silence_on_a_restricted_host(laptop, sshd, manager, kind):
+    if kind == "one session":
+        sshd.configure("MaxSessions 1")
+    elif kind == "forced command":
+        sshd.configure(f"ForceCommand exec {sshd.dial}")
+    else:
+        laptop.configure("ProxyJump jump")
+    process = follow(laptop)
+    laptop.link.silence()
+    manager.log("meanwhile")
+    assert read_lines(process, 3) == list_lines("meanwhile")
+    process.terminate()
+    assert "no response for 20 s" in process.communicate(timeout=30)[1]
+    assert_nothing_is_left(laptop)
+
+
+def test_hung_agent_is_no_lost_connection(laptop, manager, monkeypatch):
+    monkeypatch.setenv("PATH", laptop.environment["PATH"])
+    monkeypatch.setattr("swarm_agent.cli.links.link.HEARTBEAT_S", 0.2)
+    monkeypatch.setattr("swarm_agent.cli.links.link.SILENCE_S", 4)
+    manager.held = "/"
+    try:
+        with pytest.raises(client.AgentUnavailable, match="Is it running"):
+            client.call(f"ssh://{HOST}", "GET", "/nodes", patience_s=8)
+    finally:
+        client.close_links()
+    assert laptop.link.logins == 1
+
+
 def test_silent_master_of_the_user_is_replaced(laptop, own_master):
     laptop.configure(*own_master)
     subprocess.run(["ssh", "-fN", HOST], env=laptop.environment, stdin=subprocess.DEVNULL, check=True)

@@ -9,6 +9,7 @@ import shutil
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Callable, Sequence
 from typing import Any
 from weakref import WeakSet
@@ -61,6 +62,8 @@ class LinkChannel(socket.socket):
                 self.link.check_stray_output(start.partition(_RESPONSE)[0])
             self.has_responded = self.link.has_worked = True
             self.link.is_down = False
+        if count:
+            self.link.received_at = time.monotonic()
         return count
 
     def shutdown(self, how: int) -> None:
@@ -101,6 +104,7 @@ class AgentLink:
             raise LinkRefused(f"cannot run {program}: it is not installed, or not in PATH")
         self.has_worked = False
         self.is_down = False  # from a missed heartbeat to the next response
+        self.received_at = 0.0  # when any channel last received data
         self._lock = threading.Lock()
         self._idle: list[LinkChannel] = []
         self._channels: WeakSet[LinkChannel] = WeakSet()
@@ -167,13 +171,22 @@ class AgentLink:
             while self._idle:
                 self._idle.pop().close()
 
-    def _wait_for_silence(self, remote_socket: str, is_needed: Callable[[], bool]) -> bool:
+    def _wait_until_quiet(self) -> bool:
+        """Wait until a heartbeat is due, which other responses postpone. Return False if the link closes."""
+        remaining = HEARTBEAT_S
+        while remaining > 0:
+            if self._closed.wait(remaining):
+                return False
+            remaining = self.received_at + HEARTBEAT_S - time.monotonic()
+        return True
+
+    def _wait_for_silence(self, dial: Callable[[], LinkChannel], is_needed: Callable[[], bool]) -> bool:
         """Send heartbeats over a channel of their own, and return whether one has timed out."""
-        while not self._closed.wait(HEARTBEAT_S) and is_needed():
+        while self._wait_until_quiet() and is_needed():
             try:
-                with self._dial(remote_socket) as channel:
+                with dial() as channel:
                     channel.ping(SILENCE_S)
-                    while not self._closed.wait(HEARTBEAT_S):
+                    while self._wait_until_quiet():
                         channel.ping(SILENCE_S)
             except TimeoutError:
                 return True
@@ -195,7 +208,7 @@ class ContextLink(AgentLink):
         return self._start_channel(command, remote_socket, subprocess.DEVNULL if self.is_down else None)
 
     def _monitor(self) -> None:
-        while self._wait_for_silence("", lambda: True):
+        while self._wait_for_silence(lambda: self._dial(""), lambda: True):
             if self.has_worked:
                 self.is_down = True
                 self._cut()

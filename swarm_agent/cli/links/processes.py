@@ -9,13 +9,15 @@ from collections.abc import Sequence
 from typing import IO
 
 _EXIT_WAIT_S = 2.0
-# Each line of input lists the running processes, and the input ends with swarmctl. A process group would be
-# simpler, but only the terminal's own group may prompt for a passphrase.
-_REAPER = """
+_END = """
 end() {
     for child in $(cat /proc/"$1"/task/*/children || pgrep -P "$1"); do end "$child"; done
     kill "$1"
 }
+"""
+# Each line of input lists the running processes, and the input ends with swarmctl. A process group would be
+# simpler, but only the terminal's own group may prompt for a passphrase.
+_REAPER = f"""{_END}
 while read -r line; do running=$line; done
 for process in $running; do end "$process"; done
 [ -z "$1" ] || rm -rf -- "$1"
@@ -54,6 +56,13 @@ class LinkProcesses:
             self._running.append(process)
             self._update_reaper()
             return process
+
+    def end(self, process: subprocess.Popen[bytes]) -> None:
+        """Signal a process and its children, such as the ssh of a ProxyJump."""
+        with self._lock, contextlib.suppress(OSError, subprocess.TimeoutExpired):
+            if process.poll() is None:
+                command = ["/bin/sh", "-c", f'{_END}end "$1"', "sh", str(process.pid)]
+                subprocess.run(command, capture_output=True, timeout=_EXIT_WAIT_S, check=False)
 
     def forget_ended(self) -> None:
         """Keep the reaper from signalling a process id that has been given to another program."""

@@ -6,6 +6,8 @@ The master is the first of these:
 2. A private one, which ends with swarmctl. It also replaces a user's master that has failed.
 3. None, if ``ssh`` is not OpenSSH. Each channel is then a login.
 
+Heartbeats through the master detect a dead connection, unless the user's keep-alives do so in time.
+
 A channel that exceeds sshd's MaxSessions also gets a login of its own.
 
 If the host rejects the first connection, a firewall may be limiting logins, and each further attempt would
@@ -39,6 +41,9 @@ _SESSION_TIMEOUT_S = 30.0
 _NO_SESSION = "Session open refused by peer"
 # Without the ProxyCommand, each session that loses its master would log in at once by itself.
 _SESSION_OPTIONS = ("-o", "ControlMaster=no", "-o", "PermitLocalCommand=no", "-o", "ProxyCommand=false")
+# Responds to each heartbeat of three lines, so that a busy agent is not taken for a dead connection.
+# An identity's forced command passes them to the agent instead.
+_RESPONDER = "sh -c 'while read a && read b && read c; do echo HTTP/1.1 204 OK; echo; done'"
 _POLL_S = 0.005
 _LOCAL_TIMEOUT_S = 60.0  # "Match exec" may run any program
 _SSH_FAILED = 255  # any other exit code is the remote command's
@@ -46,6 +51,7 @@ _NOT_FOUND = 127
 _REFUSAL = re.compile(r"Permission denied \(|Too many authentication failures|Host key verification failed")
 # A relay, such as a forwarded port, closes the connection instead of refusing it.
 _REJECTION = re.compile(r"Connection refused|kex_exchange_identification")
+_LOGIN_TIMEOUT = re.compile(r"Connection to .* timed out")
 _LIMIT = 'A firewall rule such as "ufw limit ssh" does that after five logins within 30 s'
 _SHARING = (
     "To let commands share one login, give the host these lines in ~/.ssh/config:\n"
@@ -78,7 +84,7 @@ class SshLink(AgentLink):
         self._logging_in = threading.Lock()  # guards all that follows
         self._settings: ssh_options.SshSettings | None = None
         self._may_share = True  # whether the user's master may be used
-        self._is_monitored = False
+        self._monitored_path = ""  # the control socket that gets heartbeats
         self._master: subprocess.Popen[bytes] | None = None
         self._numbers = itertools.count()
         self._control_path = ""
@@ -147,9 +153,11 @@ class SshLink(AgentLink):
                 self._settings = ssh_options.parse_settings(self._query("-G") or "")
             options = ssh_options.list_options(self._settings)
             if self._settings:
-                options += [*_SESSION_OPTIONS, "-S", self._wait_for_master(self._settings)]
-                if self._may_share and not ssh_options.has_keep_alive(self._settings):
-                    self._start_monitor(remote_socket)
+                control_path = self._wait_for_master(self._settings)
+                options += [*_SESSION_OPTIONS, "-S", control_path]
+                if control_path != self._monitored_path and not ssh_options.has_keep_alive(self._settings):
+                    self._monitored_path = control_path
+                    self._start_monitor(options)
             else:
                 self._wait_for_turn()
         return self._start_session(options, remote_socket)
@@ -159,8 +167,8 @@ class SshLink(AgentLink):
             self._count_login()
         return self._start_session([*ssh_options.list_options(settings), "-S", "none"], remote_socket)
 
-    def _start_session(self, options: list[str], remote_socket: str) -> LinkChannel:
-        remote = f"docker --host unix://{remote_socket} system dial-stdio"
+    def _start_session(self, options: list[str], remote_socket: str, remote: str = "") -> LinkChannel:
+        remote = remote or f"docker --host unix://{remote_socket} system dial-stdio"
         command = ["ssh", *options, *self._destination, remote]
         if not self._settings:
             return self._start_channel(command, remote_socket, None)
@@ -275,21 +283,31 @@ class SshLink(AgentLink):
         if _REJECTION.search(errors):
             advice = "Otherwise check the address, the port, and that sshd runs"
             return ConnectionRejected(f"the SSH connection was rejected. {_LIMIT}. {advice}: {errors}")
+        if self._settings and _LOGIN_TIMEOUT.search(errors) and "banner exchange" not in errors:
+            seconds = ssh_options.compute_login_timeout(self._settings)
+            return LinkError(
+                f"the host accepted the SSH connection, but the login was not completed within {seconds} s. "
+                "It may be waiting for an approval, or the host may be overloaded: try it with ssh"
+            )
         return LinkError(f"ssh failed. Check the address and the network{f': {errors}' if errors else ''}")
 
-    def _start_monitor(self, remote_socket: str) -> None:
-        """Send heartbeats through the user's master, to which no keep-alives can be added."""
+    def _start_monitor(self, options: list[str]) -> None:
+        """Send heartbeats through the current master, and give it up when one times out."""
+        master = self._master  # None for the user's
+
+        def is_current() -> bool:
+            return self._may_share if master is None else master is self._master and master.poll() is None
 
         def monitor() -> None:
-            if self._wait_for_silence(remote_socket, lambda: self._may_share):
+            if self._wait_for_silence(lambda: self._start_session(options, "", _RESPONDER), is_current):
                 with self._logging_in:
-                    if self._may_share:
-                        self._may_share = False
+                    if is_current():
+                        self._may_share, self._master = False, None
                         self._cut()
+                        if master is not None:
+                            self._processes.end(master)
 
-        if not self._is_monitored:
-            self._is_monitored = True
-            threading.Thread(target=monitor, daemon=True).start()
+        threading.Thread(target=monitor, daemon=True).start()
 
 
 def _read_log(path: str) -> str:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-KEEP_ALIVE = {"ServerAliveInterval": "5", "ServerAliveCountMax": "4"}
-_SILENCE_S = 25  # after which ssh exits with these values
+# ssh also limits each step of a login to the product of these values, and a person may have to approve it.
+# So they are slow, and the link's own heartbeat detects a dead connection after the login.
+KEEP_ALIVE = {"ServerAliveInterval": "5", "ServerAliveCountMax": "24"}
+_FAST_KEEP_ALIVE = KEEP_ALIVE | {"ServerAliveCountMax": "4"}  # without a master, which the heartbeat needs
+_SILENCE_S = 25  # after which ssh exits with the fast values
 CONNECT_TIMEOUT_S = 25
 MAX_CONTROL_PATH = 86  # macOS allows 103 bytes, and ssh first binds a name that is 17 longer
 # Settings for interactive logins, which would break a channel. Older releases of ssh lack some of them.
@@ -50,6 +54,12 @@ def has_keep_alive(settings: SshSettings) -> bool:
     return bool(interval and count) and interval * (count + 1) <= _SILENCE_S
 
 
+def compute_login_timeout(settings: SshSettings) -> int:
+    """Return the seconds for which ssh waits for the host during a login."""
+    is_kept = has_keep_alive(settings)
+    return math.prod(int(settings[key.lower()] if is_kept else ours) for key, ours in KEEP_ALIVE.items())
+
+
 def wants_persistent_login(settings: SshSettings) -> bool:
     return (
         settings.get("controlmaster") in ("auto", "autoask")
@@ -65,5 +75,5 @@ def list_options(settings: SshSettings) -> list[str]:
     if settings.get("loglevel") in ("SILENT", "QUIET", "FATAL"):  # the errors name the cause of a failure
         options["LogLevel"] = "ERROR"
     if not has_keep_alive(settings):
-        options |= KEEP_ALIVE
+        options |= KEEP_ALIVE if settings else _FAST_KEEP_ALIVE
     return ["-T", *(word for key, value in options.items() for word in ("-o", f"{key}={value}"))]

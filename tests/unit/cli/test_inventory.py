@@ -29,7 +29,7 @@ def test_ansible_reads_the_inventory():
     assert listed["swarm_proxies"]["children"] == ["managers"]
     first, second = map(listed["_meta"]["hostvars"].get, listed["managers"]["hosts"])
     assert second == first | {"ansible_user": "admin", "ansible_become": "true", "ansible_port": 2222}
-    assert first["ansible_ssh_extra_args"] == "-o ServerAliveInterval=5 -o ServerAliveCountMax=4"
+    assert first["ansible_ssh_extra_args"] == "-o ServerAliveInterval=5 -o ServerAliveCountMax=24"
     assert first["ansible_pipelining"] == "true"
     assert listed["_meta"]["hostvars"]["added.example.com"] == first
     assert first["swarm_defaults"] == "recommended"
@@ -39,7 +39,9 @@ def test_ansible_reads_the_inventory():
 def test_one_server_takes_thirteen_lines(capsys):
     main(["init", "--letsencrypt", "admin@server:2222"])
     assert len(Path("hosts.ini").read_text().splitlines()) <= 13
-    assert "ssh://admin@server:2222 sudo usermod -aG docker admin" in capsys.readouterr().out
+    output = capsys.readouterr().out
+    assert "ssh://admin@server:2222 sudo usermod -aG docker admin" in output
+    assert "ssh -O exit ssh://admin@server:2222" in output
 
 
 def test_no_terms_are_accepted_without_the_option(capsys):

@@ -60,7 +60,13 @@ def test_calls_go_through_ssh(
 
 @pytest.mark.parametrize(
     ("code", "advice"),
-    [(255, "ssh failed. Check"), (1, "Is it running"), (1, "the group docker"), (127, "Run the playbook")],
+    [
+        (255, "ssh failed. Check"),
+        (1, "Is it running"),
+        (1, "the group docker"),
+        (1, "ssh -O exit ssh://swarm@manager.test"),
+        (127, "Run the playbook"),
+    ],
 )
 def test_advice_depends_on_whether_ssh_itself_failed(tmp_path, monkeypatch, capsys, code, advice):
     (tmp_path / "ssh").write_text(f"#!/bin/sh\nexit {code}\n")
@@ -95,11 +101,11 @@ def test_host_may_be_written_as_for_init():
 @pytest.mark.parametrize(
     ("configuration", "expected"),
     [
-        ("", ("5", "4", "25")),
-        ("BatchMode yes", ("5", "4", "25")),
+        ("", ("5", "24", "25")),
+        ("BatchMode yes", ("5", "24", "25")),
         ("ServerAliveInterval 2\nConnectTimeout 90", ("2", "3", "90")),
-        ("ServerAliveInterval 60", ("5", "4", "25")),
-        ("ServerAliveInterval 2\nServerAliveCountMax 0", ("5", "4", "25")),
+        ("ServerAliveInterval 60", ("5", "24", "25")),
+        ("ServerAliveInterval 2\nServerAliveCountMax 0", ("5", "24", "25")),
     ],
 )
 @pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh")

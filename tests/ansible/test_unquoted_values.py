@@ -1,9 +1,13 @@
 """YAML reads 1.10 as 1.1, so the modules warn about such a value where it becomes text."""
 
 import pytest
+import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import _units
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun, parse_lists
+from ansible_collections.swarm.cluster.plugins.plugin_utils.workload_variables import convert_to_plain
 
 from tests.ansible.in_process import Modules
+from tests.lib.ansible_modules import run_module
 from tests.unit.api.backend_double import play
 from tests.unit.api.test_swarmctl_calls import with_nodes
 
@@ -13,6 +17,7 @@ WEB = {
     "environment": {"V": 1.10},
     "deploy": {"resources": {"limits": {"cpus": 0.5}}},
 }
+SSH = yaml.safe_load("{image: registry.test/ssh, user: 33:33, ports: [22:22, 443, 8000]}")
 
 
 @pytest.mark.parametrize(
@@ -21,6 +26,13 @@ WEB = {
         ("swarm_service", {**SERVICE, "labels": {"v": 1.10, "count": 7, "quoted": "1.10"}}, ["labels.v"]),
         ("swarm_service", {**SERVICE, "env": {"V": 1.10}, "limits": {"cpus": 0.5}}, ["env.V"]),
         ("swarm_service", {**SERVICE, "args": ["--version", 1.10, True]}, ["args[1]", "args[2]"]),
+        ("swarm_service", {**SERVICE, "user": 2013}, ["user"]),
+        ("swarm_secret", {"name": "pin", "data": 10}, ["data"]),
+        (
+            "swarm_stack",
+            {"name": "shop", "compose": [{"services": {"ssh": SSH}}], "resolve_image": "never"},
+            ["compose[0].services.ssh.ports[0]", "compose[0].services.ssh.user"],
+        ),
         ("swarm_network", {"name": "net", "labels": {"v": 1.10}}, ["labels.v"]),
         ("swarm_config", {"name": "one", "data": 1.10, "labels": {"v": 1.10}}, ["data", "labels.v"]),
         ("swarm_settings", {"labels": {"v": 1.10}}, ["labels.v"]),
@@ -43,3 +55,56 @@ def test_unquoted_value_is_accepted_with_a_warning(tmp_path, capsys, monkeypatch
     play(tmp_path, scenario)
     assert not result.get("failed"), result
     assert sorted({text.partition(": put the value in quotes")[0] for text in warnings}) == paths
+
+
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [
+        ("user: 33:33", "user: put the value in quotes"),
+        ("hostname: no", "hostname: put the value in quotes"),
+        ("args: --queues=mail,pdf", "args: write a list"),
+        ("secrets: [{secret_name: a, mode: 440}]", "secrets[0].mode: put the value in quotes"),
+        ("mounts: [{type: tmpfs, target: /t, tmpfs_mode: 1777}]", "mounts[0].tmpfs_mode: put the value"),
+        ("registry_auth: {username: jo, password: 0123}", "registry_auth.password: put the value"),
+        ("user: '33:33'", ""),
+        ("user: 1000:1000", ""),
+        ("args: ['--queues=mail,pdf', 80]", ""),
+        ("stop_grace_period: 0.5", ""),
+        *((f"configs: [{{config_name: a, mode: 0{mode}}}]", "") for mode in (400, 440, 644, 770, 777, 1777)),
+    ],
+)
+def test_entry_whose_value_may_have_changed_causes_a_warning(monkeypatch, typed, expected):
+    warnings = []
+    monkeypatch.setattr(_units, "warn", warnings.append)
+    entries, problems = parse_lists({"services": [SERVICE | yaml.safe_load(typed)]})
+    assert (len(entries), problems, len(warnings)) == (1, [], bool(expected))
+    assert all(text.startswith(f"services[0] (web).{expected}") for text in warnings)
+
+
+@pytest.mark.parametrize(
+    ("typed", "form"),
+    [
+        ("publish: ['8080:80']", "published_port: 8080"),
+        ("publish: [22:22]", "published_port: 8080"),
+        ("secrets: [name]", "secret_name: NAME"),
+        ("configs: name", "config_name: NAME"),
+        ("mounts: ['d:/d']", "source: data"),
+    ],
+)
+def test_short_form_is_rejected_with_the_right_form(capsys, tmp_path, typed, form):
+    options = SERVICE | yaml.safe_load(typed)
+    expected = f"{typed.partition(':')[0]}: must be a list of mappings; write it like [{{{form}"
+    assert parse_lists({"services": [options]})[1][0].startswith(f"services[0] (web): {expected}")
+    assert run_module(capsys, str(tmp_path / "unused"), "swarm_service", **options)["msg"].startswith(
+        expected
+    )
+
+
+def test_mapping_in_ansibles_own_notation_is_accepted():
+    assert parse_lists({"services": [SERVICE | {"publish": ["target_port=80"]}]})[1] == []
+
+
+def test_binary_config_is_rejected_with_the_remedy(tmp_path):
+    (entry,), _ = parse_lists(convert_to_plain({"configs": [{"name": "logo", "data": b"\x89PNG"}]}))
+    run = EntryRun(entry, {"socket": str(tmp_path / "unused"), "context": None, "timeout": 1}, True).run()
+    assert run.error.startswith("data: is not UTF-8 text: pass it through the filter b64encode")

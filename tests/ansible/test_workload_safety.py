@@ -1,5 +1,6 @@
 """swarm_workloads keeps services and data through bad edits, interruptions and other runs."""
 
+import base64
 import json
 
 import pytest
@@ -61,15 +62,28 @@ def test_service_takes_over_another_path_of_its_host_name(lists):
     assert result["changes"] == ["remove service api", "update service web: Labels"]
 
 
-def test_state_of_the_wait_has_no_secret_from_a_log(lists, monkeypatch):
+@pytest.mark.parametrize(
+    "content",
+    [
+        {"data": PASSWORD},
+        {"data": base64.b64encode(f"{{\n {PASSWORD}\n}}\n".encode()).decode(), "data_is_b64": True},
+    ],
+)
+def test_state_of_the_wait_has_no_secret_from_a_log(lists, monkeypatch, content):
     monkeypatch.setattr(_change, "_format_log", lambda *_: f"\nlogin failed: {PASSWORD}")
-    declared = {"secrets": [KEY], "services": [service("a", "crashes:1"), service("b", "large:1")]}
+    declared = {"secrets": [KEY | content], "services": [service("a", "crashes:1"), service("b", "large:1")]}
     result, printed = {"resume": None}, ""
     while "resume" in result:
         result = lists.run(**declared, step=1, resume=result["resume"])
         printed += json.dumps(result)
     assert "login failed" in result["msg"]
     assert PASSWORD not in printed
+
+
+def test_stack_masks_a_variable_that_ends_in_a_newline(lists, monkeypatch):
+    monkeypatch.setattr(_change, "_format_log", lambda *_: f"\nlogin failed: {PASSWORD}")
+    result = lists.swarm.deploy({"web": "crashes:1"}, secret_variables={"KEY": f"{PASSWORD}\n"})
+    assert result["msg"].endswith("login failed: ********")
 
 
 def test_service_that_already_shares_data_is_pruned_last(lists):

@@ -6,7 +6,7 @@ from __future__ import annotations
 import json
 
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
-from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._community_options import translate
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import build_argument_spec
@@ -32,7 +32,7 @@ class ActionModule(Stepwise):
                     arguments = dict(arguments, prepared=prepare_project(self, params, task_vars))
                 except Invalid as error:
                     text = "swarm_stack %s: %s" % (params["name"], error)
-                    return {"failed": True, "msg": mask_secrets(text, checked._no_log_values), "path": error.path}
+                    return {"failed": True, "msg": mask_secrets(text, expand_secrets(checked._no_log_values)), "path": error.path}
         return super()._execute_module(module_args=arguments, task_vars=task_vars, **more)
 
     def waits(self, arguments):

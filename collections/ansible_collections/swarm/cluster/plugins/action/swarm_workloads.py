@@ -7,7 +7,7 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import LISTS, Entry, parse_lists
 from ansible_collections.swarm.cluster.plugins.plugin_utils import workload_variables
@@ -61,7 +61,8 @@ class ActionModule(ActionBase):
 
     def _prepare_projects(self, arguments: Json) -> Json | None:
         """Read and build the stacks that have a ``project_dir``. Returns a result if that ends the task."""
-        entries, problems = parse_lists(arguments)
+        prefix = "swarm_" if switch(arguments, "from_variables", False) else ""
+        entries, problems = parse_lists(arguments, prefix)
         stacks = [entry for entry in entries if entry.kind == "stack"]
         projects = [entry for entry in stacks if entry.params["project_dir"] and not entry.is_absent]
         if problems or not projects or switch(arguments, "new_swarm", False):
@@ -97,4 +98,5 @@ class ActionModule(ActionBase):
         try:
             return prepare_project(self, params, self._variables)
         except Invalid as error:
-            raise AnsibleActionFail(mask_secrets(f"{entry.label}: {error}", entry.secrets)) from None
+            message = mask_secrets(f"{entry.label}: {error}", expand_secrets(entry.secrets))
+            raise AnsibleActionFail(message) from None

@@ -71,7 +71,10 @@ class ContentModule:
         if self.params["data"] is None:
             return None
         if not self.params["data_is_b64"]:
-            return self.params["data"].encode()
+            try:
+                return self.params["data"].encode()
+            except UnicodeEncodeError:
+                raise Invalid("data", "is not UTF-8 text: pass it through the filter b64encode, and set data_is_b64: true") from None
         try:
             return base64.b64decode("".join(self.params["data"].split()), validate=True)
         except (binascii.Error, ValueError) as error:

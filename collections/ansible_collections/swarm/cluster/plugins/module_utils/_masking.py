@@ -3,11 +3,30 @@
 
 from __future__ import annotations
 
+import base64
+import contextlib
 from collections.abc import Collection, Mapping
 from typing import Any
 
 _WHOLE = "VALUE_SPECIFIED_IN_NO_LOG_PARAMETER"
 _PART = "********"
+_MIN_LINE = 4  # a shorter line, such as a brace, would be masked everywhere
+
+
+def expand_secrets(secrets: Collection[str]) -> set[str]:
+    """Return the secrets, also stripped and as single lines, which is how a log shows them."""
+    lines = (line.strip() for secret in secrets for line in secret.splitlines())
+    stripped = (secret.strip() for secret in secrets)
+    return {*secrets, *filter(None, stripped), *(line for line in lines if len(line) >= _MIN_LINE)}
+
+
+def decode_secrets(secrets: Collection[str]) -> set[str]:
+    """Return the text of those secrets that are text in base64."""
+    found = set()
+    for secret in secrets:
+        with contextlib.suppress(ValueError):
+            found.add(base64.b64decode(secret).decode())
+    return found - {""}
 
 
 def mask_secrets(value: Any, secrets: Collection[str]) -> Any:

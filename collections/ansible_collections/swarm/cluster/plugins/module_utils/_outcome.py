@@ -4,20 +4,15 @@
 from __future__ import annotations
 
 from ansible.module_utils.basic import _load_params
-from ansible_collections.swarm.cluster.plugins.module_utils import _compare
+from ansible_collections.swarm.cluster.plugins.module_utils import _compare, _typed_values
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
-
-# Options with arbitrary text, which Ansible has converted to strings before a module sees them.
-_FREE_TEXT = ("args", "argv", "data", "stdin")
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 
 def finish(module, label, run, assignments=None):
     """Exit with what ``run()`` returns. ``label``: the module, and the object it is about, if any. ``assignments`` returns the assignments of
     given options (``_compare``), by which a refusal of the swarm names the option instead of the API's field."""
-    for name in _FREE_TEXT:
-        if module.params.get(name):
-            warn_if_unquoted(_load_params().get(name), name, (bool, float))
+    _typed_values.warn_about_options(_load_params(), module.argument_spec)
     try:
         result = run()
     except Invalid as error:

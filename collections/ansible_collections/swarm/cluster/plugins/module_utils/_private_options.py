@@ -8,6 +8,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils._hidden_values import HIDDEN
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets
 
 
 class PrivateOptionsModule(AnsibleModule):
@@ -17,6 +18,7 @@ class PrivateOptionsModule(AnsibleModule):
     """
 
     params: dict[str, Any]
+    no_log_values: set[str]
 
     def __init__(self, private: Iterable[str], **settings: Any) -> None:
         self._private = frozenset(private)
@@ -40,4 +42,5 @@ class PrivateOptionsModule(AnsibleModule):
     def fail_json(self, msg: str, **result: Any) -> None:
         if hasattr(self, "params"):  # the constructor fails, too
             result["invocation"] = {"module_args": self._hide_options()}
+            self.no_log_values.update(expand_secrets(self.no_log_values))  # an error may quote a log
         super().fail_json(msg, **result)

@@ -16,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_
 from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._project_files import read_mounts
 from ansible_collections.swarm.cluster.plugins.module_utils._service import image_name
+from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
 
 # The keys of a Compose file whose values are arbitrary text.
@@ -113,6 +114,10 @@ def _warn_about_numbers(definition, path):
         inner = ("%s.%s" if isinstance(definition, dict) else "%s[%d]") % (path, key)
         if key in _FREE_TEXT:
             warn_if_unquoted(value, inner)
+        elif key == "ports" and isinstance(value, list):
+            warn_about_ports(value, inner)
+        elif key == "user" and not isinstance(value, dict):
+            warn_about_user(value, inner)
         elif isinstance(value, (dict, list)):
             _warn_about_numbers(value, inner)
 

@@ -90,7 +90,11 @@ def warn_if_unquoted(value, path, kinds=(float,)):
             warn_if_unquoted(inner, ("%s.%s" if isinstance(value, dict) else "%s[%d]") % (path, key), kinds)
     elif isinstance(value, kinds):
         change = "a boolean, so yes becomes True" if isinstance(value, bool) else "a number, so 1.10 becomes 1.1"
-        warn("%s: put the value in quotes: YAML reads it as %s" % (path, change))
+        warn_about_value(path, "put the value in quotes: YAML reads it as " + change)
+
+
+def warn_about_value(path, problem):
+    warn("%s: %s" % (path, problem))
 
 
 def text_map(value, path):

@@ -24,9 +24,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _service,
     _service_module,
     _stack_module,
+    _typed_values,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map, warn_if_unquoted
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import decode_secrets, mask_secrets
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 Json = dict[str, Any]
 Key = tuple[str, str]  # a kind, and a name in lower case
@@ -144,8 +145,10 @@ def _parse_entry(kind: str, validator: Any, item: Any, path: str) -> Entry:
     if isinstance(name, str) and "@" not in name:
         path += f" ({name})"
     item, errors = _community_options.translate(item, _FOREIGN.get(kind, {}))
+    item, short_forms = _typed_values.remove_short_forms(item, validator.argument_spec)
     checked = validator.validate(item)
     secrets = frozenset(checked._no_log_values)
+    errors += short_forms
     errors += (_describe_error(error, item, validator.argument_spec) for error in checked.errors.errors)
     if isinstance(item.get("data"), (dict, list)):  # Ansible would store it in Python's notation
         errors.append("data: must be text: convert it with to_json or to_yaml")
@@ -155,8 +158,10 @@ def _parse_entry(kind: str, validator: Any, item: Any, path: str) -> Entry:
         )
     if errors:
         raise Invalid(path, mask_secrets("; ".join(errors), secrets))
-    warn_if_unquoted(item.get("args"), f"{path}.args", (bool, float))
+    _typed_values.warn_about_options(item, validator.argument_spec, f"{path}.")
     params = {**checked.validated_parameters, **_FIXED.get(kind, {})}
+    if kind == "secret" and params["data_is_b64"]:
+        secrets |= decode_secrets(secrets)
     try:
         _check_values(kind, params)
         name = _registry_login.normalize_registry(params["registry"]) if kind == "login" else params["name"]

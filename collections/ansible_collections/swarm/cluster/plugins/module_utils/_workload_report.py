@@ -8,7 +8,7 @@ from collections.abc import Collection
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import describe_remains
-from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import SwarmObject
 
@@ -95,13 +95,14 @@ class Report:
                 f"no longer declared, but still in the swarm: {names}. "
                 f"Set {prune_option}: true to remove them"
             )
+        # A line of a secret may equal a name, and only the other texts can contain the secret's lines.
+        names = mask_secrets({"changes": self.changes, "undeclared": self._undeclared}, secrets)
+        secrets = expand_secrets(secrets)
         result = {
-            "changes": self.changes,
-            "undeclared": self._undeclared,
             "diff": self._diffs,
             "warnings": warnings,
             "awaited": self.awaited,
             **({"msg": "\n".join(self.errors)} if self.errors else {}),
         }
         resume = {"resume": _mask_state(self.resume, secrets)} if self.resume else {}
-        return {**mask_secrets(result, secrets), **resume, "changed": bool(self.changes)}
+        return {**names, **mask_secrets(result, secrets), **resume, "changed": bool(self.changes)}

@@ -59,7 +59,12 @@ def read_lists(templar: Templar, loader: Any, variables: Variables) -> dict[str,
 
 def convert_to_plain(value: Any) -> Any:
     """Return a value with only JSON's types, and Vault's values decrypted."""
-    return json.loads(json.dumps(value, default=str))
+    return json.loads(json.dumps(value, default=_convert_to_text))
+
+
+def _convert_to_text(value: Any) -> str:
+    """YAML's ``!!binary`` becomes what the lookup ``file`` returns, not Python's notation for bytes."""
+    return value.decode(errors="surrogateescape") if isinstance(value, bytes) else str(value)
 
 
 def list_problems(

@@ -21,7 +21,7 @@ MAINTENANCE_LABEL = "swarm-agent.maintenance"
 VOLUME_MOVED = "volume-moved"
 """Code of the reason of a task that runs on an empty or older copy."""
 TEMPLATED = "{{"
-"""Index key of the services whose volume names depend on the task."""
+"""Begins an action in the name of a volume, and stands for all such names in ``list_volume_keys``."""
 
 # tmpfs is not shared, but has no data to leave behind either
 _SHARED_TYPES = frozenset(
@@ -115,7 +115,7 @@ def needs_several_nodes(spec: ServiceSpec) -> bool:
 
 
 def list_volume_keys(service: Service) -> set[str]:
-    """The index keys of a service: the names of its volumes."""
+    """Return the names of a service's volumes."""
     sources = (mount.source or "" for mount in list_mounts(service.spec.task_template))
     names = {TEMPLATED if TEMPLATED in source else source for source in sources}
     return names.union(backup_scope.list_path_volumes(service.spec.labels))
@@ -126,6 +126,8 @@ def resolve_mounts(template: TaskTemplate, task: Task) -> dict[str, Mount]:
     found = {}
     for mount in sorted(list_mounts(template), key=lambda m: not m.read_only):  # a writable mount wins
         name = mount.source or ""
+        if task.slot and name.count("{{") == 1:  # the usual template is expanded without the slow parser
+            name = name.replace("{{.Task.Slot}}", str(task.slot))
         if "{{" in name:
             varying = (".Node", ".Task.ID", ".Task.Name") if task.slot else (".Node", ".Task")
             if any(field in name for field in varying):

@@ -34,7 +34,7 @@ from swarm_agent.objects.stored.records import (
 )
 from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.objects.volumes import list_volume_keys
+from swarm_agent.store import volume_index
 
 _RUNNING, _COMPLETE = TaskState.RUNNING, TaskState.COMPLETE
 R = TypeVar("R", bound=Record)
@@ -79,7 +79,7 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
 MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
     Service: {
         "port": published_ports,
-        "volume": list_volume_keys,
+        "volume": volume_index.list_index_keys,
         "host-path": lambda s: {
             path for spec in (s.spec, s.previous_spec) if spec for path in host_paths.list_paths(spec.labels)
         },

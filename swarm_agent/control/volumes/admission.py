@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from swarm_agent.control.volumes import backups, managed, state_backups
 from swarm_agent.control.volumes.stores import sharing
+from swarm_agent.control.volumes.stores.slots import list_candidates
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
 from swarm_agent.objects.labels.host_paths import BACKUP
@@ -31,9 +32,7 @@ def check_service(view: View, service: Service) -> None:
     if policy is not None and (problem := _find_problem(view, service, policy, slots[0])):
         raise InvalidSpec(f"labels {PREFIX}*: {problem}", "Labels")
     written = {name for user in slots for name in user.written if not is_path_volume(name)}
-    for other in view.services.all():
-        if other.id == service.id or not list_mounts(other.spec.task_template):
-            continue
+    for other in _list_other_users(view, service, slots):
         if policy is not None:
             _check_other_stack(view, service, slots, other)
         if not (
@@ -46,6 +45,13 @@ def check_service(view: View, service: Service) -> None:
                 f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, "
                 f"but the labels {PREFIX}* allow only one: mount it read-only in the other service"
             )
+
+
+def _list_other_users(view: View, service: Service, slots: list[managed.VolumeUser]) -> list[Service]:
+    """Return the other services with named volumes that may mount what these slots write to."""
+    names = sorted({name for user in slots for name in user.written})
+    found = {other.id: other for name in names for other, _ in list_candidates(view, name)}
+    return [one for one in found.values() if one.id != service.id and list_mounts(one.spec.task_template)]
 
 
 def _check_other_stack(view: View, service: Service, slots: list[managed.VolumeUser], other: Service) -> None:

@@ -10,9 +10,10 @@ from typing import NamedTuple
 
 from swarm_agent.control import rehearsal
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
-from swarm_agent.control.tasks import at_work, live, lost_node, stopped
+from swarm_agent.control.tasks import at_work, lost_node, stopped
 from swarm_agent.control.volumes import backups, claims
 from swarm_agent.control.volumes.stores import sharing
+from swarm_agent.control.volumes.stores.slots import list_candidates, list_slot_numbers
 from swarm_agent.objects import features
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -60,21 +61,19 @@ class VolumeUser(NamedTuple):
 
 
 def list_slots(view: View, service: Service) -> list[VolumeUser]:
-    slots = {task.slot for task in view.tasks.by("service", service.id) if live(task)}
-    slots = slots or {c.slot for c in view.volume_claims.by("service", service.spec.name) if not c.retired}
-    found = []
-    for slot in sorted(slots) or [1]:
-        mounts = resolve_mounts(service.spec.task_template, claims.sketch_task(service, slot))
-        local = {name: mount for name, mount in mounts.items() if not classify_mount(mount).shared}
-        paths = resolve_path_mounts(service.spec.labels, service.spec.task_template)
-        found.append(VolumeUser(service, slot, local | paths))
-    return found
+    return [_resolve_slot(service, slot) for slot in list_slot_numbers(view, service)]
+
+
+def _resolve_slot(service: Service, slot: int) -> VolumeUser:
+    mounts = resolve_mounts(service.spec.task_template, claims.sketch_task(service, slot))
+    local = {name: mount for name, mount in mounts.items() if not classify_mount(mount).shared}
+    paths = resolve_path_mounts(service.spec.labels, service.spec.task_template)
+    return VolumeUser(service, slot, local | paths)
 
 
 def list_users(view: View, name: str) -> list[VolumeUser]:
-    services = {s.id: s for key in (name, TEMPLATED) for s in view.services.by("volume", key)}
-    ordered = sorted(services.values(), key=lambda service: service.spec.name or "")
-    return [user for service in ordered for user in list_slots(view, service) if name in user.mounts]
+    users = (_resolve_slot(service, slot) for service, slot in list_candidates(view, name))
+    return [user for user in users if name in user.mounts]
 
 
 def list_writers(view: View, name: str) -> list[VolumeUser]:

@@ -1,0 +1,37 @@
+"""The keys under which services are found by the name of a volume. Pure.
+
+A name that is a template is indexed by its pattern, so that a lookup does not expand every such service.
+"""
+
+from __future__ import annotations
+
+import re
+
+from swarm_agent.objects.stored.records import Service
+from swarm_agent.objects.volumes import TEMPLATED, list_mounts, list_volume_keys
+
+_SERVICE_NAME = re.compile(r"\{\{ *\.Service\.Name *\}\}")
+_SLOT = re.compile(r"(?<![0-9])\{\{ *\.Task\.Slot *\}\}(?![0-9])")
+_NUMBER = re.compile(r"[0-9]+")
+_NEVER_RESOLVED = (".Node", ".Task.ID", ".Task.Name")
+
+
+def list_index_keys(service: Service) -> set[str]:
+    """Return the names of a service's volumes, and the patterns of those that are templates."""
+    sources = (mount.source or "" for mount in list_mounts(service.spec.task_template))
+    templates = (s for s in sources if TEMPLATED in s and not any(field in s for field in _NEVER_RESOLVED))
+    patterns = {_derive_pattern(template, service.spec.name or "") for template in templates}
+    return list_volume_keys(service) - {TEMPLATED} | patterns
+
+
+def _derive_pattern(template: str, service: str) -> str:
+    """A template with other actions than the service's name and one slot may expand to any name."""
+    name = _SLOT.sub("/", _SERVICE_NAME.sub(lambda _: service, template), count=1)
+    return TEMPLATED if TEMPLATED in name else TEMPLATED + name
+
+
+def list_lookup_keys(name: str) -> dict[str, int | None]:
+    """Return the keys of the services that may mount a volume, each with the slot that does; None for all."""
+    numbers = _NUMBER.finditer(name)
+    slots = {f"{TEMPLATED}{name[: n.start()]}/{name[n.end() :]}": int(n[0][:20]) for n in numbers}
+    return {name: None, TEMPLATED: None, TEMPLATED + name: None, **slots}

@@ -21,7 +21,7 @@ import msgspec
 from swarm_agent.control.controller import Later, PerServiceController, Wanted
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.drain import move
-from swarm_agent.control.orchestrator.update import going
+from swarm_agent.control.orchestrator.update import going, is_limited_per_node
 from swarm_agent.control.scheduler.feasibility import preferences_of, spread_of, unmet
 from swarm_agent.control.scheduler.scheduler import place
 from swarm_agent.control.scheduler.spread import path_of
@@ -321,10 +321,12 @@ def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> lis
     crowds = _Crowds(p.view, spread_of(revision))
     standing: defaultdict[str, list[Task]] = defaultdict(list)
     for task in rows:
-        if task.id in leaving:
-            p.discount(task)
-        elif task.node_id:
+        if task.id not in leaving and task.node_id:
             crowds.add(task.node_id, 1)
+        elif task.id in leaving and not is_limited_per_node(
+            service
+        ):  # else another task could take its place
+            p.discount(task)
         if (
             task.id not in leaving
             and not task.replaces

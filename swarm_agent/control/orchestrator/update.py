@@ -48,6 +48,12 @@ from swarm_agent.policy import quota
 GOING = ("updating", "rollback_started")
 
 
+def is_limited_per_node(service: Service) -> bool:
+    """Return whether a node may have only a certain number of the service's tasks."""
+    placement = service.spec.task_template.placement
+    return bool(placement and placement.max_replicas) or keeps_apart_from_itself(service)
+
+
 def going(service: Service) -> bool:
     """Whether an update or rollback is in progress."""
     return service.update_status is not None and service.update_status.state in GOING
@@ -339,8 +345,7 @@ def _hand_out(
         numbers += sorted(others)[: count - len(numbers)]
     first = config.order == "start-first" and not options(service.spec.labels).singleton
     # with start-first, the new task runs next to the old one, so the old one counts if the number per node is limited
-    placement = service.spec.task_template.placement
-    strict = first and (bool(placement and placement.max_replicas) or keeps_apart_from_itself(service))
+    strict = first and is_limited_per_node(service)
     for number in numbers:
         leaving = dirty[number] if number in dirty else [older[number]]
         for old in leaving if not strict else ():

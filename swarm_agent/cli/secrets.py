@@ -14,12 +14,14 @@ from swarm_agent.cli.input_files import read_bytes
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.system.bounded_read import MAX_CONTENT_BYTES
 
+_STACK_LABEL = "com.docker.stack.namespace"
+
 
 def set_version(path: str, arguments: argparse.Namespace) -> None:
     """Add a version; services that track the secret or config are updated to it."""
     data = read_bytes(arguments.file, MAX_CONTENT_BYTES)
     body = {"Data": base64.b64encode(data).decode()}
-    if arguments.create and _create(path, arguments.kind, {"Name": arguments.name, **body}):
+    if arguments.create and _create(path, arguments.kind, {**_build_spec(path, arguments.name), **body}):
         print(f"{arguments.name}: created")
         return
     answer = call(path, "POST", _versions(arguments), body)
@@ -28,7 +30,20 @@ def set_version(path: str, arguments: argparse.Namespace) -> None:
     print(f"{arguments.name}: version {answer['Number']}")
 
 
-def _create(path: str, kind: str, spec: dict[str, str]) -> bool:
+def _build_spec(path: str, name: str) -> dict[str, Any]:
+    """Return a new object's spec. A name that is reserved to a restricted stack needs that stack's label."""
+    stack, underscore, _ = name.partition("_")
+    try:
+        policies = call(path, "GET", "/swarm-agent/policies") if underscore else ()
+    except Failed as err:
+        if err.status != HTTPStatus.NOT_FOUND:  # an agent that has no policies
+            raise
+        policies = ()
+    is_reserved = any(policy["Stack"] == stack for policy in policies)
+    return {"Name": name, "Labels": {_STACK_LABEL: stack}} if is_reserved else {"Name": name}
+
+
+def _create(path: str, kind: str, spec: dict[str, Any]) -> bool:
     """Return False if the name is taken."""
     try:
         call(path, "POST", f"/{kind}s/create", spec)

@@ -8,7 +8,7 @@ from swarm_agent.agent.tasks.pre_start import LABEL as PRE_START_LABEL
 from swarm_agent.agent.volume_support import POOL_LABEL
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.labels import handover, http_routes, options, volume_options
-from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS
+from swarm_agent.objects.labels.declarations import BOOKKEEPING, OPTIONS, VERSIONS
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL
 
@@ -17,7 +17,7 @@ OWN = {
     PRE_START_LABEL: "init containers",
     POOL_LABEL: "volumes in the btrfs pool",
     handover.DOCKER_NODE_ID: "nodes that were migrated from Docker Swarm",
-    handover.MIGRATION: "services during a migration",
+    **{name: label.effect for name, label in BOOKKEEPING.items()},
 }
 
 

@@ -62,7 +62,7 @@ def explain_unlistable(key: str, value: str) -> str:
 
 
 def _is_option(key: str) -> bool:
-    return key.startswith(PREFIX) or key == SOCKET_LABEL
+    return key.startswith(PREFIX) or find_label(key) is not None
 
 
 def _is_listed(scope: Scope, key: str, value: str) -> bool:

@@ -13,6 +13,15 @@ swarm = test_outcomes.swarm
 
 PASSWORD = "correct-horse"
 PORT = {"published_port": 8080, "target_port": 80}
+POLICY = {
+    "images": ["web"],
+    "networks": ["front"],
+    "secrets": ["key"],
+    "configs": ["conf"],
+    "backup_targets": ["far"],
+}
+also_with_policy = pytest.mark.parametrize("lists", [False, True], ids=["free", "restricted"], indirect=True)
+with_policy = pytest.mark.parametrize("lists", [True], ids=["restricted"], indirect=True)
 
 
 def service(name="web", image="web:1", **options):
@@ -64,6 +73,21 @@ class Lists:
         assert (result.get("failed"), result["changed"], self.list_objects()) == (True, False, before), result
         return result["msg"]
 
+    def restrict(self):
+        """Give the stack a policy, whose tasks need the source guard."""
+        cluster = self.swarm.cluster
+
+        async def restart_with_guard():
+            await cluster["m1"].stop()
+            cluster["m1"].settings.update(source_guard=True)
+            cluster["m1"].start()
+            await cluster.any_leader()
+            await cluster.until("all nodes are ready", cluster.nodes_trouble)
+
+        self.swarm.sim.run(restart_with_guard())
+        self.store = cluster.store
+        self.call("POST", "/swarm-agent/policies", {"Policies": {"shop": POLICY}})
+
     def list_objects(self):
         tables = (self.store.services, self.store.secrets, self.store.configs, self.store.networks)
         return [(row.id, row.spec, getattr(row, "number", 0)) for table in tables for row in table.all()]
@@ -76,13 +100,16 @@ class Lists:
 
 
 @pytest.fixture
-def lists(swarm, monkeypatch):
+def lists(request, swarm, monkeypatch):
     found = Lists(swarm)
+    if getattr(request, "param", False):
+        found.restrict()
     monkeypatch.setattr(swarm, "exchange", found.exchange)
     monkeypatch.setattr(_workloads, "time", SimpleNamespace(monotonic=swarm.sim.loop.time))
     return found
 
 
+@also_with_policy
 def test_lists_create_objects_that_depend_on_each_other(lists):
     result = lists.converge(
         services=[service(networks=["back", "shop_default"], secrets=[{"secret_name": "key"}])],
@@ -144,6 +171,33 @@ def test_deleted_port_closes(lists):
     assert not lists.call("GET", "/services/web")["Endpoint"].get("Ports")
 
 
+@with_policy
+def test_new_objects_of_a_restricted_stack_must_be_in_its_policy(lists):
+    def declare(secret):
+        web = {"image": "web:1", "networks": ["front"], "secrets": [secret], "configs": ["conf"]}
+        external = {key: {name: {"external": True} for name in web[key]} for key in web if key != "image"}
+        return {
+            "stacks": [stack({"web": web}, **external)],
+            "networks": [{"name": "front"}],
+            "secrets": [{"name": secret, "data": PASSWORD}],
+            "configs": [{"name": "conf", "data": "text"}],
+        }
+
+    assert "policy's secrets" in lists.refuse(**declare("other"))
+    lists.converge(**declare("key"))
+    member = {"name": "shop_job", "labels": {"com.docker.stack.namespace": "shop"}, "networks": ["front"]}
+    lists.converge(**declare("key"), services=[service(**member, secrets=[{"secret_name": "key"}])])
+
+
+@with_policy
+def test_check_mode_accepts_a_new_backup_target_of_a_restricted_stack(lists):
+    for labels in ({}, {"swarm-agent.volume.backup.target": "far"}):
+        web = {"image": "web:1", "volumes": ["data:/data"], "deploy": {"labels": labels}}
+        result = lists.run(stacks=[stack({"web": web}, volumes={"data": {}})], check=bool(labels))
+        assert (result.get("failed"), result["changed"]) == (None, True), result["msg"]
+
+
+@also_with_policy
 def test_changed_secret_reaches_services_and_stacks(lists):
     users = {
         "services": [service(secrets=[{"secret_name": "key"}])],
@@ -273,6 +327,7 @@ def test_service_stays_if_an_anonymous_volume_would_or_might_be_deleted(lists):
     assert lists.converge(services=[{"name": "web", "state": "absent"}])["changes"] == ["remove service web"]
 
 
+@also_with_policy
 def test_what_leaves_a_stack_is_pruned(lists):
     web = {"web": {"image": "web:1"}}
     lists.converge(
@@ -327,6 +382,7 @@ def test_service_is_adopted_only_without_a_reset_or_on_request(lists):
     assert lists.converge(services=[service(adopt=True)])["undeclared"] == ["service plain"]
 
 
+@also_with_policy
 def test_stack_is_adopted_only_without_a_change_or_on_request(lists):
     lists.swarm.deploy({"web": "web:1"})
     changed = stack({"web": {"image": "web:2"}})

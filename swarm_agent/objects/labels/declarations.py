@@ -159,6 +159,7 @@ _DURATION_OR_0 = LabelValue(parse_duration, "a duration; `0` disables")
 _POSITIVE_DURATION = LabelValue(_above_zero, "a duration")
 _COMMAND = LabelValue(_command, "a command, or a JSON list")
 _SECRET_NAME = LabelValue(_text, "a secret's name")
+_ANY_TEXT = LabelValue(str, "any text")
 _TIMEZONE = LabelValue(_text, "`Europe/Berlin`")
 
 _FIRST = LabelLevel(1)
@@ -430,3 +431,12 @@ VERSIONS = {
     for kind in ("secret", "config")
 }  # fmt: skip
 """The labels KIND.NAME, by kind."""
+BOOKKEEPING = {
+    "swarm-agent-follows": ServiceLabel("", _ANY_TEXT, _FIRST, _FREE, _PUBLIC,
+        "services whose versions of secrets and configs an Ansible module has chosen"),
+    "swarm-agent-maintenance-pin": ServiceLabel("", _ANY_TEXT, _FIRST, _FREE, _PUBLIC,
+        "services that are kept on their node during its maintenance"),
+    handover.MIGRATION: ServiceLabel("", _ANY_TEXT, _FIRST, _MIGRATION_ONLY, _PUBLIC,
+        "services during a migration"),
+}  # fmt: skip
+"""The labels that our own clients write, by their full names. They fill no field of ``Options``."""

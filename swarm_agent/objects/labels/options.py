@@ -18,7 +18,14 @@ import msgspec
 
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels import autoscale_options, http_routes, readiness, volume_options
-from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS, Affinity, Dependency, MinHealthy
+from swarm_agent.objects.labels.declarations import (
+    BOOKKEEPING,
+    OPTIONS,
+    VERSIONS,
+    Affinity,
+    Dependency,
+    MinHealthy,
+)
 from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.labels.label_types import LabelLevel, LabelRule, LabelSecrecy, ServiceLabel, one_of
 from swarm_agent.objects.labels.port_addresses import AddressEntry
@@ -266,7 +273,7 @@ _NONE = Options()
 def find_label(name: str) -> ServiceLabel | None:
     """Return the declaration of one of our service labels."""
     if not name.startswith(PREFIX):
-        return SOCKET if name == SOCKET_LABEL else None
+        return SOCKET if name == SOCKET_LABEL else BOOKKEEPING.get(name)
     key = http_routes.split_label(name)[1].removeprefix(PREFIX)
     kind, dot, _ = key.partition(".")
     return VERSIONS[kind] if dot and kind in VERSIONS else OPTIONS.get(key)

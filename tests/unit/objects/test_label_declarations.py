@@ -1,12 +1,14 @@
 """A label's declaration is complete, and decides its feature level."""
 
 import dataclasses
+import re
+from pathlib import Path
 
 import pytest
 
 from swarm_agent.access.redaction import hide_in_spec
 from swarm_agent.objects import features
-from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS
+from swarm_agent.objects.labels.declarations import BOOKKEEPING, OPTIONS, VERSIONS
 from swarm_agent.objects.labels.label_types import LabelLevel, LabelSecrecy, ServiceLabel
 from swarm_agent.objects.labels.options import PREFIX, SECRET_LABELS, SOCKET, SOCKET_LABEL, find_label
 from swarm_agent.objects.spec import hidden_values
@@ -30,7 +32,8 @@ def test_plans_hide_the_labels_that_are_declared_as_secret():
     assert set(hidden_values.SECRET_LABELS) == SECRET_LABELS
     # A label whose name varies would need a pattern there.
     routes = [label for label in OPTIONS.values() if label.field.startswith("http.")]
-    assert {label.secrecy for label in (SOCKET, *routes, *VERSIONS.values())} == {LabelSecrecy.PUBLIC}
+    others = (SOCKET, *routes, *VERSIONS.values(), *BOOKKEEPING.values())
+    assert {label.secrecy for label in others} == {LabelSecrecy.PUBLIC}
 
 
 @pytest.mark.parametrize("name", sorted(SECRET_LABELS))
@@ -40,6 +43,12 @@ def test_viewer_gets_a_valid_label_without_its_secret(name):
     hidden = hide_in_spec(ServiceSpec(labels={name: value}, task_template=TaskTemplate())).labels[name]
     assert "hunter2" not in hidden
     find_label(name).value.parse(hidden)
+
+
+def test_service_labels_of_the_modules_are_declared():
+    utilities = Path(__file__).resolve().parents[3] / "plugins/module_utils"
+    text = "".join(path.read_text() for path in utilities.glob("*.py"))
+    assert set(re.findall(r'LABEL = "(swarm-agent-[a-z-]+)"', text)) == BOOKKEEPING.keys()
 
 
 def test_declared_levels_exist():

@@ -20,6 +20,8 @@ _REFUSALS = (
     re.compile(r"there is no (secret) (\S+) that the service may use"),
     re.compile(r"(backup target) (\S+) is not in swarm_backup_targets"),
 )
+_BACKUP = "swarm-agent.volume.backup."
+_TARGET = f"{_BACKUP}target"
 # Valid as the password file of a route, too.
 _STAND_IN = base64.b64encode(b"nobody:$2y$05$" + b"." * 53).decode()
 
@@ -53,6 +55,7 @@ def tolerate_missing_file(module: Any, run: Callable[[], Json], empty: Json) -> 
 def plan_stack(name: str, spec: Json, plan: Callable[[Json], Json]) -> tuple[Json, list[Missing]]:
     """Return the swarm's plan for a stack, with stand-ins for the missing objects, and those objects."""
     missing: list[Missing] = []
+    declared = spec
     while True:
         try:
             answer = plan(spec)
@@ -65,22 +68,39 @@ def plan_stack(name: str, spec: Json, plan: Callable[[Json], Json]) -> tuple[Jso
                 spec = _add_stand_in(spec, name, kind, absent)
         else:
             changes = [one for one in answer["Changes"] if (one["Kind"], one["Name"]) not in missing]
-            return {**answer, "Changes": changes}, missing
+            return {**answer, "Changes": _add_targets(changes, declared, missing)}, missing
 
 
 def _add_stand_in(spec: Json, stack: str, kind: str, name: str) -> Json:
     if kind == "backup target":
-        return {**spec, "Services": [_replace_target(service, name) for service in spec["Services"]]}
+        return {**spec, "Services": [_remove_target(service, name) for service in spec["Services"]]}
     details = {"Driver": "overlay"} if kind == "network" else {"Data": _STAND_IN}
-    added = {"Name": name, "Labels": {"com.docker.stack.namespace": stack}, **details}
+    # A policy reserves the stack's label to names with its prefix, and must list all others.
+    labels = {"com.docker.stack.namespace": stack} if name.startswith(f"{stack}_") else {}
+    added = {"Name": name, "Labels": labels, **details}
     key = f"{kind.title()}s"
     return {**spec, key: [*(spec.get(key) or ()), added]}
 
 
-def _replace_target(service: Json, name: str) -> Json:
-    """A stack cannot contain a target. The label that remains makes the plan show a change."""
-    labels, prefix = service.get("Labels") or {}, "swarm-agent.volume.backup."
-    if labels.get(f"{prefix}target") != name:
+def _remove_target(service: Json, name: str) -> Json:
+    """Return the service without its backup labels, because a stack cannot contain a target."""
+    labels = service.get("Labels") or {}
+    if labels.get(_TARGET) != name:
         return service
-    kept = {key: value for key, value in labels.items() if not key.startswith(prefix)}
-    return {**service, "Labels": {**kept, "backup target (not created yet)": name}}
+    return {**service, "Labels": {key: value for key, value in labels.items() if not key.startswith(_BACKUP)}}
+
+
+def _add_targets(changes: list[Json], spec: Json, missing: list[Missing]) -> list[Json]:
+    """Add the labels that name a missing target to a plan that was made without them."""
+    if all(kind != "backup target" for kind, _name in missing):
+        return changes
+    found = {(change["Kind"], change["Name"]): change for change in changes}
+    for service in spec.get("Services") or ():
+        target, key = (service.get("Labels") or {}).get(_TARGET), ("service", service["Name"])
+        change = found.get(key) or {"Action": "update", "Kind": "service", "Name": service["Name"]}
+        if ("backup target", target) in missing and change["Action"] == "update":
+            path = f"Labels.{_TARGET}"
+            fields = {field["Path"]: field for field in change.get("Changes") or ()}
+            fields[path] = {"Path": path, "Before": None, **fields.get(path, {}), "After": target}
+            found[key] = {**change, "Changes": list(fields.values())}
+    return list(found.values())

@@ -169,9 +169,9 @@ def main(argv: list[str] | None = None) -> None:
     except Failed as err:
         from swarm_agent.cli.projects.error_notes import list_notes  # noqa: PLC0415
 
-        print(f"swarmctl: {err}", file=sys.stderr, flush=True)
         with contextlib.suppress(KeyboardInterrupt):  # a note may need a request
             sys.stderr.writelines(f"{note}\n" for note in list_notes(err, arguments, path))
+        print(f"swarmctl: {err}", file=sys.stderr, flush=True)  # scripts read the last line
         sys.exit(err.code)
     except KeyboardInterrupt:
         sys.exit(128 + signal.SIGINT)

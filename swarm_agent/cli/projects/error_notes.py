@@ -31,7 +31,8 @@ def list_notes(error: Failed, arguments: argparse.Namespace, path: str) -> list[
         if not is_named(arguments):
             is_from_swarm = bool(path) and _is_from_swarm(error)
             notes += [_describe_choice(arguments, path)] if is_from_swarm else []
-            notes += _point_to_project(is_lost=is_from_swarm and not is_remote(path))
+            is_default = not is_remote(path) and "SWARM_AGENT_SOCKET" not in os.environ
+            notes += _point_to_project(is_lost=is_from_swarm and is_default)
         if path and error.status == HTTPStatus.NOT_FOUND:
             notes += _offer_services(str(error), arguments, path)
     return [plain(f"note: {note}") for note in notes]

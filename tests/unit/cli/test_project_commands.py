@@ -52,7 +52,7 @@ def test_commands_need_no_name(run):  # noqa: F811
         assert swarmctl("revisions", "web") == swarmctl("revisions", "shop_web")
         assert swarmctl("logs", "web.9") == "swarmctl: task shop_web.9 not found\nexit 2"
         for words in ("logs wbe", "exec wbe ls", "run wbe", "why wbe"):
-            assert swarmctl(*words.split()).endswith("note: the services of stack shop are db, web\nexit 2")
+            assert "note: the services of stack shop are db, web\nswarmctl:" in swarmctl(*words.split())
         assert "service shop_web is not a job" in swarmctl("run", "web")
         assert "required: STACK" in swarmctl("stack", "rm")
         assert "stack blog not found" in swarmctl("stack", "logs", "blog")

@@ -302,13 +302,13 @@ def test_subcommands_take_short_names(monkeypatch, command, key, full):
 
 
 def fail(monkeypatch, capsys, command="stack ls"):
-    """Return the lines after the error of a command that reaches an engine without an agent."""
+    """Return the lines before the error of a command that reaches an engine without an agent."""
     response = SimpleNamespace(status=404, getheader=lambda name: None)
     monkeypatch.setattr(client, "send_request", lambda *_, **__: (response, b'{"message": "page not found"}'))
     with pytest.raises(SystemExit, match="2"):
         main(command.split())
-    first, *notes = capsys.readouterr().err.splitlines()
-    assert first.startswith("swarmctl: ")
+    *notes, last = capsys.readouterr().err.splitlines()
+    assert last.startswith("swarmctl: ")
     return [note.removeprefix("note: ") for note in notes]
 
 
@@ -316,6 +316,9 @@ def test_error_names_the_swarm_that_was_not_named(tmp_path, monkeypatch, capsys)
     asked, advice = fail(monkeypatch, capsys)
     assert asked == f"swarmctl asked unix://{tmp_path}/local.sock (the default socket)"
     assert advice.startswith(f"there is no {FILE} here")
+    with monkeypatch.context() as patch:
+        patch.setenv("SWARM_AGENT_SOCKET", "/chosen.sock")
+        assert len(fail(monkeypatch, capsys)) == 1
     (tmp_path / "config.json").write_text(json.dumps({"currentContext": "laptop"}))
     monkeypatch.setattr(contexts, "_read_context", lambda name: f"{tmp_path}/desktop.sock")
     assert fail(monkeypatch, capsys)[0].endswith("desktop.sock (from the current Docker context laptop)")

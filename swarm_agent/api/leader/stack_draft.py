@@ -25,6 +25,7 @@ from swarm_agent.control.deployments import (
     texts,
 )
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
+from swarm_agent.control.deployments.second_writers import check_second_writers
 from swarm_agent.control.diagnostics import labels, unsaved_data, volumes
 from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -70,7 +71,7 @@ from swarm_agent.objects.stored.records import (
     UpdateStatus,
 )
 from swarm_agent.policy.quota import list_members
-from swarm_agent.recommended.successors import check_second_writers, check_successors
+from swarm_agent.recommended.successors import check_successors
 from swarm_agent.store import PendingView, Put, View
 
 MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network

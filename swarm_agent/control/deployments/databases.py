@@ -7,25 +7,18 @@ Images that keep their data in ``/data`` are recognized by their name.
 from __future__ import annotations
 
 import re
-from pathlib import PurePosixPath
 from typing import Final
 
+from swarm_agent.backup_methods.server_data import is_database_path
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
-from swarm_agent.objects.spec.specs import Mount, ServiceSpec, StackSpec
+from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.objects.volumes import classify_mount, list_mounts
 from swarm_agent.store import View
 
 _LABEL: Final = f"{PREFIX}volume-affinity"
 _MAX_NAMES: Final = 5
-_IN_VAR_LIB: Final = "postgresql pgsql mysql mongodb cassandra clickhouse cockroach influxdb influxdb2 scylla"
-_DIRECTORIES: Final = (
-    *(f"/var/lib/{name}" for name in _IN_VAR_LIB.split()),
-    *(f"/bitnami/{name}" for name in ("postgresql", "mysql", "mariadb", "mongodb")),
-    *(f"/usr/share/{name}/data" for name in ("elasticsearch", "opensearch")),
-    *("/data/db", "/var/opt/mssql", "/opt/couchdb/data", "/cockroach/cockroach-data"),
-)
 _IMAGE: Final = re.compile(
     r"(.*/)?(postgres|postgis|timescaledb|mysql|mariadb|mongo|neo4j|redis|valkey)([:@][^/]*)?"
 )
@@ -48,11 +41,7 @@ def list_warnings(view: View, stack: StackSpec) -> list[str]:
 def _has_database(spec: ServiceSpec) -> bool:
     local = [m for m in list_mounts(spec.task_template) if not m.read_only and not classify_mount(m).shared]
     image = defaults.container(spec.task_template).image or ""
-    return any(map(_is_database_path, local)) or bool(local and _IMAGE.fullmatch(image))
-
-
-def _is_database_path(mount: Mount) -> bool:
-    return any(map(PurePosixPath(mount.target or "/").is_relative_to, _DIRECTORIES))
+    return any(map(is_database_path, local)) or bool(local and _IMAGE.fullmatch(image))
 
 
 def _may_move(view: View, spec: ServiceSpec) -> bool:

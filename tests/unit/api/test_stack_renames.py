@@ -112,25 +112,40 @@ def test_service_keeps_waiting_after_a_rollback_of_the_switch(shop):
     shop(story)
 
 
+PGDATA = "data:/var/lib/postgresql/data"
+REFUSED = "second writer: .*data is already in use by service 'shop_old'.* --prune, which also removes shop_x"
+SHARED = "warning: service shop_new shares shop_data with service shop_old, .* which also removes shop_x"
+
+
 @pytest.mark.parametrize(
-    ("choice", "source", "image", "is_created"),
+    ("choice", "mount", "old", "new", "expected"),
     [
-        (RECOMMENDED, "data", "other:1", False),
-        (RECOMMENDED, "/srv/data", "db:2", False),
-        (DOCKER, "data", "db:1", False),
-        (DOCKER, "data", "other:1", True),
+        (DOCKER, "data:/data", "app:1", "app:2", REFUSED),
+        (RECOMMENDED, "/srv/data:/data", "app:1", "app:2", REFUSED),
+        (DOCKER, "data:/data", "app:1, command: a", "app:1, command: a", REFUSED),
+        (DOCKER, PGDATA, "postgres:15", "postgres:15, command: -c fsync=off", REFUSED),
+        (RECOMMENDED, "data:/data", "redis:7", "valkey:8", REFUSED),
+        (RECOMMENDED, PGDATA, "postgres:15", "own-build:1", REFUSED),
+        (DOCKER, PGDATA, "postgres:15", "pgvector:15", SHARED),
+        (DOCKER, "data:/data", "app:1", "app:1, command: work", SHARED),
+        (RECOMMENDED, "data:/data", "app:1, command: serve", "app:1, command: work", SHARED),
+        (RECOMMENDED, "data:/data", "web:1", "worker:1", SHARED),
+        (RECOMMENDED, PGDATA, "postgres:15", "postgres:15, command: archive.sh", SHARED),
     ],
 )
-def test_rename_without_pruning_is_refused_as_a_second_writer(shop, choice, source, image, is_created):
+def test_new_service_on_the_data_of_a_dropped_one(shop, choice, mount, old, new, expected):
+    def declare(name, image, more=""):
+        service = f"{{image: {image}, restart: always, volumes: ['{mount}']}}"
+        return f"{choice}services: {{{name}: {service}, {more}}}\nvolumes: {{data: }}"
+
     async def story(s):
-        text = choice + FILE.replace('"data:', f'"{source}:')
-        s.write("compose.yaml", text)
+        s.write("compose.yaml", declare("old", old, "x: {image: 'x:1'}"))
         await s.deploy()
-        s.write("compose.yaml", text.replace("  db:", "  sql:").replace("db:1", image))
-        assert "second writer" not in await s.ctl("plan", "shop", "--prune")
+        s.write("compose.yaml", declare("new", new))
+        assert "shop_old," not in await s.ctl("plan", "shop", "--prune")
         output = await s.ctl("deploy", "shop", "-d")
-        assert re.search("second writer: .*data is already in use by service 'shop_db'.*--prune", output)
-        assert ("shop_sql created" in output) == is_created
+        assert re.search(expected, output), output
+        assert ("shop_new created" in output) == (expected == SHARED)
 
     shop(story)
 

@@ -1,0 +1,73 @@
+"""Checks a new service that writes to the data of one that has left the stack's files but still runs. Pure.
+
+The new service is either the old one under another name, or its partner from another file, such as a worker.
+
+1. Two database servers are refused, and so is the same image with the same command.
+2. With Docker's defaults, the first rule needs images of the same repository.
+3. Any other pair gets a warning.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from swarm_agent.backup_methods.server_data import may_be_server
+from swarm_agent.objects import kept_volumes
+from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import ServiceSpec
+from swarm_agent.objects.volumes import list_binds, list_mounts
+from swarm_agent.recommended.choice import is_recommended
+from swarm_agent.recommended.successors import get_repository
+
+_PER_SERVICE = (".Service.", ".Task.ID", ".Task.Name")  # in templates
+
+
+def check_second_writers(dropped: Collection[ServiceSpec], added: Sequence[ServiceSpec]) -> list[str]:
+    """Return the warnings. Raises FailedPrecondition."""
+    warnings = []
+    for old in filter(_is_running, dropped):
+        for spec in filter(_is_running, added):
+            if not (shared := ", ".join(_list_shared_data(spec, old))):
+                continue
+            if _is_refused(spec, old):
+                raise FailedPrecondition(
+                    f"service {spec.name} would be a second writer: {shared} is already in use by service "
+                    f"'{old.name}', which is not in these files. {_describe_pruning(old, dropped)}. "
+                    f"Otherwise give {spec.name} a volume of its own"
+                )
+            warnings.append(
+                f"service {spec.name} shares {shared} with service {old.name}, which is not in these files "
+                f"and keeps running. {_describe_pruning(old, dropped)}"
+            )
+    return warnings
+
+
+def _is_refused(spec: ServiceSpec, old: ServiceSpec) -> bool:
+    containers = [defaults.container(one.task_template) for one in (spec, old)]
+    are_servers = all(map(may_be_server, containers))
+    if get_repository(spec) != get_repository(old):
+        return are_servers and is_recommended(spec)
+    return are_servers or len({(one.command or (), one.args or ()) for one in containers}) == 1
+
+
+def _describe_pruning(old: ServiceSpec, dropped: Collection[ServiceSpec]) -> str:
+    others = sorted(one.name or "" for one in dropped if one is not old)
+    also = f", which also removes {', '.join(others)}" if others else ""
+    return f"If it replaces {old.name}, deploy with --prune{also}"
+
+
+def _is_running(spec: ServiceSpec) -> bool:
+    return defaults.is_global(spec) or (defaults.is_replicated(spec) and defaults.replicas(spec) > 0)
+
+
+def _list_shared_data(spec: ServiceSpec, old: ServiceSpec) -> list[str]:
+    """Host paths count only for the same program, because unrelated services share sockets and the like."""
+    counts_binds = get_repository(spec) == get_repository(old)
+
+    def list_written(one: ServiceSpec) -> set[str]:
+        mounts = [*list_mounts(one.task_template), *(list_binds(one.task_template) if counts_binds else ())]
+        return {kept_volumes.get_first_volume(mount) for mount in mounts if not mount.read_only}
+
+    shared = list_written(spec) & list_written(old)
+    return sorted(name for name in shared if not any(field in name for field in _PER_SERVICE))

@@ -14,13 +14,13 @@ from typing import Any, NamedTuple
 from swarm_agent.cli.client import SSH, Failed, add_command
 from swarm_agent.cli.links.ssh_options import KEEP_ALIVE
 from swarm_agent.cli.projects.commands import add_stack_option, choose_stack, report_project
-from swarm_agent.cli.projects.project_file import NAME, ProjectFile, write_project
+from swarm_agent.cli.projects.project_file import NAME, USER, ProjectFile, write_project
 from swarm_agent.cli.terminal import wrap
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 _KEEP_ALIVE = " ".join(f"-o {key}={value}" for key, value in KEEP_ALIVE.items())
 _TERMS = "https://letsencrypt.org/repository/"
-_LOGIN = re.compile(rf"(?:{SSH})?({NAME})@({NAME})(?::(\d{{1,5}}))?/?", re.ASCII)
+_LOGIN = re.compile(rf"(?:{SSH})?({USER})@({NAME})(?::(\d{{1,5}}))?/?", re.ASCII)
 _TWO_MANAGERS = """\
 A swarm needs a majority of its managers, and the majority of two is both. If either server fails, running
 containers keep running, but crashed ones are not replaced, and nothing can be deployed. With one manager and

@@ -2,83 +2,107 @@
 
 Ansible would take a second to start, and would run the plugins and templates of a cloned repository. Only the
 host, the user and the port are read here, so the inventory's options for ssh have no effect.
+
+1. A group holds managers if it has a host whose ``swarm_managers_group`` names it. That variable may also be
+   in ``group_vars`` or ``host_vars``, and may insert other variables, as in ``{{ env }}_managers``.
+2. If there are several such groups, ``managers`` is chosen. Without it, the inventory is refused.
+3. A host whose variable needs Jinja counts as having the default, with a warning.
 """
 
 from __future__ import annotations
 
+import functools
 import re
-import shlex
-from collections.abc import Iterator
+import sys
+from pathlib import Path
 
 from swarm_agent.cli.client import Failed
+from swarm_agent.cli.projects.ini_inventory import IniInventory, InventoryValue, Variables
 from swarm_agent.cli.projects.project_file import FILE, parse_address, read_small_file
+from swarm_agent.cli.projects.variable_files import parse_variable_file, read_variable_files
+from swarm_agent.cli.terminal import plain
 
-_SECTION = re.compile(r"\[([^\]\s]+)\]\s*(?:#.*)?")
-_RANGE = re.compile(r"(.*)\[(\d{1,3}):(\d{1,3})\](.*)", re.ASCII)
-_PORT = re.compile(r"([^:]+):(\d+)")
+_VARIABLE = "swarm_managers_group"
+_DEFAULT = InventoryValue("managers", "")
+_REFERENCE = re.compile(r"\{\{\s*(\w+)\s*\}\}")
 _ADVICE = f"correct it, or list the managers in {FILE} with swarmctl use --force USER@HOST"
-
-Variables = dict[str, str]
 
 
 def list_managers(name: str) -> tuple[str, ...]:
-    """Return the URLs of the hosts under ``[managers]``, in their order. Raises Failed."""
+    """Return the URLs of the managers, in their order. Raises Failed."""
     try:
-        hosts, managers, shared = _parse(read_small_file(name))
-        urls = tuple(_build_url(host, shared | hosts[host], name) for host in dict.fromkeys(managers))
+        text = read_small_file(name, errors="replace")  # Ansible accepts comments in any encoding
+        if "\0" in text:
+            raise Failed(f"cannot read {name}: it is not UTF-8")
+        inventory = IniInventory(text, name)
+        group = _choose_group(inventory, name)
+        return tuple(_build_url(inventory, group, host) for host in inventory.list_hosts(group))
     except Failed as err:
-        raise Failed(f"{err}: {_ADVICE}") from err
-    except ValueError:
-        raise Failed(f"{name} is not an INI inventory: {_ADVICE}") from None
-    if not urls:
-        raise Failed(f"{name} has no host under [managers]: {_ADVICE}")
-    return urls
+        raise Failed(f"{plain(str(err))}: {_ADVICE}") from err
 
 
-def _parse(text: str) -> tuple[dict[str, Variables], list[str], Variables]:
-    """Return each host's variables, the managers, and the variables that they share. Raises ValueError."""
-    hosts: dict[str, Variables] = {}
-    groups: dict[str, Variables] = {"all:vars": {}, "managers:vars": {}}
-    managers = []
-    for section, line in _list_lines(text):
-        key, _, value = (part.strip() for part in line.partition("="))
-        if section in groups and key.startswith("ansible_"):
-            groups[section] |= _read_variables([f"{key}={value.strip(chr(34) + chr(39))}"])
-        elif ":" not in section:
-            pattern, *words = shlex.split(line, comments=True)
-            for host, port in _expand(pattern):
-                hosts.setdefault(host, {}).update(port | _read_variables(words))
-                managers += [host] if section == "managers" else []
-    return hosts, managers, groups["all:vars"] | groups["managers:vars"]
+def _choose_group(inventory: IniInventory, name: str) -> str:
+    """Return a group that has hosts. Raises Failed."""
+    named = _read_group_names(inventory, Path(name).parent)
+    if unknown := next((value for value in named.values() if _is_template(value)), None):
+        text = f"{unknown.place}: swarmctl cannot evaluate the template in {_VARIABLE}"
+        print(f"warning: {plain(text)}, and assumes {_DEFAULT.text}", file=sys.stderr)
+        named = {host: _DEFAULT if _is_template(value) else value for host, value in named.items()}
+    wanted = {value.text: value for value in named.values()}
+    groups = [one for one in wanted if any(named[host].text == one for host in inventory.list_hosts(one))]
+    if _DEFAULT.text in groups:
+        return _DEFAULT.text
+    if len(groups) > 1:
+        raise Failed(f"{name} has the managers of several swarms, in {' and '.join(groups)}")
+    if not groups:
+        value = next((one for one in wanted.values() if one.place), _DEFAULT)
+        source = f", which {_VARIABLE} names at {value.place}" if value.place else ""
+        raise Failed(f"{name} has no host under [{value.text}]{source}")
+    return groups[0]
 
 
-def _list_lines(text: str) -> Iterator[tuple[str, str]]:
-    section = ""
-    for line in map(str.strip, text.splitlines()):
-        if found := _SECTION.fullmatch(line):
-            section = found[1]
-        elif line and not line.startswith(("#", ";")):
-            yield section, line
+def _read_group_names(inventory: IniInventory, folder: Path) -> Variables:
+    """Return each host's ``swarm_managers_group``."""
+    read = functools.cache(read_variable_files)
+    found = {}
+    for host, own in inventory.host_variables.items():
+        groups = inventory.list_groups(host)
+        in_ini = [inventory.group_variables[group] for group in groups]
+        of_groups = [file for group in groups for file in read(folder / "group_vars", group).items()]
+        of_host = list(read(folder / "host_vars", host).items())
+        is_in_files = any(_VARIABLE in text for _, text in (*of_groups, *of_host))
+        variables: Variables = {}
+        if is_in_files or any(_VARIABLE in layer for layer in (*in_ini, own)):  # only then is YAML parsed
+            layers = [*in_ini, *(parse_variable_file(*file) for file in of_groups)]
+            layers += [own, *(parse_variable_file(*file) for file in of_host)]
+            variables = {key: value for layer in layers for key, value in layer.items()}
+        found[host] = _insert_variables(variables.get(_VARIABLE, _DEFAULT), variables)
+    return found
 
 
-def _read_variables(words: list[str]) -> Variables:
-    pairs = (word.partition("=") for word in words)
-    return {key.replace("ansible_ssh_", "ansible_"): value for key, _, value in pairs}
+def _insert_variables(value: InventoryValue, variables: Variables) -> InventoryValue:
+    text = _REFERENCE.sub(lambda one: variables[one[1]].text if one[1] in variables else one[0], value.text)
+    return value._replace(text=text)
 
 
-def _expand(pattern: str) -> Iterator[tuple[str, Variables]]:
-    """Yield the hosts of a pattern like ``server-[1:3]:2222``, each with its port if there is one."""
-    names = [pattern]
-    if found := _RANGE.fullmatch(pattern):
-        start, first, last, end = found.groups()
-        names = [f"{start}{number:0{len(first)}}{end}" for number in range(int(first), int(last) + 1)]
-    for name in names:
-        with_port = _PORT.fullmatch(name)
-        yield (with_port[1], {"ansible_port": with_port[2]}) if with_port else (name, {})
+def _is_template(value: InventoryValue) -> bool:
+    return "{{" in value.text or "{%" in value.text
 
 
-def _build_url(name: str, variables: Variables, inventory: str) -> str:
-    user, port = variables.get("ansible_user"), variables.get("ansible_port")
-    host = variables.get("ansible_host", name)
-    address = (f"{user}@" if user else "") + (f"[{host}]" if ":" in host else host)
-    return parse_address(f"{address}:{port}" if port else address, f"{inventory}: the login of a manager")
+def _build_url(inventory: IniInventory, managers: str, host: str) -> str:
+    """A template in another group than ``all`` and ``managers`` is left to the user's SSH configuration."""
+    variables = {
+        key: value
+        for group in inventory.list_groups(host)
+        for key, value in inventory.group_variables[group].items()
+        if group in ("all", managers) or not _is_template(value)
+    } | inventory.host_variables[host]
+    address, place = variables.get("ansible_host", InventoryValue(host, inventory.host_places[host]))
+    address = f"[{address}]" if ":" in address else address
+    url = parse_address(address, f"{place}: the address of a manager")
+    if (user := variables.get("ansible_user")) and user.text:
+        address = f"{user.text}@{address}"
+        url = parse_address(address, f"{user.place}: the login with this ansible_user")
+    if (port := variables.get("ansible_port")) and port.text:
+        url = parse_address(f"{address}:{port.text}", f"{port.place}: the login with this port")
+    return url

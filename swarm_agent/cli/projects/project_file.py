@@ -19,7 +19,10 @@ _MAX_BYTES = 1 << 20
 _STACK = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]*")
 # Of a user or a host. Other characters have a meaning in an INI inventory, in Jinja or to ssh.
 NAME = r"\w[\w.-]{0,252}"
-_ADDRESS = re.compile(rf"(?:{SSH})?((?:{NAME}@)?(?:{NAME}|\[[0-9a-fA-F:]+\])(?::(\d{{1,5}}))?)/?", re.ASCII)
+USER = rf"{NAME}(?:@{NAME})?"  # the account of a directory service has a domain
+_ADDRESS = re.compile(
+    rf"(?:{SSH})?((?:(?:{NAME}\\)?{USER}@)?(?:{NAME}|\[[0-9a-fA-F:]+\])(?::(\d{{1,5}}))?)/?", re.ASCII
+)
 _HEADER = "# The stack and the swarm that swarmctl uses in this directory. This file holds no secrets."
 
 
@@ -49,13 +52,13 @@ def check_stack(name: object, subject: str) -> str:
     return name
 
 
-def read_small_file(name: str) -> str:
+def read_small_file(name: str, errors: str = "strict") -> str:
     """Raises Failed, also for a link to a device or a pipe, which would never end."""
     path = Path(name)
     try:
         if path.stat().st_size > _MAX_BYTES or not path.is_file():
             raise Failed(f"{name} is not a regular file of at most 1 MiB")
-        return path.read_text(encoding="utf-8-sig")
+        return path.read_text(encoding="utf-8-sig", errors=errors)
     except OSError as err:
         raise Failed(f"cannot read {name}: {err.strerror}") from err
     except UnicodeError:

@@ -270,8 +270,7 @@ def _choose_claimed(
     required = options_of(service).volume_affinity == "require"
     strict = bool(own) and (required or claim.pending)
     if node is None or (claim.current.deleted and strict):
-        text += ": choose a copy with swarmctl volume use"
-        return _wait(usage, text) if strict else VolumePlacement()
+        return _wait(usage, f"{text}: {_format_choices(view, usage, claim)}") if strict else VolumePlacement()
     if claim.awaits_host and node.status.state != NodeState.READY:
         text += " after a restore: join its host, or remove the node to start without the data"
         return _wait(usage, text)
@@ -287,6 +286,27 @@ def _choose_claimed(
     if strict or (suitable and (required or _is_temporary(view, task, preferences, node, code))):
         return _wait(usage, text, tuple(texts(usage, preferences, {code: 1})))
     return VolumePlacement()
+
+
+def _format_choices(view: View, usage: ClusterUsage, claim: VolumeClaim) -> str:
+    """How a slot can continue after its copy has been deleted, or its node removed."""
+    name, host = claim.volume, claim.current.hostname
+    stored = list(view.volume_claims.by("volume", name))
+    is_removed = claim.current.node_id not in usage.rows
+    is_one = len(stored) <= 1 or (is_removed and len({one.current.node_id for one in stored}) == 1)
+    scope = "" if is_one else f" --service {claim.service} --slot {claim.slot}"
+    used = {claim.current.node_id, *(one.current.node_id for one in stored)}
+    holders = sorted(
+        managed.get_hostname(view, id_) for id_ in usage.volumes.get(name, ()) if id_ not in used
+    )
+    choices = [f"to get the data back, join {host} again"] if is_removed and not claim.current.deleted else []
+    if holders:
+        command = f"swarmctl volume use {name} {holders[0]}{scope}"
+        choices.append(f"to continue from the older copy on {holders[0]}, run {command}")
+    else:
+        command = f"swarmctl volume use {name} {'NODE' if is_removed else host}{scope} --allow-empty"
+        choices.append(f"to start empty, run {command}")
+    return "; ".join(choices)
 
 
 def _list_inherited(view: View, service: Service, task: Task) -> list[VolumeClaim]:

@@ -4,7 +4,7 @@ Besides operations and ``swarmctl volume use``, only these events change the own
 
 1. The owner's host has joined again under a new node id, with the volume.
 2. The only writer has started on another copy, which is possible while the volume is not pinned. Several
-   writers of a volume with backups count as one once they all use the same copy.
+   writers of such a volume, or of one with backups, count as one once they all use the same copy.
 3. A release before 0.5.0 has stored an operator's choice in the writer's claim, and not yet applied it.
 """
 
@@ -33,7 +33,8 @@ def find_successor(view: View, volume: ManagedVolume) -> str:
         return node.id
     active = [c for c in view.volume_claims.by("volume", volume.id) if claims.is_active(view, c)]
     is_agreed = len({claim.current.node_id for claim in active}) == 1
-    if len(active) != 1 and not (is_agreed and managed.find_backup(view, volume.id)):
+    is_one = is_agreed and (managed.find_backup(view, volume.id) or not managed.is_pinned(view, volume))
+    if len(active) != 1 and not is_one:
         return ""
     claim = claims.refresh(view, active[0]) or active[0]  # the stored one may lag behind a rejoined host
     node_id = claim.current.node_id

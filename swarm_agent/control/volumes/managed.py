@@ -153,6 +153,8 @@ def _is_split(view: View, name: str, writers: list[VolumeUser]) -> bool:
 def is_exclusive(view: View, name: str) -> bool:
     """Whether only one task may write at a time. Backups of a running task need no such rule."""
     writers = list_writers(view, name)
+    if sharing.is_shared_without_labels(view, name, writers):
+        return False
     if not sharing.allows_several(view, writers):
         return not backup_scope.is_path_volume(name)
     is_stopped = writers[0].service.spec.labels.get(f"{PREFIX}backup.consistency") == "stop"
@@ -468,7 +470,8 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
         if path := find_host_path(view, volume.id):
             return f"{text}; to start empty, create {path} on {volume.hostname}"
         return f"{text}; to start empty, run swarmctl volume use {volume.id} {volume.hostname} --allow-empty"
-    return "to continue without its data, choose another copy with swarmctl volume use"
+    node = "NODE" if lost_node(view.nodes.get(volume.owner)) else volume.hostname
+    return f"to continue without its data, run swarmctl volume use {volume.id} {node} --allow-empty"
 
 
 def _format_copy_restore(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:

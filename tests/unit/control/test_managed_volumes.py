@@ -18,7 +18,7 @@ from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.observe.manager_metrics import collect_volumes
-from tests.unit.control.test_volume_claims import Swarm, mount, with_options
+from tests.unit.control.test_volume_claims import REQUIRE, Swarm, mount, with_options
 
 STRICT = {"swarm-agent.singleton": "strict"}
 
@@ -309,3 +309,62 @@ def test_drain_with_released_agents_reports_once(swarm, old, error):
     swarm.advance(600)
     assert (swarm.hosts(), swarm.store.index) == (["n1"], index)
     assert error in swarm.volume.results["move"].error
+
+
+def share_volume(labels):
+    swarm = ManagedSwarm(level=11)
+    swarm.start(labels)
+    swarm.deploy("worker", labels=labels)
+    assert swarm.hosts() == swarm.hosts("worker") == ["n1"]
+    return swarm
+
+
+def test_writers_without_labels_move_together():
+    swarm = share_volume(REQUIRE)
+    swarm.begin_move("n2")
+    swarm.fail(swarm.tasks(swarm.find("worker").id)[0])
+    swarm.advance(10)
+    assert swarm.hosts("worker") == ["n1"]  # it restarts during the first pass
+    swarm.complete()
+    swarm.advance(60)
+    assert swarm.hosts() == swarm.hosts("worker") == ["n2"]
+    assert (swarm.warnings(), swarm.warnings("worker")) == ("", "")
+
+
+def test_next_move_takes_the_copy_that_the_writers_use():
+    swarm = share_volume({})
+    swarm.move("n2")
+    swarm.change("n1", availability="drain")
+    swarm.change("n2", availability="drain")
+    assert swarm.hosts() == swarm.hosts("worker") == ["n3"]
+    assert swarm.planner.load("data").owner == "n3"
+
+
+def test_writers_with_separate_copies_do_not_move():
+    swarm = ManagedSwarm(level=11)
+    swarm.start(replicas=2)
+    with pytest.raises(UserError, match="more than one writer"):
+        swarm.move("n3")
+
+
+@pytest.mark.parametrize(
+    ("lose", "advice", "node"),
+    [
+        (lambda s: s.remove_node("n1"), "join n1 again; to start empty, run {} NODE --allow-empty", "n2"),
+        (lambda s: s.report("n1", volumes=()), "n1: to start empty, run {} n1 --allow-empty", "n1"),
+        (
+            lambda s: (s.report("n3", volumes=("data",)), s.remove_node("n1")),
+            "to continue from the older copy on n3, run {} n3",
+            "n3",
+        ),
+    ],
+    ids=["removed", "deleted", "other-copy"],
+)
+def test_task_without_its_copy_gets_advice_that_works(swarm, lose, advice, node):
+    swarm.start(REQUIRE)
+    lose(swarm)
+    swarm.deploy(labels=REQUIRE)
+    texts = [reason.text for task in swarm.tasks(swarm.find().id) for reason in task.reasons]
+    assert any(text.endswith(advice.format("swarmctl volume use data")) for text in texts), texts
+    swarm.use(node, allow_empty="--allow-empty" in advice)
+    assert swarm.hosts() == [node]

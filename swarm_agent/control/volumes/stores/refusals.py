@@ -33,7 +33,7 @@ def check_writers(view: View, name: str) -> None:
     if sharing.allows_several(view, writers):
         if split := sharing.find_split(view, name, writers):
             raise FailedPrecondition(f"volume {name} is not one set of files: {split}; see swarmctl doctor")
-    elif len(writers) > 1:
+    elif len(writers) > 1 and not sharing.is_shared_without_labels(view, name, writers):
         names = ", ".join(user.name for user in writers[:10])
         raise FailedPrecondition(f"volume {name} has more than one writer: {names}")
     else:

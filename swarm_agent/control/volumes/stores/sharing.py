@@ -50,6 +50,14 @@ def allows_several(view: View, writers: Sequence[VolumeUser]) -> bool:
     return is_labelled and not any(demands_one_writer(view, service.spec) for service in services)
 
 
+def is_shared_without_labels(view: View, name: str, writers: Sequence[VolumeUser]) -> bool:
+    """Return whether several writers without volume labels use one copy, and would all follow it."""
+    if len(writers) <= 1 or view.cluster is None or view.cluster.feature_level < features.LEVEL_11:
+        return False
+    is_plain = all(claims.is_tracked(one) and not options_of(one).volume for one in _list_services(writers))
+    return is_plain and not find_split(view, name, writers)
+
+
 def has_several(writers: Sequence[VolumeUser]) -> bool:
     """Return whether the specs let two tasks write at once."""
     return len(writers) > 1 or any(

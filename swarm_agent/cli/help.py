@@ -20,6 +20,22 @@ GROUPS = {
 }
 ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 DEPRECATED = {"story": "history"}
+# A guess must not lead to these commands and options, which can replace or delete data.
+LOSSY_COMMANDS = frozenset(("restore", "rm", "prune", "failover", "volume use", "volume accept"))
+LOSSY_OPTIONS = frozenset(
+    (
+        "--accept-loss",
+        "--accept-size",
+        "--allow-empty",
+        "--force",
+        "--new-repository",
+        "--partial",
+        "--prune",
+        "--remove-old",
+        "--yes",
+    )
+)
+_HINTS = {"restart": "To restart a service on new containers, run 'docker service update --force SERVICE'. "}
 EXAMPLES = {
     "": ("stack deploy -c compose.yaml shop", "why shop_web", "--context production doctor"),
     "init": ("--letsencrypt root@server.example.com", "admin@192.0.2.11:2222", "--workers 1 root@a root@b"),
@@ -27,6 +43,7 @@ EXAMPLES = {
     "stack logs": ("-f", "--since 10m shop"),
     "stack plan": ("shop", "-c base.yaml -c production.yaml shop"),
     "stack deploy": ("shop", "--env-file production.env --prune shop"),
+    "stack restore": ("--lost shop", "--dry-run shop"),
     "stack export": ("shop > compose.yaml",),
     "image push": ("shop/web:1.4", "--input images.tar.gz", "--name tools/redis:7 redis:7"),
     "image rm": ("shop/web:1.4",),
@@ -94,10 +111,20 @@ class CommandParser(argparse.ArgumentParser):
 
     def _check_value(self, action: argparse.Action, value: str) -> None:
         if isinstance(action, argparse._SubParsersAction) and value not in action.choices:
-            similar = difflib.get_close_matches(value, action.choices.keys() - DEPRECATED.keys(), cutoff=0.7)
-            hint = f"Did you mean {' or '.join(similar)}? " if similar else ""
+            names = [name for name in action.choices if name not in DEPRECATED and not self._is_lossy(name)]
+            similar = difflib.get_close_matches(value, names, cutoff=0.7)
+            hint = _HINTS.get(value) or (f"Did you mean {' or '.join(similar)}? " if similar else "")
             self.error(f"unknown command {value!r}\n{hint}Run '{self.prog} --help' for all commands.")
         super()._check_value(action, value)
+
+    def _is_lossy(self, name: str) -> bool:
+        return not LOSSY_COMMANDS.isdisjoint((name, f"{self.prog.partition(' ')[2]} {name}"))
+
+    def _get_option_tuples(self, option_string: str) -> Any:
+        """On a terminal, ``--all`` does not stand for ``--allow-empty``. Scripts keep their abbreviations."""
+        found = super()._get_option_tuples(option_string)
+        is_lossy = option_string.startswith("--") and len(found) == 1 and found[0][1] in LOSSY_OPTIONS
+        return [] if is_lossy and sys.stdin and sys.stdin.isatty() else found
 
     def _format_groups(self) -> str:
         (commands,) = (action for action in self._actions if isinstance(action, argparse._SubParsersAction))

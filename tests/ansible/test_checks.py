@@ -117,6 +117,19 @@ def test_unknown_variables_are_named_with_what_was_meant() -> None:
     assert found == ["unknown variable swarm_node_label (of a, b): did you mean swarm_node_labels?"]
 
 
+def test_no_guess_leads_to_a_variable_that_can_cost_data() -> None:
+    known = set(swarm_inventory.load_role_options())
+    found = swarm_inventory.variable_problems({"a": ["swarm_print_workloads", "swarm_first_init"]}, known)
+    for playbook, guess in (
+        ("reset", "cluster_for"),
+        ("scale", "cluster_move"),
+        ("restore", "cluster_missing"),
+    ):
+        found += swarm_inventory.option_problems(playbook, {guess: "1"}, OPTIONS)
+    assert known.union(*OPTIONS.values()) >= swarm_inventory.LOSSY
+    assert not swarm_inventory.LOSSY.intersection(re.findall(r"did you mean (\w+)", " ".join(found)))
+
+
 def test_known_variables_come_from_the_roles() -> None:
     known = set(swarm_inventory.load_role_options())
     assert {

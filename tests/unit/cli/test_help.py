@@ -11,7 +11,14 @@ import pytest
 
 from swarm_agent.cli import arguments_parser
 from swarm_agent.cli.client import add_command
-from swarm_agent.cli.help import EXAMPLES, GROUPS, build_completion, list_examples, walk_commands
+from swarm_agent.cli.help import (
+    EXAMPLES,
+    GROUPS,
+    LOSSY_COMMANDS,
+    build_completion,
+    list_examples,
+    walk_commands,
+)
 
 
 def without_help(root: argparse.ArgumentParser) -> list[str]:
@@ -117,6 +124,44 @@ def test_unknown_command_gets_a_hint(typed, hint, capsys):
     with pytest.raises(SystemExit, match="2"):
         arguments_parser().parse_args(typed.split())
     assert hint in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "restart",
+        "reset",
+        "stack restart",
+        "stack rmi",
+        "volume restart",
+        "volume run",
+        "volume user",
+        "image rmi",
+    ],
+)
+def test_no_hint_leads_to_a_command_that_can_lose_data(typed, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        arguments_parser().parse_args(typed.split())
+    hint = capsys.readouterr().err.splitlines()[-1]
+    assert not re.search(r"\b(restore|rm|prune|use)\b", hint)
+    assert ("docker service update --force" in hint) == typed.endswith("restart")
+
+
+def test_commands_that_replace_or_delete_are_never_suggested():
+    for parser in walk_commands(arguments_parser()):
+        if re.search(r"(?i)^(delete|remove)|replaces", parser.description) and "logout" not in parser.prog:
+            assert parser.prog.split()[-1] in LOSSY_COMMANDS, parser.prog
+
+
+@pytest.mark.parametrize(
+    "typed", ["volume use db node2 --all", "stack restore --f", "volume backup db --accept"]
+)
+def test_option_that_can_lose_data_is_abbreviated_only_in_scripts(typed, monkeypatch):
+    assert arguments_parser().parse_args(typed.split())
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    assert arguments_parser().parse_args(["stack", "restore", "--dry", "--force", "-y"]).dry_run
+    with pytest.raises(SystemExit, match="2"):
+        arguments_parser().parse_args(typed.split())
 
 
 def test_help_has_no_colour_and_lists_commands_once(monkeypatch):

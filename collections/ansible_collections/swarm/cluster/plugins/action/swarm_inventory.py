@@ -24,6 +24,15 @@ PLAYBOOKS = ROLES.parent / "meta" / "options.yml"
 DEPRECATED = {"swarm_agent_front_door_port": "swarm_agent_join_port"}
 LOOKUP = trust_as_template("hostvars[host][name]")
 ALLOWED = "swarm_allowed_variables"
+# A guess must not lead to these variables, which can cost data.
+LOSSY = {
+    "cluster_assume_yes",
+    "cluster_force",
+    "cluster_remove",
+    "cluster_skip_missing",
+    "swarm_force_init",
+    "swarm_prune_workloads",
+}
 NEEDS_MANAGER = ("backup", "doctor", "rotate_ca", "rotate_tokens")
 
 
@@ -98,7 +107,7 @@ def variable_problems(host_variables, known):
                 unknown.setdefault(name, []).append(host)
     found = []
     for name, hosts in sorted(unknown.items()):
-        near = difflib.get_close_matches(name, sorted(known - set(DEPRECATED)), 1)
+        near = difflib.get_close_matches(name, sorted(known - set(DEPRECATED) - LOSSY), 1)
         hint = ": did you mean %s?" % near[0] if near else ": see docs/reference/variables.md"
         shown = ", ".join(hosts[:3]) + (" and %d more" % (len(hosts) - 3) if len(hosts) > 3 else "")
         found.append("unknown variable %s (of %s)%s" % (name, shown, hint))
@@ -141,7 +150,7 @@ def option_problems(playbook, given, known, allowed=()):
         if not name.startswith("cluster_") or name in own or name in allowed:
             continue
         others = [other for other in sorted(known) if name in known[other]]
-        near = difflib.get_close_matches(name, sorted(own), 1)
+        near = difflib.get_close_matches(name, sorted(set(own) - LOSSY), 1)
         if others:
             hint = ": that is an option of " + " and ".join("%s.yml" % other for other in others)
         elif near:

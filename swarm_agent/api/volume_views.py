@@ -9,7 +9,7 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.api.answers import ApiAnswer
+from swarm_agent.api.answers import ApiAnswer, Maybe
 from swarm_agent.api.views import time_text
 from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics import volume_data
@@ -72,6 +72,7 @@ class KeptCopyView(ApiAnswer, frozen=True, kw_only=True):
     """``Reason``: moved, diverged (it may have data that the owner lacks), or partial (no ``Name``).
 
     ``ID`` selects it for a restore. A snapshot has ``SnapshotAt`` instead of a ``Name``.
+    ``KeptAt``: when it was set aside.
     """
 
     node_id: str = msgspec.field(name="NodeID")
@@ -80,6 +81,7 @@ class KeptCopyView(ApiAnswer, frozen=True, kw_only=True):
     reason: str
     id: str = msgspec.field(default="", name="ID")
     snapshot_at: str | None = None
+    kept_at: str | None = None
 
 
 class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
@@ -159,12 +161,16 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
-    """``ID`` appears in the volume's ``Operation``, then in its ``Results``."""
+    """``ID`` appears in the volume's ``Operation``, then in its ``Results``.
+
+    ``Backups``: of volumes that are restored together, the id of each one's backup.
+    """
 
     id: str = msgspec.field(name="ID")
     changed: bool
     volumes: list[str]
     node: str
+    backups: Maybe[dict[str, str]] = msgspec.UNSET
 
 
 class UndoneMigrationView(ApiAnswer, frozen=True, kw_only=True):
@@ -303,6 +309,7 @@ def _add_record(
                 reason=c.reason,
                 id=c.id,
                 snapshot_at=time_text(c.snapshot) if c.snapshot else None,
+                kept_at=time_text(c.at) if c.at else None,
             )
             for c in volume.copies
         ),

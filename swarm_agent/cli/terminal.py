@@ -26,6 +26,16 @@ def is_terminal() -> bool:
     return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
+def confirm(question: str) -> bool:
+    """Ask on standard error, so that the question is visible while a script reads the standard output."""
+    sys.stdout.flush()
+    print(question, end="", file=sys.stderr, flush=True)
+    try:
+        return input("").strip().lower() in ("y", "yes")
+    except (EOFError, KeyboardInterrupt):
+        return False
+
+
 def plain(text: str) -> str:
     """Without characters that a terminal would obey."""
     return _CONTROL.sub("", text)

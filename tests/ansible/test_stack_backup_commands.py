@@ -8,7 +8,8 @@ from msgspec.structs import replace
 from swarm_agent import cli
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.stacks import backups
-from swarm_agent.cli.volumes import operations, restarts
+from swarm_agent.cli.volumes import backups as volume_backups
+from swarm_agent.cli.volumes import operations, replacement, restarts
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.sim_host import ApiError
 from tests.sim.test_sim_stack_backups import EXPORTS, FILES, Site, service
@@ -37,15 +38,16 @@ def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
         except ApiError as error:
             raise Failed(str(error)) from error
 
-    def run(*words):
+    def run(*words, command="stack", name="shop"):
         code = 0
         try:
-            cli.main(["--socket", "unused", "stack", *words, "shop"])
+            cli.main(["--socket", "unused", command, *words, name])
         except SystemExit as error:
             code = error.code
-        return code, "".join(capsys.readouterr())
+        run.stdout, stderr = capsys.readouterr()
+        return code, run.stdout + stderr
 
-    for module in (backups, operations):
+    for module in (backups, volume_backups, operations, replacement):
         monkeypatch.setattr(module, "call", call)
     monkeypatch.setattr(operations, "time", SimpleNamespace(monotonic=swarm.sim.loop.time, sleep=swarm.sleep))
     monkeypatch.setattr(restarts, "wait_for_services", lambda *_: None)

@@ -29,7 +29,7 @@ from swarm_agent.objects.commands import (
     ReportBackupDamage,
     StartVolumeOperation,
 )
-from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeBackup
@@ -38,6 +38,7 @@ from swarm_agent.store import Group, Put, Store
 
 MEASURE_TIMEOUT_S = 5.0
 LIST_TIMEOUT_S = 25.0
+_SEE_LIST = "see swarmctl volume ls"
 
 
 async def start(backend: Leader, command: StartVolumeOperation) -> Response:
@@ -56,6 +57,7 @@ async def start(backend: Leader, command: StartVolumeOperation) -> Response:
         changed=bool(changed),
         volumes=[volume.id for volume in changed],
         node=managed.get_hostname(backend.store, operation.target) if operation else command.node,
+        backups=chosen or msgspec.UNSET,
     )
     return json_response(msgspec.to_builtins(view))
 
@@ -95,7 +97,7 @@ def _plan(
             arrived = volume is not None and volume.owner == node_id  # a repeated request
             return planner.plan_move(planner.load(name, "" if arrived else source), node)
         case "failover":
-            return planner.plan_failover(planner.load(name), node_id, command.max_loss, force=force)
+            return planner.plan_failover(_load_exactly(planner, name), node_id, command.max_loss, force=force)
         case "backup":
             return planner.plan_backup(planner.load(name), force=force, accept_size=command.accept_size)
         case "verify":
@@ -108,27 +110,39 @@ def _plan(
             return changed
         case "restore" if command.copy:
             copies = kept_copies.match_copies(
-                store, planner.load(name), command.copy, node_id, alone=command.alone
+                store, _load_exactly(planner, name), command.copy, node_id, alone=command.alone
             )
             return planner.plan_copy_restore(copies, force=force)
         case "restore":
             backup_of = command.backup_of or name
-            backup = complete_backup(store, command.backup, name, backup_of)
+            backup = complete_backup(store, command.backup, name, backup_of, suggests=False)
             backup_id = chosen.get(name) or command.backup_id or "latest"
             companions = {other: found for other, found in chosen.items() if other != name}
             return planner.plan_restore(
                 name, node, backup, backup_id, backup_of, force=force, companions=companions
             )
         case "prune":
-            return planner.plan_prune(store.volumes.get(name) or planner.load(name), node_id, force=force)
+            return planner.plan_prune(
+                store.volumes.get(name) or _load_exactly(planner, name), node_id, force=force
+            )
         case "remove":
-            return planner.plan_removal(planner.load(name), force=force)
+            return planner.plan_removal(_load_exactly(planner, name), force=force)
         case "cancel":
             return planner.plan_cancellation(name, force=force)
     raise InvalidSpec(f"unknown operation on a volume: {command.operation}")
 
 
-def complete_backup(store: Store, given: BackupPolicy | None, *names: str) -> BackupPolicy:
+def _load_exactly(planner: planning.VolumePlanner, name: str) -> ManagedVolume:
+    """Suggest no similar name, because the operation would replace or delete that volume's data."""
+    try:
+        return planner.load(name)
+    except NotFound:
+        raise NotFound(f"no node has a local volume named {name}: {_SEE_LIST}") from None
+
+
+def complete_backup(
+    store: Store, given: BackupPolicy | None, *names: str, suggests: bool = True
+) -> BackupPolicy:
     """The request's repository and secrets, with those of the first labelled volume as defaults."""
     empty = BackupPolicy(repository="", secret="")
     given = given or empty
@@ -143,7 +157,7 @@ def complete_backup(store: Store, given: BackupPolicy | None, *names: str) -> Ba
         name = names[-1]  # whose backups are wanted
         if name not in managed.list_names(store) and not managed.list_users(store, name):
             raise InvalidSpec(
-                f"there is no volume {name}: {managed.suggest_name(store, name)} "
+                f"there is no volume {name}: {managed.suggest_name(store, name) if suggests else _SEE_LIST} "
                 "(the backups of a removed volume need a repository and a secret)"
             )
         raise InvalidSpec(

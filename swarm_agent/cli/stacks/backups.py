@@ -5,40 +5,55 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.stacks.paths import add_stack_argument, to_stack_path
-from swarm_agent.cli.volumes import backups, operations, restarts
+from swarm_agent.cli.volumes import backups, lost_volumes, operations, replacement, restarts
+from swarm_agent.cli.volumes.replacement import PresentData
 from swarm_agent.objects.json_types import Json
 
 _VOLUMES = "/swarm-agent/volumes"
 
 
-def _list_volumes(path: str, stack: str, *, is_restore: bool = False) -> tuple[list[str], list[str]]:
-    """Return the volumes with backups, and the data without. Prints why each of those has none."""
-    stores = call(path, "GET", to_stack_path(stack)).get("Backups", ())
+class _RestorePlan(NamedTuple):
+    """A group of volumes that are restored together, with the backup of each."""
+
+    node: str
+    backups: dict[str, Json | None]
+
+
+def _list_stores(path: str, stack: str) -> list[Json]:
+    stores: list[Json] = call(path, "GET", to_stack_path(stack)).get("Backups", [])
     if not any(store["Method"] for store in stores):
         _warn_of_uncovered(stores)
         raise Failed(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
-    if is_restore:
-        stores = [store for store in stores if not _is_left_alone(path, store)]
-    names = list(dict.fromkeys(store["Volume"] for store in stores if store["Method"]))
-    if not names:
-        raise Failed(f"nothing was restored: stack {stack} has backups only of paths that it does not write")
-    return names, _warn_of_uncovered(stores)
+    return stores
 
 
-def _is_left_alone(path: str, store: Json) -> bool:
+def _list_covered(stores: Iterable[Json]) -> list[str]:
+    return list(dict.fromkeys(store["Volume"] for store in stores if store["Method"]))
+
+
+def _is_left_alone(present: PresentData, store: Json) -> bool:
     """Read-only files belong to the user's checkout, so they are restored only if they are lost."""
     if not store.get("ReadOnly") or not store["Method"]:
         return bool(store.get("ReadOnly"))
-    volume = call(path, "GET", f"{_VOLUMES}/{quote(store['Volume'], safe='')}")
-    if volume["Epoch"] and not volume["OwnerAvailable"]:
+    volume = present.volumes.get(store["Volume"])
+    if volume and volume["Epoch"] and not volume["OwnerAvailable"]:
         return False
     print(f"{store['Name']} is read-only and stays as it is; see swarmctl volume restore {store['Volume']}")
     return True
+
+
+def _is_lost(present: PresentData, store: Json) -> bool:
+    """Of data without backups, only a task's claim shows where it is."""
+    volume = present.volumes.get(store["Volume"])
+    if store["Method"] and (not store.get("ReadOnly") or (volume and volume["Epoch"])):
+        return present.is_lost(store["Volume"])
+    claims = volume["Claims"] if volume and not store["Method"] else ()
+    return any(claim["Deleted"] or claim["NodeID"] not in present.up for claim in claims)
 
 
 def _warn_of_uncovered(stores: Iterable[Json]) -> list[str]:
@@ -49,17 +64,10 @@ def _warn_of_uncovered(stores: Iterable[Json]) -> list[str]:
     return [store["Name"] for store in uncovered]
 
 
-def _check_complete(verb: str, errors: Iterable[str], uncovered: list[str], *, partial: bool) -> None:
-    lines = list(errors)
-    if uncovered and not partial:
-        lines.append(f"the {verb} leaves out {', '.join(uncovered)}: pass --partial to accept that")
-    if lines:
-        raise Failed("\n".join(lines))
-
-
 def back_up(path: str, arguments: argparse.Namespace) -> None:
     """Back up one volume after another. A failure does not keep the others from being stored."""
-    names, uncovered = _list_volumes(path, arguments.stack)
+    stores = _list_stores(path, arguments.stack)
+    names, uncovered = _list_covered(stores), _warn_of_uncovered(stores)
     done: set[str] = set()
     errors = []
     for name in (name for name in names if name not in done):
@@ -70,48 +78,164 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
             done.update(backups.back_up_volume(path, one))
         except Failed as error:
             errors.append(str(error) if name in str(error) else f"{name}: {error}")
-    _check_complete("backup", errors, uncovered, partial=arguments.partial)
+    if uncovered and not arguments.partial:
+        errors.append(f"the backup leaves out {', '.join(uncovered)}: pass --partial to accept that")
+    if errors:
+        raise Failed("\n".join(errors))
     if not arguments.dry_run:
         print(f"stack {arguments.stack}: backed up {', '.join(names)}")
 
 
 def restore(path: str, arguments: argparse.Namespace) -> None:
     """Check every volume, and then restore them all at once, so that old and new data meet only briefly."""
-    names, uncovered = _list_volumes(path, arguments.stack, is_restore=True)
-    body = {"Force": arguments.force}
-    plans, errors = _plan_restores(path, names, body)
-    try:
-        _check_complete("restore", errors.values(), uncovered, partial=False)
-    except Failed as error:
-        if not (arguments.partial and plans):
-            advice = "\nTo restore the other volumes, pass --partial." if errors and plans else ""
-            raise Failed(f"nothing was restored:\n{error}{advice}") from None
+    stack, stores = arguments.stack, _list_stores(path, arguments.stack)
+    present = replacement.read_present_data(path)
+    lost = [store for store in stores if _is_lost(present, store)]
+    stores = lost if arguments.lost else [store for store in stores if not _is_left_alone(present, store)]
+    names, uncovered = _list_covered(stores), _warn_of_uncovered(stores)
+    if not names and not arguments.lost:
+        raise Failed(f"nothing was restored: stack {stack} has backups only of paths that it does not write")
+    _warn_of_waiting(present, lost)
+    if not names and not uncovered:
+        print(f"stack {stack}: no data with backups is lost")
+        return
+    plans, errors = _plan_restores(path, arguments, present, names)
+    if (errors or uncovered) and not (arguments.partial and plans):
+        is_mixed = bool(_list_covered(lost)) and any(map(present.is_healthy, names))
+        lines = (
+            _advise_lost(stack, present, names, errors, uncovered)
+            if is_mixed
+            else _advise_partial(plans, errors, uncovered)
+        )
+        raise Failed("\n".join(("nothing was restored:", *lines)))
     for text in errors.values():
         print(f"warning: not restored: {text}", file=sys.stderr)
-    if arguments.dry_run:
-        for plan in plans.values():
-            print(f"{', '.join(plan['Volumes'])}: restore to {plan['Node']} would start")
-        return
-    restored = _run_restores(path, list(plans), body)
-    print(f"stack {arguments.stack}: restored {', '.join(restored)}")
+    _print_plans(arguments, present, plans, warns=bool(arguments.force or lost))
+    if not arguments.dry_run:
+        restored = _run_restores(path, _confirm_requests(path, arguments, present, plans))
+        print(f"stack {stack}: restored {', '.join(restored)}")
 
 
-def _plan_restores(path: str, names: list[str], body: Json) -> tuple[dict[str, Json], dict[str, str]]:
+def _warn_of_waiting(present: PresentData, lost: Iterable[Json]) -> None:
+    for store in lost:
+        if store["Excluded"]:
+            print(
+                f"warning: {store['Name']} was on {present.locate(store['Volume'])} and has no backup, as "
+                f"declared; if its tasks wait for it, see swarmctl why {store['Services'][0]}",
+                file=sys.stderr,
+            )
+
+
+def _advise_partial(
+    plans: dict[str, _RestorePlan], errors: dict[str, str], uncovered: list[str]
+) -> list[str]:
+    lines = list(errors.values())
+    if uncovered:
+        advice = ": pass --partial to accept that" if plans else ""
+        lines.append(f"the restore leaves out {', '.join(uncovered)}{advice}")
+    if errors and plans:
+        others = ", ".join(name for plan in plans.values() for name in plan.backups)
+        lines.append(f"To restore the other volumes, pass --partial. That replaces the data of {others}.")
+    return lines
+
+
+def _advise_lost(
+    stack: str, present: PresentData, names: list[str], errors: dict[str, str], uncovered: list[str]
+) -> list[str]:
+    """With healthy volumes beside the lost ones, ``--force`` or ``--partial`` alone would replace those."""
+    lost, healthy = (", ".join(filter(test, names)) for test in (present.is_lost, present.is_healthy))
+    return [
+        f"To restore only {lost}, and keep the data of {healthy}, run swarmctl stack restore {stack} --lost",
+        *errors.values(),
+        *([f"a restore of all data leaves out {', '.join(uncovered)}"] if uncovered else []),
+    ]
+
+
+def _print_plans(
+    arguments: argparse.Namespace, present: PresentData, plans: dict[str, _RestorePlan], *, warns: bool
+) -> None:
+    sys.stdout.flush()
+    for plan in plans.values():
+        for name, backup in plan.backups.items():
+            replacement.print_replacement(present, name, replacement.describe_backup(backup))
+    if warns:
+        names = (name for plan in plans.values() for name in plan.backups)
+        replacement.warn_of_healthy(present, names, "; --lost restores only what is lost")
+    for plan in plans.values() if arguments.dry_run else ():
+        print(f"{', '.join(plan.backups)}: restore to {plan.node} would start")
+
+
+def _confirm_requests(
+    path: str, arguments: argparse.Namespace, present: PresentData, plans: dict[str, _RestorePlan]
+) -> dict[str, Json]:
+    """Return the request for each group. A question can stay open while hosts return and backups are made."""
+    names = [name for plan in plans.values() for name in plan.backups]
+    was_asked = replacement.ask(arguments, present, names)
+    if arguments.lost:
+        is_healthy = replacement.read_present_data(path).is_healthy
+        if back := ", ".join(filter(is_healthy, names)):
+            raise Failed(f"nothing was restored: the data of {back} is available again")
+    requests: dict[str, Json] = {}
+    for name, plan in plans.items():
+        shown = plan.backups[name]
+        requests[name] = {
+            "Force": arguments.force,
+            **({"Backup": shown["ID"]} if was_asked and shown else {}),
+        }
+    return requests
+
+
+def _plan_restores(
+    path: str, arguments: argparse.Namespace, present: PresentData, names: list[str]
+) -> tuple[dict[str, _RestorePlan], dict[str, str]]:
     """Return the plan of each group of volumes, by its first one, and the errors by volume."""
-    plans: dict[str, Json] = {}
+    plans: dict[str, _RestorePlan] = {}
     errors = {}
     for name in names:
-        if any(name in plan["Volumes"] for plan in plans.values()):
+        if any(name in plan.backups for plan in plans.values()):
             continue
-        target = f"{_VOLUMES}/{quote(name, safe='')}"
         try:
-            listed = call(path, "GET", f"{target}/backups")
-            if not any(one["Latest"] for one in listed):
-                raise Failed(_explain_no_default(name, listed))
-            plans[name] = call(path, "POST", f"{target}/restore", {**body, "DryRun": True})
+            if arguments.lost:
+                _check_no_newer_copy(present, name)
+            plan = _plan_restore(path, name, force=arguments.force)
+            if arguments.lost:
+                _check_companions(present, name, plan)
+            plans[name] = plan
         except Failed as error:
-            errors[name] = f"{name}: {error}"
+            errors[name] = f"{name}: {error}".replace("pass --force", "pass --lost --force")
     return plans, errors
+
+
+def _plan_restore(path: str, name: str, *, force: bool) -> _RestorePlan:
+    listed = call(path, "GET", f"{_build_target(name)}/backups")
+    if not any(one["Latest"] for one in listed):
+        raise Failed(_explain_no_default(name, listed))
+    plan = call(path, "POST", f"{_build_target(name)}/restore", {"Force": force, "DryRun": True})
+    found = {}
+    for member in plan["Volumes"]:
+        own = listed if member == name else call(path, "GET", f"{_build_target(member)}/backups")
+        found[member] = replacement.find_backup(own, plan.get("Backups", {}).get(member))
+    return _RestorePlan(plan["Node"], found)
+
+
+def _build_target(name: str) -> str:
+    return f"{_VOLUMES}/{quote(name, safe='')}"
+
+
+def _check_no_newer_copy(present: PresentData, name: str) -> None:
+    volume = present.volumes.get(name)
+    if volume and (newer := lost_volumes.describe_newer_copy(volume, present.up)):
+        raise Failed(f"{newer}, or restore the backup with swarmctl volume restore {name}")
+
+
+def _check_companions(present: PresentData, name: str, plan: _RestorePlan) -> None:
+    if healthy := ", ".join(filter(present.is_healthy, plan.backups)):
+        raise Failed(
+            f"it is backed up together with {healthy}, which is not lost: swarmctl volume restore {name} "
+            "--alone restores only the lost volume, and without --alone it replaces both"
+        )
+    for other in plan.backups:
+        _check_no_newer_copy(present, other)
 
 
 def _explain_no_default(name: str, listed: list[Json]) -> str:
@@ -125,13 +249,13 @@ def _explain_no_default(name: str, listed: list[Json]) -> str:
     return f"{cause}: choose one from swarmctl volume backups {name}, and restore it with --backup"
 
 
-def _run_restores(path: str, names: list[str], body: Json) -> list[str]:
+def _run_restores(path: str, requests: dict[str, Json]) -> list[str]:
     started: dict[str, Json] = {}
     restored: dict[str, Json] = {}
     errors = []
-    for name in names:
+    for name, body in requests.items():
         try:
-            started[name] = call(path, "POST", f"{_VOLUMES}/{quote(name, safe='')}/restore", body)
+            started[name] = call(path, "POST", f"{_build_target(name)}/restore", body)
         except Failed as error:
             errors.append(f"{name}: {error}")
     for name, operation in started.items():
@@ -154,7 +278,7 @@ def _run_restores(path: str, names: list[str], body: Json) -> list[str]:
 def register(verbs: Any) -> None:
     for name, text, run in (
         ("backup", "back up all data of a stack now", back_up),
-        ("restore", "restore all data of a stack from its latest backups; the present data is kept", restore),
+        ("restore", "restore a stack from its latest backups, which replaces its data", restore),
     ):
         command = add_command(verbs, name, text, run)
         add_stack_argument(command)
@@ -164,5 +288,11 @@ def register(verbs: Any) -> None:
         )
         if run is restore:
             command.add_argument(
-                "--force", action="store_true", help="confirm that unreachable owners are off"
+                "--lost", action="store_true", help="restore only the data that is missing or on a lost node"
             )
+            command.add_argument(
+                "--force",
+                action="store_true",
+                help="confirm that unreachable owners are off; without --lost, healthy data is replaced too",
+            )
+            replacement.add_consent(command)

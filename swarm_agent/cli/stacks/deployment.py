@@ -18,7 +18,7 @@ from swarm_agent.cli.services import hide_in_change
 from swarm_agent.cli.stacks.changes import print_backups, print_changes
 from swarm_agent.cli.stacks.files import STACK_PATIENCE_S, load_project
 from swarm_agent.cli.stacks.paths import to_stack_path
-from swarm_agent.cli.terminal import is_terminal, plain
+from swarm_agent.cli.terminal import confirm, is_terminal, plain
 from swarm_agent.objects.json_types import Json
 
 
@@ -115,7 +115,7 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
         if not (arguments.dry_run or arguments.detach):  # an earlier try may still be pending, or have failed
             _wait(reader, planned, done, arguments.timeout)
         return
-    if not arguments.yes and sys.stdin.isatty() and not _confirm("roll back? [y/N] "):
+    if not arguments.yes and sys.stdin.isatty() and not confirm("roll back? [y/N] "):
         raise Failed("nothing was changed")
     began = time.monotonic()  # without the time at the question
     answer = call(
@@ -145,13 +145,6 @@ def _wait(reader: _StackReader, response: Json, done: str, timeout: float) -> bo
         timeout=timeout,
         known=response.get("Warnings", ()),
     )
-
-
-def _confirm(question: str) -> bool:
-    try:
-        return input(question).strip().lower() in ("y", "yes")
-    except (EOFError, KeyboardInterrupt):
-        return False
 
 
 def _body(project: Json, arguments: argparse.Namespace) -> Json:

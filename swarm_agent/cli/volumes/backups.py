@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -13,7 +14,9 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli import backups as state
 from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.terminal import print_table
+from swarm_agent.cli.volumes import replacement
 from swarm_agent.cli.volumes.operations import FinishedOperation, add_operation_arguments, run_operation
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.units import format_bytes, format_shrinking
 
 _NOTES = {"Latest": "default", "OtherSwarm": "other-swarm", "ShrunkFrom": "shrunk", "Empty": "empty"}
@@ -156,8 +159,43 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "EnvSecret": arguments.env_secret,
         "Force": arguments.force,
     } | ({"Alone": True} if arguments.alone else {})
+    plan = call(path, "POST", f"{_build_target(arguments)}/restore", {**body, "DryRun": True})
+    present, names = replacement.read_present_data(path), plan["Volumes"]
+    shown = {} if arguments.copy else {name: _find_backup(path, arguments, plan, name) for name in names}
+    for name in names:
+        source = (
+            _describe_copy(present, arguments) if arguments.copy else replacement.describe_backup(shown[name])
+        )
+        replacement.print_replacement(present, name, source)
+    if arguments.force or any(map(present.is_lost, names)):
+        replacement.warn_of_healthy(present, names)
+    if replacement.ask(arguments, present, names) and (backup := shown.get(arguments.volume)):
+        body["Backup"] = backup["ID"]  # not one that was made while the question was open
     if finished := run_operation(path, arguments, "restore", body):
         print_restored(finished, arguments.volume)
+
+
+def _find_backup(path: str, arguments: argparse.Namespace, plan: Json, name: str) -> Json | None:
+    """Return None if the list cannot be read: the restore's own node may reach the repository."""
+    source = quote((name == arguments.volume and arguments.backup_of) or name, safe="")
+    query = urlencode(build_repository_query(arguments))
+    try:
+        listed = call(path, "GET", f"/swarm-agent/volumes/{source}/backups?{query}")
+    except Failed:
+        return None
+    wanted = plan.get("Backups", {}).get(name)  # released agents do not send it
+    if not wanted and name != arguments.volume and arguments.backup:
+        return None
+    return replacement.find_backup(listed, wanted or arguments.backup)
+
+
+def _describe_copy(present: replacement.PresentData, arguments: argparse.Namespace) -> str:
+    kept = present.volumes[arguments.volume]["Kept"]
+    times = (copy["SnapshotAt"] or copy.get("KeptAt") for copy in kept if copy["ID"] == arguments.copy)
+    at = next(times, None)
+    if at is None and arguments.copy.isdecimal():  # a standby's snapshot, whose number is its time
+        at = datetime.fromtimestamp(int(arguments.copy) // 10**9, UTC).isoformat()
+    return replacement.describe_source("a kept copy", at)
 
 
 def print_restored(finished: FinishedOperation, volume: str) -> None:
@@ -196,7 +234,9 @@ def register(verbs: Any) -> None:
     verb.add_argument(
         "--remove-old", action="store_true", help="also remove the keys of the secret's earlier versions"
     )
-    verb = add_command(verbs, "restore", "restore a backup or a kept copy; the present data is kept", restore)
+    verb = add_command(
+        verbs, "restore", "restore a backup or a kept copy, which replaces the volume's data", restore
+    )
     add_operation_arguments(verb)
     verb.add_argument("--node", metavar="NODE", help="the target; by default the owner, if it is available")
     source = verb.add_mutually_exclusive_group()
@@ -207,6 +247,7 @@ def register(verbs: Any) -> None:
     verb.add_argument("--backup-of", metavar="NAME", help="restore this other volume's backup as VOLUME")
     verb.add_argument("--alone", action="store_true", help="not with the task's other volumes")
     verb.add_argument("--force", action="store_true", help="confirm that the unreachable owner is off")
+    replacement.add_consent(verb)
     add_repository_arguments(verb)
 
 

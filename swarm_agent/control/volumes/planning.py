@@ -23,6 +23,7 @@ from swarm_agent.control.volumes import (
     lookups,
     managed,
     operations,
+    selection,
     state_backups,
     verification,
 )
@@ -151,10 +152,7 @@ class VolumePlanner:
             self._check_target(member, target, _get_tool(member))
             existing = self._classify_existing(member, target)
             if existing == "fail" and has_copy(target, member.id):
-                raise FailedPrecondition(
-                    f"node {target.description.hostname} already has an unrelated volume named {member.id}: "
-                    "remove it there with docker volume rm, or choose another node"
-                )
+                raise FailedPrecondition(selection.describe_namesake(self._view, member.id, target))
             changed.append(self._begin(member, existing=existing, **fields))
         return changed
 

@@ -13,7 +13,7 @@ from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy
-from swarm_agent.store import Store
+from swarm_agent.store import Store, View
 
 
 def select_claims(store: Store, volume: str, service: str = "", slot: int | None = None) -> list[VolumeClaim]:
@@ -25,9 +25,8 @@ def select_claims(store: Store, volume: str, service: str = "", slot: int | None
     ]
     if not found:
         scope = (f" of service {service}" if service else "") + ("" if slot is None else f" in slot {slot}")
-        is_known = volume in managed.list_names(store)
-        advice = "see swarmctl volume ls" if is_known else managed.suggest_name(store, volume)
-        raise NotFound(f"no task{scope} has used a local volume named {volume}: {advice}")
+        # no similar name is suggested, because the choice would take that volume's task off its data
+        raise NotFound(f"no task{scope} has used a local volume named {volume}: see swarmctl volume ls")
     return sorted(found, key=lambda claim: (claim.service, claim.slot))
 
 
@@ -83,9 +82,47 @@ def use_copy(
     by_volume: dict[str, list[VolumeClaim]] = {}
     for claim in selected:
         _check_node(store, usage, claim, node)
-        for sibling in _list_siblings(store, claim):
+        siblings = _list_siblings(store, claim)
+        _check_siblings_keep_data(store, claim, siblings, node)
+        for sibling in siblings:
             by_volume.setdefault(sibling.volume, []).append(sibling)
     return [row for chosen in by_volume.values() for row in switch_claims(store, chosen, node, allow_empty)]
+
+
+def _find_holder(store: Store, claim: VolumeClaim) -> Node | None:
+    """The reachable node that has the claim's data."""
+    node, volume = store.nodes.get(location.locate(store, claim)), store.volumes.get(claim.volume)
+    if lost_node(node) or (volume and lookups.is_waiting(volume)):
+        return None
+    is_missing = managed.is_missing(store, volume) if volume else claim.current.deleted
+    return None if is_missing or not has_copy(node, claim.volume) else node
+
+
+def _check_siblings_keep_data(
+    store: Store, claim: VolumeClaim, siblings: list[VolumeClaim], node: Node
+) -> None:
+    """Giving up a lost volume must not take the task off the data of its other volumes."""
+    for other in () if _find_holder(store, claim) else siblings:
+        if (holder := _find_holder(store, other)) and not has_copy(node, other.volume):
+            raise FailedPrecondition(
+                f"{claim.service} also writes to volume {other.volume}, which would start empty on "
+                f"{node.description.hostname}: choose {holder.description.hostname}, which has its data"
+            )
+
+
+def describe_namesake(view: View, name: str, node: Node) -> str:
+    """Why a volume cannot move to a node that has one of its name, which may hold the task's earlier data."""
+    host = node.description.hostname
+    left = (copy for claim in view.volume_claims.by("volume", name) for copy in claim.previous)
+    if any(not copy.deleted and (copy.node_id == node.id or copy.hostname == host) for copy in left):
+        return (
+            f"node {host} has earlier data of volume {name}, which the present copy lacks: "
+            f"to return to that data, run swarmctl volume use {name} {host}; otherwise choose another node"
+        )
+    return (
+        f"node {host} already has an unrelated volume named {name}: choose another node, or check that "
+        "nobody needs that volume's data, and delete it there with docker volume rm"
+    )
 
 
 def _list_siblings(store: Store, claim: VolumeClaim) -> list[VolumeClaim]:
@@ -132,7 +169,7 @@ def switch_claims(
             raise FailedPrecondition(
                 f"node {target.hostname} has no copy of volume {name}, which {claim.service} uses. "
                 "No data is transferred: copy it there first, "
-                "or pass --allow-empty to start with an empty volume"
+                "or pass --allow-empty, with which all of the task's volumes that are not there start empty"
             )
     return rows
 

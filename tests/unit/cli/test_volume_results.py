@@ -109,13 +109,26 @@ def test_prune_names_the_copies_that_it_keeps(tmp_path, capsys):
     play(tmp_path, scenario)
 
 
-@pytest.mark.parametrize("verb", ["backup", "backups", "restore", "files", "verify", "rm", "accept"])
+@pytest.mark.parametrize("verb", ["backup", "backups", "files", "verify"])
 def test_mistyped_volume_gets_a_suggestion(tmp_path, capsys, verb):
     async def scenario(home):
         await prepare(home, "data")
         for name in ("shop_dta", "data"):
             assert "did you mean shop_data?" in await fail(home, capsys, "volume", verb, name)
         assert "see swarmctl volume ls" in await fail(home, capsys, "volume", verb, "unrelated")
+
+    play(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    "command", ["restore", "restore --copy=old", "rm", "prune", "failover", "accept", "use host2"]
+)
+def test_mistyped_volume_gets_no_suggestion_that_could_cost_its_data(tmp_path, capsys, command):
+    async def scenario(home):
+        await prepare(home, "data")
+        verb, *rest = command.split()
+        error = await fail(home, capsys, "volume", verb, "shop_data2", *rest)
+        assert "see swarmctl volume ls" in error
 
     play(tmp_path, scenario)
 

@@ -37,7 +37,8 @@
       ansible.builtin.set_fact:
         cluster_problems: >-
           {{ ([cluster_image_problem] if cluster_images_restored.missing | default([]) and not cluster_skips | bool else [])
-             + ([cluster_volumes_restored.msg] if cluster_volumes_failed | bool else [])
+             + ([cluster_volumes_restored.msg | replace('set force=true', 'set cluster_force=true')]
+                if cluster_volumes_failed | bool else [])
              + (cluster_source_notes + [cluster_choices] if cluster_volumes_failed | bool and cluster_source_notes else [])
              + (cluster_report.problems if cluster_waits | bool else [])
              + (cluster_report.migrations if cluster_waits | bool and cluster_report.problems else [])
@@ -51,7 +52,7 @@
         cluster_choices: >-
           To keep this state and choose the backup of a volume, run swarmctl volume restore VOLUME --backup ID --force on a
           manager, and then this playbook again. To use another state, run reset.yml on all hosts, remove the volumes that were
-          already restored, and run this playbook with -e cluster_backup_id=ID
+          already restored, with all that was written to them since, and run this playbook with -e cluster_backup_id=ID
         cluster_image_problem: >-
           Services need the missing images {{ cluster_images_restored.missing | join(', ') }}. Deploy or push them again, or
           run this playbook again with cluster_images_dir. {{ cluster_images_fetched.stderr | default('') }}

@@ -14,7 +14,8 @@ description:
   - That includes a new volume whose task waits because its repository has backups.
   - Volumes that are backed up together are restored together.
     If one of them is available, set O(replace) or O(alone).
-  - Existing data is never overwritten. It stays until C(swarmctl volume prune).
+  - Healthy volumes stay as they are, like with C(swarmctl stack restore --lost), unless O(replace=true).
+  - Replaced data is kept as a copy until C(swarmctl volume prune).
   - Must run on a manager. Needs C(swarm_agent_volumes) on the nodes involved.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -68,7 +69,9 @@ options:
     description: Name of the swarm secret with the variables of the storage backend.
     type: str
   replace:
-    description: Restore even if the volume, a standby or another copy is available.
+    description:
+      - Restore even if the volume, a standby or another copy is available.
+      - Without O(name), this replaces the data of every selected volume, including the healthy ones.
     type: bool
     default: false
   force:
@@ -86,6 +89,11 @@ author:
 EXAMPLES = r"""
 - name: Restore every lost volume
   swarm.cluster.swarm_volume_restore:
+
+- name: Restore only what a stack has lost with a host that is switched off
+  swarm.cluster.swarm_volume_restore:
+    stack: shop
+    force: true
 
 - name: Return all data of a stack to its latest backups
   swarm.cluster.swarm_volume_restore:
@@ -121,7 +129,7 @@ migrations:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import _lost_volumes, _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
 SEVERAL_SWARMS = "several swarms have made backups"
@@ -142,34 +150,26 @@ def may_have_backups(volume: _volumes.Json) -> bool:
 
 
 def needs_restore(volumes: _volumes.VolumeClient, volume: _volumes.Json) -> bool:
-    if volume.get("Lookup") == "found":
-        return True
-    if volume["Epoch"] and volume["OwnerAvailable"]:
+    up = _lost_volumes.list_up(volumes.client.get("/nodes"))
+    if not _lost_volumes.is_lost(volume, up):
         return False
-    up = {node["ID"] for node in volumes.client.get("/nodes") if node["Status"]["State"] != "down"}
-    if not volume["Epoch"]:
-        return not any(copy["NodeID"] in up for copy in volume["Copies"])
-    kept = {copy["NodeID"] for copy in volume["Kept"] if copy["Name"] == volume["Name"]}
-    others = [copy for copy in volume["Copies"] if copy["NodeID"] not in (volume["OwnerID"], *kept)]
-    others += [standby for standby in volume["Standbys"] if standby["SnapshotAt"]]
-    hosts = sorted({other["Node"] for other in others if other["NodeID"] in up})
-    if hosts:
-        raise ApiError(
-            f"the copy on {', '.join(hosts)} may be newer than the backup: choose it with swarmctl volume "
-            "failover or use, or restore with replace=true or swarmctl volume restore"
-        )
-    backed_up_at = (volume["LastBackup"] or {}).get("At", "")
-    snapshots = [
-        c for c in volume["Kept"] if (c.get("SnapshotAt") or "") > backed_up_at and c["NodeID"] in up
-    ]
-    if snapshots:
-        newest = max(snapshots, key=lambda copy: copy["SnapshotAt"])
-        raise ApiError(
-            f"the snapshot on {newest['Node']} may be newer than the backup: choose it with swarmctl volume "
-            f"restore {volume['Name']} --copy {newest['ID']}, or restore the backup with replace=true or "
-            "swarmctl volume restore"
-        )
+    if newer := _lost_volumes.describe_newer_copy(volume, up):
+        raise ApiError(f"{newer}, or restore the backup with {describe_replacing(volume['Name'])}")
     return True
+
+
+def describe_replacing(name: str) -> str:
+    """Without ``name``, ``replace`` would also apply to all healthy volumes."""
+    return f"name={name} and replace=true"
+
+
+def warn_of_healthy(volumes: _volumes.VolumeClient, names: list[str], before: list[_volumes.Json]) -> None:
+    for volume in before:
+        if volume["Name"] in names and volume["Epoch"] and volume["OwnerAvailable"]:
+            volumes.module.warn(
+                f"{volume['Name']} is healthy on {volume['Owner']}, and the restore undoes its later writes; "
+                "without replace=true, only what is lost is restored"
+            )
 
 
 def check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
@@ -193,8 +193,8 @@ def check_companions(volumes: _volumes.VolumeClient, name: str, body: _volumes.J
     for other in plan["Volumes"]:
         if other != name and (volume := volumes.find(other)) and not needs_restore(volumes, volume):
             raise ApiError(
-                f"it is backed up together with {other}, which is available: set replace=true to restore "
-                "both, or alone=true to restore only the missing one"
+                f"it is backed up together with {other}, which is available: set "
+                f"{describe_replacing(name)} to restore both, or alone=true to restore only the missing one"
             )
 
 
@@ -218,12 +218,27 @@ def restore(volumes: _volumes.VolumeClient, name: str) -> None:
             body["Alone"] = True
         elif not params["replace"]:
             check_companions(volumes, name, body)
-        note_migrations(volumes, volumes.operate(name, "restore", body)["Volumes"])
+        before = volumes.client.get(_volumes.PATH) if params["replace"] and params["force"] else []
+        restored = volumes.operate(name, "restore", body)["Volumes"]
+        warn_of_healthy(volumes, restored, before)
+        note_migrations(volumes, restored)
         volumes.details["backups"] = [
             {"volume": member, "id": backup["ID"], "time": f"{backup['At'][:19]}Z", "host": backup["Host"]}
             for member, result in volumes.results.items()
             if (backup := result.get("Restored"))
         ]
+
+
+def try_restore(volumes: _volumes.VolumeClient, name: str) -> None:
+    """Name the module's options in the agent's advice."""
+    params = volumes.module.params
+    try:
+        restore(volumes, name)
+    except ApiError as error:
+        advice = "set force=true"
+        if params["replace"] and not params["name"]:
+            advice += " (and remove replace=true, which also replaces the healthy volumes)"
+        raise ApiError(str(error).replace("pass --force", advice)) from error
 
 
 def main() -> None:
@@ -252,7 +267,7 @@ def main() -> None:
         volumes = _volumes.VolumeClient(module)
         volumes.details.update(backups=[], migrations=[])
         return volumes.apply(
-            "swarm_volume_restore", lambda name: restore(volumes, name), may_have_backups, is_restore=True
+            "swarm_volume_restore", lambda name: try_restore(volumes, name), may_have_backups, is_restore=True
         )
 
     _outcome.finish(module, "swarm_volume_restore", run)

@@ -287,7 +287,8 @@ class LocalNode:
             case _ if state is State.STARTING:
                 return HttpError(
                     503,
-                    f"this node cannot resume its membership ({self._error}): use --force to leave the swarm anyway",
+                    f"this node cannot resume its membership ({self._error}): use --force to leave the swarm anyway, "
+                    "which on the only manager erases the swarm's state",
                 )
             case _:
                 return HttpError(503, NOT_PART)

@@ -98,7 +98,9 @@ class StoredMember:
             raise PlainUnavailable(str(err)) from err
         if identity is None:
             raise PlainUnavailable(
-                f"{self._state_dir}/certificates is missing: leave the swarm with --force and join it again"
+                f"{self._state_dir}/certificates is missing: leave the swarm with --force and join it again. "
+                f"On the only manager, that erases the swarm's state: instead, restore {self._state_dir} "
+                "as a whole, or make sure that you have a backup of the swarm"
             )
         log.info("the keys of this manager are unlocked")
         self.locked = None

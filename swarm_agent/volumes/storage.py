@@ -134,7 +134,8 @@ class VolumeStorage:
             if step.existing == "fail":
                 raise VolumeError(
                     f"another volume named {step.volume} already exists on this node: "
-                    "remove it there with docker volume rm, or choose another node"
+                    "choose another node, or check that nobody needs that volume's data, and delete it there "
+                    "with docker volume rm"
                 )
             check_plain(volume)
             users = await self.volumes.list_users(volume) if step.is_new_node else []
@@ -146,7 +147,8 @@ class VolumeStorage:
         elif step.existing == "fail" and (pool := self._find_in_pool(step.volume)) and pool.live.exists():
             raise VolumeError(
                 f"this node's pool has data of an earlier volume named {step.volume}: "
-                f"remove it with btrfs subvolume delete {pool.live}, or choose another node"
+                "choose another node, or check that nobody needs that data, and delete it with "
+                f"btrfs subvolume delete {pool.live}"
             )
         return volume
 

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from swarm_agent.control.diagnostics.doctor import name
 from swarm_agent.objects.examination import ConsumerKind, DiskConsumer, Examination
 from swarm_agent.objects.findings import Finding
-from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.units import format_bytes
 from swarm_agent.store import View
 
@@ -21,13 +20,16 @@ _TEXTS: dict[str, tuple[str, str]] = {
     ConsumerKind.SERVICE_LOGS: (
         "the logs of service {name}",
         (
-            "{remove} deletes the service with its logs and keeps named volumes; "
-            "set its logging option max-size before you deploy it again"
+            "docker service rm {name} deletes the service with its logs and its anonymous volumes, and keeps "
+            "named volumes; set its logging option max-size before you deploy it again"
         ),
     ),
     ConsumerKind.SERVICE_FILES: (
         "files in the containers of service {name}",
-        "{remove} deletes the service with these files and keeps named volumes",
+        (
+            "docker service rm {name} deletes the service with these files and its anonymous volumes, and "
+            "keeps named volumes"
+        ),
     ),
     ConsumerKind.CONTAINER_LOGS: (
         "the logs of container {name}",
@@ -59,28 +61,18 @@ def add_consumers(
 ) -> tuple[Finding, ...]:
     """Return the findings, with the consumers in each host's first one about a disk."""
     by_host = {name(one): examined[one.id].disk_consumers for one in view.nodes.all() if one.id in examined}
-    return tuple(
-        _explain(view, one, by_host.pop(one.node, ())) if one.code in _CODES else one for one in findings
-    )
+    return tuple(_explain(one, by_host.pop(one.node, ())) if one.code in _CODES else one for one in findings)
 
 
-def _explain(view: View, found: Finding, consumers: Sequence[DiskConsumer]) -> Finding:
+def _explain(found: Finding, consumers: Sequence[DiskConsumer]) -> Finding:
     sizes, remedies = [], []
     for one in consumers:
         subject, remedy = _TEXTS.get(one.kind, ("{name}", ""))
         size = f"{'at least ' if one.partial else ''}{format_bytes(one.size)}"
         sizes.append(f"{subject.format(name=one.name)} ({size})")
         if remedy and one.size >= _REMEDY_SHARE * consumers[0].size:
-            remove = _format_removal(view, one.name)
-            remedies.append(remedy.format(name=shlex.quote(one.name), node=found.node, remove=remove))
+            remedies.append(remedy.format(name=shlex.quote(one.name), node=found.node))
     if not sizes:
         return found
     what = f"{found.what}. Most space is taken by {', '.join(sizes)}"
     return replace(found, what=what, do="; or ".join(remedies[:_REMEDIES]) or found.do)
-
-
-def _format_removal(view: View, service_name: str) -> str:
-    service = next((one for one in view.services.all() if one.spec.name == service_name), None)
-    stack = (service.spec.labels or {}).get(STACK_LABEL) if service else None
-    whole = f" (or swarmctl stack rm {shlex.quote(stack)}, for its whole stack)" if stack else ""
-    return f"docker service rm {shlex.quote(service_name)}{whole}"

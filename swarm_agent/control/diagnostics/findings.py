@@ -197,8 +197,9 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A former owner has writes that a failover gave up",
         "the previous owner kept the writes that it had not replicated, and copies are never merged",
-        "export what you need from that Docker volume, or return to it with swarmctl volume restore {name} "
-        "--copy; then: swarmctl volume prune {name} --force",
+        "export what you need from that Docker volume, and then delete the kept copies on its node: "
+        "swarmctl volume prune {name} --node NODE --force. Or return to it with swarmctl volume restore "
+        "{name} --copy ID, and do not prune: all writes since the failover are then only in a kept copy",
     ),
     "VOLUME_DATA_OUTSIDE": Code(
         WARNING,
@@ -217,7 +218,8 @@ CODES: Final[dict[str, Code]] = {
         CRITICAL,
         "A new, empty volume has backups in its repository",
         "its task waits, or its backups fail, so that empty data does not take the place of the backups",
-        "restore it with swarmctl volume restore {name}, or go on without the backups as the finding shows",
+        "restore it with swarmctl volume restore {name}, or go on without the backups as the finding shows; "
+        "swarmctl stack restore --lost restores all volumes that a stack's tasks wait for",
     ),
     "VOLUME_BACKUPS_UNKNOWN": Code(
         WARNING,

@@ -36,8 +36,8 @@ NODE_CODES: Final[dict[str, Code]] = {
         "The node is down; its tasks are rescheduled, or wait for their data",
         "its tasks are rescheduled on other nodes, if they have capacity; a task with a volume there may "
         "wait for the node, or start elsewhere without its data (swarmctl why SERVICE shows which)",
-        "on {node}: systemctl status docker swarm-agent; if the host is permanently lost: {demote}docker "
-        "node rm {reference}",
+        "on {node}: systemctl status docker swarm-agent; if the host is permanently lost, recover its "
+        "volumes (from backups: swarmctl stack restore --lost), and then: {demote}docker node rm {reference}",
     ),
     "NODE_SILENT": Code(
         WARNING,

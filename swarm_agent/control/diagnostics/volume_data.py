@@ -96,6 +96,7 @@ def _list_renamed(view: View, service: Service) -> list[str]:
                 warnings.append(
                     f'volume "{name}" is new, while "{dropped[0]}", which {user.name} has used so far, is no '
                     f"longer mounted or backed up: to continue with that data, restore the former name, or "
-                    f"run swarmctl volume restore {name} --backup-of {dropped[0]}"
+                    f"replace the new volume's data with the last backup of the former one: "
+                    f"swarmctl volume restore {name} --backup-of {dropped[0]}"
                 )
     return warnings

@@ -149,8 +149,8 @@ def describe(volume: ManagedVolume) -> str:
     restore = f"to continue from the last backup, run swarmctl volume restore {name}"
     if lookup.state == "late":
         return (
-            f'volume "{name}" started empty and is not backed up, because {found}: {restore}; '
-            f"to keep the present data, run swarmctl volume accept {name}"
+            f'volume "{name}" started empty and is not backed up, because {found}: {restore}, which '
+            f"replaces the present data; to keep the present data, run swarmctl volume accept {name}"
         )
     return (
         f'volume "{name}" is new and empty, but {found}: {restore}; '

@@ -92,7 +92,8 @@
             msg: >-
               {{ inventory_hostname }} is a member of the swarm, but none of the remaining managers
               ({{ cluster_remaining | join(', ') }}) responds with a quorum, so the node would stay listed.
-              Start the managers, or reset them in the same run. To uninstall anyway, set cluster_force=true
+              Start the managers, or reset them in the same run. To uninstall anyway, set cluster_force=true, which
+              saves no backup: a manager loses its copy of the swarm's state, which may be the last one
           when:
             - not cluster_manager
             - >-

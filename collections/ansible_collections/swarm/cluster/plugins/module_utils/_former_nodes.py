@@ -127,8 +127,9 @@ class FormerNodeRemover:
         if held := list_held_volumes(volumes, node["ID"]):
             return (
                 f"does not count towards the quorum, but stays listed because it had the data of volume "
-                f"{', '.join(held)}. Restore, fail over or accept the volume with swarmctl volume, and run "
-                f"site.yml again. To give up the data, run docker node rm --force {node['ID']}"
+                f"{', '.join(held)}. Restore, fail over or accept the volume with swarmctl volume or "
+                "swarmctl stack restore --lost, and run site.yml again. "
+                f"To give up the data, run docker node rm --force {node['ID']}"
             )
         if not self._module.check_mode:
             # Without force, the leader checks again that the node is down and owns no volume.

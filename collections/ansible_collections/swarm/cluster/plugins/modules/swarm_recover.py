@@ -104,8 +104,8 @@ def must_be_of_the_backup(module, swarm):
     ours = (swarm.get("Cluster") or {}).get("ID")
     if found[1].decode() != ours:
         raise ApiError(
-            "the host is in another swarm than that of the backup, so nothing was restored. Let it leave first, which ends its tasks: "
-            "playbooks/reset.yml --limit, or docker swarm leave --force"
+            "the host is in another swarm than that of the backup, so nothing was restored. Let it leave first, which ends its tasks "
+            "and, on the last manager, destroys that swarm: playbooks/reset.yml --limit"
         )
 
 

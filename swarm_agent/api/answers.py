@@ -315,6 +315,18 @@ class StackChangeView(ApiAnswer, frozen=True, kw_only=True):
     discards: Maybe[list[str]] = UNSET  # only in plans: the paths of anonymous volumes whose data is lost
 
 
+class LiveFileView(ApiAnswer, frozen=True, kw_only=True):
+    """A file of a writable project mount, by its path in the container.
+
+    ``action``: ``deleted``, ``replaced``, ``restored``, ``exchanged``, or ``unchecked`` if its node cannot tell.
+    """
+
+    volume: str
+    node: str
+    path: str
+    action: str
+
+
 class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     """``deployment``: the number of the one that results; 0 if nothing changes. ``to``: of the one that a rollback restores."""
 
@@ -325,6 +337,7 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     to: Maybe[int] = UNSET
     change: Maybe[str] = UNSET  # for the query that gets its outcome
     fingerprint: Maybe[str] = UNSET  # only in the plan of a rollback
+    files: Maybe[list[LiveFileView]] = UNSET  # those that the change deletes, replaces or brings back
 
 
 class StackRemovedView(ApiAnswer, frozen=True, kw_only=True):

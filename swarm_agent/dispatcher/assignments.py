@@ -12,13 +12,15 @@ from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
 from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.service_logins import get_service_login
 from swarm_agent.control.volumes import claims, managed
+from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import readiness
 from swarm_agent.objects.labels.backup_scope import is_path_volume
 from swarm_agent.objects.labels.options import KEEP_IMAGES, options, swarm_label
 from swarm_agent.objects.registries import login_for
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import DriverSpec
+from swarm_agent.objects.spec.project_files import list_data_volumes
+from swarm_agent.objects.spec.specs import STACK_LABEL, DriverSpec
 from swarm_agent.objects.stored.records import Revision, Service, Task
 from swarm_agent.rpc.messages import Assignment, Piece
 from swarm_agent.store import Change, Store, slot_index_key
@@ -122,7 +124,25 @@ def assignment(store: Store, task: Task) -> Assignment:
         store.cluster is not None and swarm_label(store.cluster.spec.labels, KEEP_IMAGES),
         build_ready_check(store, task),
         _name_donor(store, task),
+        _restores_files(store, service, task),
     )
+
+
+def _restores_files(store: Store, service: Service, task: Task) -> bool:
+    """Whether a task with a project's writable mount belongs to a rollback, or to an earlier revision."""
+    revision = store.revisions.get(task.revision_id)
+    if (
+        revision is None
+        or store.feature_level < features.LEVEL_12
+        or not list_data_volumes(revision.template)
+    ):
+        return False
+    if service.update_status is not None and service.update_status.state.startswith("rollback"):
+        return True
+    # A job, or a service that the rollback has created again, has no such status.
+    stack = store.stacks.get(service.spec.labels.get(STACK_LABEL, ""))
+    latest = stack.deployments[-1].state if stack is not None and stack.deployments else ""
+    return latest == "rollback" or task.revision_id != service.revision_id
 
 
 def _name_donor(store: Store, task: Task) -> str:

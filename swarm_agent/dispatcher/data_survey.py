@@ -36,6 +36,7 @@ class DataSurveyor:
             node.id: loop.create_future()
             for node in self._store.nodes.all()
             if node.status.state != NodeState.DOWN and node.feature_level >= features.LEVEL_11
+            if not query.nodes or node.id in query.nodes
         }
         began, factor, asked = loop.time(), 1, set()
         try:

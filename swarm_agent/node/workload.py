@@ -47,7 +47,7 @@ class Workload:
             client, engine, network, node_files.state_dir, environment.write_state
         )
         self.paths = PathChecker(environment.inspect_path, session.report_paths, node_files.state_dir)
-        self.data = DataChecker(self.containers, environment.folders)
+        self.data = DataChecker(self.containers, environment.folders, environment.files)
         self.images = NodeImages(context, node_files, managing, leader)
         images = self.images.images
 

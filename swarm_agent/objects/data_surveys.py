@@ -17,6 +17,27 @@ TIMEOUT_S = 4.0  # for a node's check; a search for folders gets twice as long
 Relation = Literal["database", "project", "unrelated"]
 """What a container is to a service: a second server of its database, its Compose original, or neither."""
 
+FileFate = Literal["deleted", "replaced", "restored", "exchanged"]
+"""What an archive does to a file of a volume. If it is restored or exchanged, a kept file returns there.
+
+The service's present file is kept in each case, except that a restored path has none.
+"""
+
+
+class SeedTarget(Part, frozen=True, kw_only=True):
+    """The archive that a volume is to receive: its version, and the digests of its entries by path."""
+
+    digests: dict[str, str]
+    version: str = ""
+    is_rollback: bool = False
+
+
+class SeedPreview(Part, frozen=True, kw_only=True):
+    """The fates of a volume's files by path, or why the node cannot tell."""
+
+    fates: dict[str, FileFate] = {}
+    error: str = ""
+
 
 class WritableMount(Part, frozen=True, kw_only=True):
     """``source`` is a volume's name or a host path. ``device`` is the host path that a new volume binds."""
@@ -33,6 +54,7 @@ class DataQuery(Part, frozen=True, kw_only=True):
 
     ``folder`` is the client's project folder, which counts as one of the first project.
     A query with ``images`` asks only for the facts of those that the node's engine has.
+    One with ``seeds`` asks only ``nodes`` what these archives would do to volumes (feature level 12).
     """
 
     mounts: tuple[WritableMount, ...] = ()
@@ -40,10 +62,12 @@ class DataQuery(Part, frozen=True, kw_only=True):
     paths: tuple[str, ...] = ()
     folder: str = ""
     images: tuple[str, ...] = ()
+    seeds: dict[str, SeedTarget] = {}
+    nodes: tuple[str, ...] = ()
 
     @property
     def timeout_s(self) -> float:
-        return 2 * TIMEOUT_S if self.paths else TIMEOUT_S
+        return 2 * TIMEOUT_S if self.paths or self.seeds else TIMEOUT_S
 
 
 class OtherWriter(Part, frozen=True, kw_only=True):
@@ -85,6 +109,7 @@ class DataReport(Part, frozen=True, kw_only=True):
     writers: tuple[OtherWriter, ...] = ()
     folders: tuple[ProjectFolder, ...] = ()
     images: dict[str, ImageFacts] = {}
+    seeds: dict[str, SeedPreview] = {}  # by volume
     error: str = ""  # why the node could not check
 
 

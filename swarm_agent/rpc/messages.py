@@ -38,6 +38,7 @@ class Assignment(msgspec.Struct, frozen=True):
     copies: bool = False  # whether managers keep copies of upstream images (feature level 8)
     ready_check: ReadyCheck | None = None  # until the task runs (feature level 11)
     donor: str = ""  # the name of the task whose anonymous volumes it inherits (feature level 11)
+    is_rollback: bool = False  # its project files bring back those that were kept (feature level 12)
 
 
 class Piece(msgspec.Struct, frozen=True):

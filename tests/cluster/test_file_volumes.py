@@ -6,7 +6,8 @@ from msgspec.structs import replace
 
 from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.agent.tasks.container import create_body
-from swarm_agent.agent.tasks.project_mounts import VolumeSeed, bind_files, seed_volumes
+from swarm_agent.agent.tasks.project_mounts import bind_files, seed_volumes
+from swarm_agent.agent.tasks.seeded_folders import VolumeSeed
 from swarm_agent.agent.tasks.tmpfs_files import TmpfsFiles
 from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.objects.spec.specs import STACK_LABEL, ContainerSpec, Mount, TaskTemplate, VolumeOptions

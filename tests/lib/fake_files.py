@@ -36,8 +36,12 @@ class FakeFiles:
             self.folders[target] = self.folders.pop(source)
         return source not in self.folders
 
-    async def seed(self, folder, entries, mount_points) -> None:
-        self.seeded[folder] = entries
+    async def seed(self, folder, seed) -> None:
+        if seed.entries:
+            self.seeded[folder] = seed.entries
+
+    async def preview_seed(self, folder, target):
+        return {}
 
     async def ensure_file(self, folder) -> None:
         self.seeded.setdefault(folder, ())

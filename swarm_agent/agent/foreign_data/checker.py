@@ -22,7 +22,9 @@ from swarm_agent.agent.foreign_data.relations import (
     relate,
 )
 from swarm_agent.agent.tasks.container import LABEL_TASK, container_name
+from swarm_agent.agent.tasks.project_mounts import preview_seeds
 from swarm_agent.agent.tasks.runner import Runner
+from swarm_agent.agent.tasks.tmpfs_files import Files
 from swarm_agent.objects.data_surveys import (
     MAX_REPORTED,
     DataQuery,
@@ -46,7 +48,8 @@ DATABASE_S = 20.0  # for a second attempt, so that a database also starts on an 
 class DataChecker:
     """Asks the engine each time, because a user deploys right after ``docker compose stop``."""
 
-    def __init__(self, containers: HostContainers, folders: HostFolders) -> None:
+    def __init__(self, containers: HostContainers, folders: HostFolders, files: Files) -> None:
+        self._files = files
         self._containers, self._engine, self._folders = containers, containers.engine, folders
         self._seen: deque[tuple[str, str]] = deque(maxlen=1000)  # projects and their folders
         self._troubles: list[Trouble] = []
@@ -57,12 +60,14 @@ class DataChecker:
     ) -> DataReport:
         """Return the report, which has an error if the engine or a disk fails or hangs."""
         mounts = [one for one in query.mounts if not is_system_path(one.source)]
-        if not (mounts or query.paths or query.images):
+        if not (mounts or query.paths or query.images or query.seeds):
             return DataReport()
         try:
             async with slowness.timeout(timeout_s or query.timeout_s):
                 if query.images:
                     return DataReport(images=await read_local_facts(self._engine, query.images))
+                if query.seeds:
+                    return DataReport(seeds=await preview_seeds(self._engine, query.seeds, self._files))
                 listed = await self._list_all()
                 containers = self._parse_outside(listed, starting)
                 writers = await self._find_writers(mounts, containers) if mounts and containers else []

@@ -23,6 +23,7 @@ class Assigned(msgspec.Struct, frozen=True):
     copies: bool = False
     ready_check: ReadyCheck | None = None
     donor: str = ""
+    is_rollback: bool = False
 
 
 class AssignedTasks:
@@ -64,4 +65,5 @@ class AssignedTasks:
                 given.copies,
                 given.ready_check,
                 given.donor,
+                given.is_rollback,
             )

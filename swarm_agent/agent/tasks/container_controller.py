@@ -67,6 +67,7 @@ class ContainerController:
         volumes: tuple[str, ...] = (),
         *,
         donor: str = "",
+        is_rollback: bool = False,
     ) -> None:
         spec = defaults.container(revision.template)
         self._shared = shared
@@ -84,6 +85,7 @@ class ContainerController:
         self.report_unhealthy: Callable[[bool], None] = lambda _is_unhealthy: None  # within its start timeout
         self._image = spec.image or ""
         self._donor = donor
+        self._is_rollback = is_rollback
         self._news = asyncio.Event()
         self._started = task.status.state >= TaskState.STARTING  # a process may exist
         self._lease = shared.lease if revision.singleton else None
@@ -179,7 +181,7 @@ class ContainerController:
             if self._step is not None:
                 await self._run_step(self._step)
             async with self._shared.slots:
-                await self._setup.start(self._adapter)
+                await self._setup.start(self._adapter, is_rollback=self._is_rollback)
             if self.task.node_address:
                 await self._network.finish()
         if self._step is not None:

@@ -209,14 +209,16 @@ class ContainerSetup:
             if "discarded" in warning:
                 self._set_detail(warning, f"warning: {warning.rstrip('.')}")
 
-    async def start(self, container: ContainerAdapter) -> None:
+    async def start(self, container: ContainerAdapter, *, is_rollback: bool) -> None:
         """Start an inspected container, under the lease if the task needs one."""
         shared, task, container_id = self._shared, self._task, container.state.id
         revision = shared.contents.expanded(task, self._revision)
         if task.networks:
             await shared.network.write_hosts(attach_request(task, revision), container_id)
         # A reboot since the container's creation has removed its secrets and configs.
-        await shared.contents.prepare_start(task, revision, self._engine, container.name)
+        await shared.contents.prepare_start(
+            task, revision, self._engine, container.name, is_rollback=is_rollback
+        )
         await shared.task_socket.prepare(task, revision)
         if self._lease is not None:
             self._lease.cover(container_id)

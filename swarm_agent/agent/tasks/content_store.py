@@ -7,7 +7,13 @@ from collections.abc import Awaitable, Callable, Iterable
 import msgspec
 
 from swarm_agent.agent.engine.engine_client import Engine
-from swarm_agent.agent.tasks.project_mounts import TaskFiles, join_archives, open_data_volumes, seed_volumes
+from swarm_agent.agent.tasks.project_mounts import (
+    TaskFiles,
+    complete_seeds,
+    join_archives,
+    open_data_volumes,
+    seed_volumes,
+)
 from swarm_agent.agent.tasks.tmpfs_files import File, Files
 from swarm_agent.objects.errors import NotFound
 from swarm_agent.objects.gotemplate import Fields, TemplateError
@@ -95,13 +101,16 @@ class ContentStore:
         }
         return await join_archives(files, revision.template, self.files)
 
-    async def prepare_start(self, task: Task, revision: Revision, engine: Engine, container: str) -> None:
+    async def prepare_start(
+        self, task: Task, revision: Revision, engine: Engine, container: str, *, is_rollback: bool = False
+    ) -> None:
         """Restore the files of a created container, check its host paths, and open its data folders."""
         if self._check_paths is not None:
             await self._check_paths(task, revision)
         files = await self._gather(task, revision)
         await self._write(task, files.mounted)
-        await seed_volumes(engine, files.seeds, revision.template, self.files)
+        seeds = complete_seeds(files.seeds, task, revision, is_rollback=is_rollback)
+        await seed_volumes(engine, seeds, revision.template, self.files)
         await open_data_volumes(engine, container, revision.template, self.files)
 
     async def wipe(self, task_id: str) -> None:

@@ -5,25 +5,24 @@ from __future__ import annotations
 import posixpath
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.agent.engine.engine_client import Engine
+from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.tasks.seeded_folders import VolumeSeed
 from swarm_agent.agent.tasks.tmpfs_files import File, Files
-from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.data_surveys import SeedPreview, SeedTarget
+from swarm_agent.objects.errors import InvalidSpec, SwarmError
 from swarm_agent.objects.spec import defaults, project_files
+from swarm_agent.objects.spec.contents import content_ids
 from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.objects.spec.specs import TaskTemplate
+from swarm_agent.objects.stored.records import Revision, Task
 
 _FILE_VOLUMES = "/.swarm-agent-volumes"  # in a container
-
-
-class VolumeSeed(NamedTuple):
-    volume: str
-    entries: Sequence[ArchiveEntry]
-    mount_points: Sequence[ArchiveEntry]
 
 
 class TaskFiles(NamedTuple):
@@ -73,12 +72,9 @@ def _place(files: TaskFiles, root: str, entries: list[ArchiveEntry], writable: M
     if volume is None:
         files.mounted[root] = archive._replace(entries=tuple(entries))
         return
-    first, content = entries[0], archive.entries
+    first, content = entries[0], project_files.place_in_volume(archive.entries)
     if not volume or volume.endswith(project_files.FILE_SUFFIX) != (first.kind == "file"):
         raise InvalidSpec(f"the task lacks the volume for this writable {first.kind}")
-    if first.kind == "file":
-        folder = replace(first, kind="folder", mode=0o755, data=b"")
-        content = (folder, replace(first, path=project_files.FILE_NAME))
     del files.mounted[root]
     files.seeds.append(VolumeSeed(volume, content, entries[len(archive.entries) :]))
 
@@ -102,6 +98,24 @@ async def open_data_volumes(engine: Engine, container: str, template: TaskTempla
             await host.make_writable(folder, owner)
 
 
+def complete_seeds(
+    seeds: Sequence[VolumeSeed], task: Task, revision: Revision, *, is_rollback: bool
+) -> list[VolumeSeed]:
+    """Return the seeds with their versions, and an empty one for each other volume of the project."""
+    template, data = revision.template, project_files.list_declared_data(task.service_labels)
+    parts = project_files.list_archive_parts(template, content_ids(revision))
+    versions = {name: parts[at][0] for at, name in project_files.list_writable_archives(template).items()}
+    others = [VolumeSeed(name, (), ()) for name in project_files.list_data_volumes(template)]
+    return [
+        one._replace(
+            version=versions.get(one.volume, project_files.NO_ARCHIVE),
+            is_rollback=is_rollback,
+            is_data=one.volume in data,
+        )
+        for one in (*seeds, *(one for one in others if one.volume not in versions))
+    ]
+
+
 async def seed_volumes(
     engine: Engine, seeds: Sequence[VolumeSeed], template: TaskTemplate, host: Files
 ) -> None:
@@ -109,7 +123,24 @@ async def seed_volumes(
     for name in project_files.list_file_volumes(template):  # a restore may have followed the creation
         await host.ensure_file(await _require_folder(engine, name))
     for seed in seeds:
-        await host.seed(await _require_folder(engine, seed.volume), seed.entries, seed.mount_points)
+        if folder := await (_require_folder if seed.entries else _locate)(engine, seed.volume):
+            await host.seed(folder, seed)
+
+
+async def preview_seeds(
+    engine: Engine, targets: Mapping[str, SeedTarget], host: Files
+) -> dict[str, SeedPreview]:
+    """Return what each archive would do to its volume. A volume that this node lacks has no files."""
+    found = {}
+    for name, target in targets.items():
+        try:
+            found[name] = SeedPreview(
+                fates=await host.preview_seed(await _require_folder(engine, name), target)
+            )
+        except SwarmError as error:
+            is_missing = isinstance(error, EngineError) and error.status == HTTPStatus.NOT_FOUND
+            found[name] = SeedPreview(error="" if is_missing else str(error))
+    return found
 
 
 async def bind_files(

@@ -1,63 +1,101 @@
-"""Writes a project's files into the volume that stands for their folder, where the service may change them.
+"""Writes a project's files into the volume that stands for their folder, as ``seed_plan`` decides.
 
-1. An entry is written only if the project has changed it since it was last written. A new mode alone, as from
-   a checkout with another umask, does not undo the service's changes.
-2. Whatever the service has put in its place first moves to ``REPLACED``.
-3. An entry that has left the project is deleted, unless the service has changed it.
+A change has two phases. The first only renames: files move into ``REPLACED``, and kept ones move back. It is
+noted in the index beforehand, so the next call completes it after a crash, whichever archive that call has.
+The second writes the project's entries, which the record lists as unwritten until then.
 
-The record of what was written is in the volume, so it follows moves and restores. Containers control the
-whole volume, even during a call: every path is opened name by name, and no link is followed.
+The records are in the volume, so they follow moves and restores. Containers control the whole volume, even
+during a call: every path is opened name by name, and no link is followed.
 """
 
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 import posixpath
 import secrets
+import shutil
 import stat
 from collections.abc import Iterator, Sequence
+from functools import cache, partial
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 
+from swarm_agent.agent.tasks import seed_plan
+from swarm_agent.agent.tasks.seed_plan import EMPTY, UNWRITTEN, KeptFile, SeedStep, VolumeState
+from swarm_agent.objects.data_surveys import FileFate, SeedTarget
 from swarm_agent.objects.errors import UNDECODABLE
 from swarm_agent.objects.spec.project_files import (
     FILE_NAME,
     MAX_BYTES,
     MAX_ENTRIES,
+    NO_ARCHIVE,
+    PARTIAL,
+    RECORD,
+    REPLACED,
     ArchiveEntry,
+    compute_digest,
     is_valid_path,
+    list_digests,
 )
 
-RECORD = ".swarm-agent-files"
-REPLACED = ".swarm-agent-replaced"
-_PARTIAL = ".swarm-agent-partial"
+INDEX = ".index.json"  # in REPLACED; files that it does not list are never dropped
+_MAX_INDEX_BYTES = 64 << 20
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
-_Record = dict[str, tuple[str, int]]  # by path: the digest of the content, and the mode
+# By path: the digest of the content, and the mode. The record's own path has the archive's version.
+_Record = dict[str, tuple[str, int]]
 
 
-def seed_folder(folder: Path, entries: Sequence[ArchiveEntry], mount_points: Sequence[ArchiveEntry]) -> None:
-    """Apply the rules to a checked archive, and create the missing ``mount_points``. Raises OSError."""
+class VolumeSeed(NamedTuple):
+    """``entries``: of a checked archive, with their paths in the volume. ``mount_points`` are created.
+
+    With the version ``NO_ARCHIVE``, there are no entries, and only a rollback changes files.
+    """
+
+    volume: str
+    entries: Sequence[ArchiveEntry]
+    mount_points: Sequence[ArchiveEntry]
+    version: str = ""
+    is_rollback: bool = False
+    is_data: bool = False
+
+
+class _Move(msgspec.Struct, frozen=True):
+    """What is at ``path`` moves to the name ``aside``, and ``back`` takes its place. Either may be ""."""
+
+    path: str
+    aside: str
+    back: str
+
+
+class _Index(msgspec.Struct, frozen=True, omit_defaults=True):
+    """During the first phase, it has the ``moves``, and the ``record`` that applies after them."""
+
+    files: list[KeptFile] = []
+    moves: list[_Move] = []
+    record: _Record = {}
+
+
+def seed_folder(folder: Path, seed: VolumeSeed) -> None:
+    """Bring the project's files in a volume up to date. Safe to repeat. Raises OSError."""
     with _open(os.open(folder, os.O_RDONLY | os.O_DIRECTORY)) as root:
-        before = _read_record(root)
-        wanted = {one.path: (_digest(one.kind, one.data), one.mode) for one in entries}
-        for path in sorted(before.keys() - wanted.keys(), reverse=True):
-            _remove(root, path, before[path][0])
-        for entry in entries:
-            written, mode = before.get(entry.path, ("", 0))
-            if written != wanted[entry.path][0] or (mode != entry.mode and _holds(root, entry.path, written)):
-                _write(root, entry, written)
-        for point in mount_points:
-            with _enter(root, posixpath.dirname(point.path), create=True) as parent:
-                is_missing = not _read_digest(parent, posixpath.basename(point.path))
-            if is_missing:
-                _write(root, point, "")
-        if wanted != before:
-            data = msgspec.json.encode(wanted)
-            _write_partial(root, ArchiveEntry(RECORD, "file", 0o600, data, entries[0].uid, entries[0].gid))
-            os.rename(_PARTIAL, RECORD, src_dir_fd=root, dst_dir_fd=root)
+        if (index := _read_index(root)).record:
+            _move_files(root, index)
+        _apply(root, seed)
+        for point in seed.mount_points:
+            if not _look_up(root, point.path):
+                _write(root, point)
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError), _enter(root, REPLACED) as kept:
+            _close_folder(kept)
+
+
+def preview_changes(folder: Path, target: SeedTarget) -> dict[str, FileFate]:
+    """Return what ``seed_folder`` would do to the service's files, by path. Raises OSError."""
+    with _open(os.open(folder, os.O_RDONLY | os.O_DIRECTORY)) as root:
+        steps = seed_plan.plan_steps(_observe(root, _read_record(root)), target)
+    return {one.path: one.fate for one in steps if one.fate}
 
 
 def ensure_file(folder: Path) -> None:
@@ -68,7 +106,115 @@ def ensure_file(folder: Path) -> None:
                 return
         with contextlib.suppress(FileNotFoundError):
             os.unlink(RECORD, dir_fd=root)  # so the project's file is written again
-        _write(root, ArchiveEntry(FILE_NAME, "file", 0o666, b"", os.geteuid(), os.getegid()), "")
+        if _look_up(root, FILE_NAME):
+            _set_aside(root, root, FILE_NAME, _choose_name(FILE_NAME))
+        _write(root, ArchiveEntry(FILE_NAME, "file", 0o666, b"", os.geteuid(), os.getegid()))
+
+
+def _observe(root: int, record: _Record) -> VolumeState:
+    written = {path: digest for path, (digest, _) in record.items()}
+    version = written.pop(RECORD, "" if record else NO_ARCHIVE)
+    return VolumeState(
+        written, version, _list_present(root, _read_index(root)), cache(partial(_look_up, root))
+    )
+
+
+def _apply(root: int, seed: VolumeSeed) -> None:
+    before, entries = _read_record(root), {one.path: one for one in seed.entries}
+    target = SeedTarget(
+        digests=list_digests(seed.entries), version=seed.version, is_rollback=seed.is_rollback
+    )
+    after = {path: (digest, entries[path].mode) for path, digest in target.digests.items()}
+    after = (after or before) | {RECORD: (seed.version, 0)}
+    if after == before or not (before or entries):
+        return
+    state = _observe(root, before)
+    steps = seed_plan.plan_steps(state, target, is_data=seed.is_data)
+    if not (seed.is_data and before):
+        _begin(root, state, target, steps, after)
+    elif steps:
+        after = before | {one.path: after[one.path] for one in steps}
+    else:
+        return
+    for step in steps:
+        if step.writes and entries:
+            _write_step(root, step, entries[step.path], state)
+    for path, (digest, mode) in sorted(before.items(), reverse=True):
+        if path not in after and digest == seed_plan.FOLDER:
+            _remove_empty(root, path)
+        # A new mode alone, as from a checkout with another umask, does not undo the service's changes.
+        elif path in after and after[path][1] != mode and after[path][0] == digest == _look_up(root, path):
+            _write(root, entries[path])
+    _write_record(root, after)
+
+
+def _write_step(root: int, step: SeedStep, entry: ArchiveEntry, state: VolumeState) -> None:
+    digest = compute_digest(entry.kind, entry.data)
+    if step.if_missing:
+        if _is_taken(root, entry):
+            return
+    elif _look_up(root, step.path) not in ("", digest, "" if step.keeps else state.read(step.path)):
+        with _enter(root, posixpath.dirname(step.path)) as parent:  # a running task has just written it
+            _set_aside(root, parent, posixpath.basename(step.path), _choose_name(step.path))
+    _write(root, entry)
+
+
+def _begin(
+    root: int, state: VolumeState, target: SeedTarget, steps: Sequence[SeedStep], record: _Record
+) -> None:
+    """Run the first phase. ``record``: as it is to be after the second."""
+    record = record | {one.path: (UNWRITTEN, 0) for one in steps if one.writes}
+    names = {one.path: _choose_name(one.path) for one in steps if one.keeps}
+    if not (names or state.kept):
+        _write_record(root, record)
+        return
+    moves = [
+        _Move(one.path, names.get(one.path, ""), one.returns) for one in steps if one.keeps or one.returns
+    ]
+    index = _Index(seed_plan.update_kept(state, target, steps, names), moves, record)
+    _write_index(root, index)
+    _move_files(root, index)
+
+
+def _move_files(root: int, index: _Index) -> None:
+    """Complete the first phase from any point, and drop the expired files."""
+    with _enter_kept(root) as kept:
+        for move in index.moves:
+            if move.back and not _exists(kept, move.back):
+                continue
+            name = posixpath.basename(move.path)
+            if move.aside and not _exists(kept, move.aside) and _look_up(root, move.path):
+                with _enter(root, posixpath.dirname(move.path)) as parent:
+                    _set_aside(root, parent, name, move.aside)
+            if move.back:
+                _bring_back(root, kept, move)
+        _write_record(root, index.record)
+        for expired in seed_plan.list_expired(_list_present(root, index)):
+            if stat.S_ISDIR(os.lstat(expired.name, dir_fd=kept).st_mode):
+                shutil.rmtree(expired.name, dir_fd=kept)
+            else:
+                os.unlink(expired.name, dir_fd=kept)
+    _write_index(root, _Index(_list_present(root, index)))
+
+
+def _bring_back(root: int, kept: int, move: _Move) -> None:
+    """A rename cannot replace a folder with a file or the reverse, so such an entry moves aside first."""
+    name = posixpath.basename(move.path)
+    with _enter(root, posixpath.dirname(move.path), create=True) as parent:
+        if _exists(parent, name) and any(
+            stat.S_ISDIR(os.lstat(one, dir_fd=folder).st_mode)
+            for one, folder in ((name, parent), (move.back, kept))
+        ):
+            _set_aside(root, parent, name, _choose_name(name))
+        os.rename(move.back, name, src_dir_fd=kept, dst_dir_fd=parent)
+        os.fsync(parent)
+
+
+def _is_taken(root: int, entry: ArchiveEntry) -> bool:
+    """An empty file is a placeholder of ``ensure_file``, and a folder still needs its owner and mode."""
+    parents = (_look_up(root, entry.path.rsplit("/", n)[0]) for n in range(1, entry.path.count("/") + 1))
+    free = ("", seed_plan.FOLDER if entry.kind == "folder" else EMPTY)
+    return _look_up(root, entry.path) not in free or any(one not in ("", seed_plan.FOLDER) for one in parents)
 
 
 @contextlib.contextmanager
@@ -80,21 +226,48 @@ def _open(descriptor: int) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def _enter(root: int, path: str, *, create: bool) -> Iterator[int]:
+def _enter(root: int, path: str, *, create: bool = False) -> Iterator[int]:
     """Yield a folder's descriptor. With ``create``, a folder takes the place of anything else on the way."""
     with contextlib.ExitStack() as stack:
         parent = root
         for name in filter(None, path.split("/")):
             if create and (found := _read_digest(parent, name)) != "folder":
                 if found:
-                    _set_aside(root, parent, name)
+                    _set_aside(root, parent, name, _choose_name(name))
                 os.mkdir(name, 0o755, dir_fd=parent)
             parent = stack.enter_context(_open(os.open(name, _FOLDER, dir_fd=parent)))
         yield parent
 
 
-def _digest(kind: str, data: bytes) -> str:
-    return kind if kind == "folder" else f"{kind} {hashlib.sha256(data).hexdigest()}"
+@contextlib.contextmanager
+def _enter_kept(root: int) -> Iterator[int]:
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(REPLACED, 0o700, dir_fd=root)
+    with _enter(root, REPLACED) as folder:
+        yield folder
+
+
+def _close_folder(folder: int) -> None:
+    """Lock the application out again, because many images change the owner of a whole volume."""
+    os.fchown(folder, os.geteuid(), os.getegid())
+    os.fchmod(folder, 0o700)
+
+
+def _exists(parent: int, name: str) -> bool:
+    try:
+        os.lstat(name, dir_fd=parent)
+    except FileNotFoundError:
+        return False
+    return True
+
+
+def _look_up(root: int, path: str) -> str:
+    """Return the digest of a path; "" if it is missing, or one of its parents is no folder."""
+    try:
+        with _enter(root, posixpath.dirname(path)) as parent:
+            return _read_digest(parent, posixpath.basename(path) or ".")
+    except (FileNotFoundError, NotADirectoryError):
+        return ""
 
 
 def _read_digest(parent: int, name: str) -> str:
@@ -104,17 +277,22 @@ def _read_digest(parent: int, name: str) -> str:
     except FileNotFoundError:
         return ""
     if stat.S_ISLNK(mode):
-        return _digest("link", os.fsencode(os.readlink(name, dir_fd=parent)))
-    return "folder" if stat.S_ISDIR(mode) else _digest("file", _read(parent, name))
+        return compute_digest("link", os.fsencode(os.readlink(name, dir_fd=parent)))
+    return "folder" if stat.S_ISDIR(mode) else compute_digest("file", _read(parent, name))
 
 
-def _read(parent: int, name: str) -> bytes:
-    """Return more than any archive holds, at most. A device or pipe is never opened, and has no data."""
+def _read(parent: int, name: str, limit: int = 2 * MAX_BYTES + 1) -> bytes:
+    """The default limit is more than any archive holds. A device or pipe is never opened, and has no data."""
     with _open(os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)) as handle:
-        if not stat.S_ISREG(os.fstat(handle).st_mode):
+        status = os.fstat(handle)
+        if not stat.S_ISREG(status.st_mode):
             return b""
         with open(f"/proc/self/fd/{handle}", "rb") as file:
-            return file.read(2 * MAX_BYTES + 1)
+            return file.read(min(limit, status.st_size + 1))
+
+
+def _is_valid(record: _Record) -> bool:
+    return len(record) <= MAX_ENTRIES + 2 and all(is_valid_path(path) for path in record if path)
 
 
 def _read_record(root: int) -> _Record:
@@ -122,64 +300,82 @@ def _read_record(root: int) -> _Record:
         record = msgspec.json.decode(_read(root, RECORD), type=_Record)
     except (FileNotFoundError, *UNDECODABLE):
         return {}
-    is_valid = len(record) <= MAX_ENTRIES and all(is_valid_path(path) for path in record if path)
-    return record if is_valid else {}
+    return record if _is_valid(record) else {}
 
 
-def _holds(root: int, path: str, written: str) -> bool:
-    """Return whether a path still has what was written there."""
-    with contextlib.suppress(OSError), _enter(root, posixpath.dirname(path), create=False) as parent:
-        return _read_digest(parent, posixpath.basename(path) or ".") == written
-    return False
+def _read_index(root: int) -> _Index:
+    try:
+        with _enter(root, REPLACED) as kept:
+            index = msgspec.json.decode(_read(kept, INDEX, _MAX_INDEX_BYTES), type=_Index)
+    except (FileNotFoundError, NotADirectoryError, *UNDECODABLE):
+        return _Index()
+    names = [one.name for one in index.files] + [n for m in index.moves for n in (m.aside, m.back) if n]
+    paths = [*names, *(one.path for one in index.files), *(one.path for one in index.moves)]
+    is_valid = all(map(is_valid_path, paths)) and not any("/" in name for name in names)
+    return index if is_valid and _is_valid(index.record) else _Index()
 
 
-def _remove(root: int, path: str, written: str) -> None:
-    name = posixpath.basename(path)
+def _list_present(root: int, index: _Index) -> list[KeptFile]:
+    if not index.files:
+        return []
+    with _enter(root, REPLACED) as kept:
+        return [one for one in index.files if _exists(kept, one.name)]
+
+
+def _write_record(root: int, record: _Record) -> None:
+    owner, data = os.fstat(root), msgspec.json.encode(record)
+    _replace(root, root, ArchiveEntry(RECORD, "file", 0o600, data, owner.st_uid, owner.st_gid))
+
+
+def _write_index(root: int, index: _Index) -> None:
+    data = msgspec.json.encode(index)
+    with _enter_kept(root) as kept:
+        _replace(root, kept, ArchiveEntry(INDEX, "file", 0o600, data, os.geteuid(), os.getegid()))
+    os.fsync(root)
+
+
+def _remove_empty(root: int, path: str) -> None:
     # The service may have moved a parent, or put its own files into the folder.
-    with contextlib.suppress(OSError), _enter(root, posixpath.dirname(path), create=False) as parent:
-        if _read_digest(parent, name) == written:
-            (os.rmdir if written == "folder" else os.unlink)(name, dir_fd=parent)
+    with contextlib.suppress(OSError), _enter(root, posixpath.dirname(path)) as parent:
+        os.rmdir(posixpath.basename(path), dir_fd=parent)
 
 
-def _write(root: int, entry: ArchiveEntry, written: str) -> None:
-    """``written``: the digest of what was last written at this path."""
+def _write(root: int, entry: ArchiveEntry) -> None:
+    """Write over what is there, which the first phase has left because it is not the service's."""
     name = posixpath.basename(entry.path)
     with _enter(root, posixpath.dirname(entry.path), create=True) as parent:
-        found = _read_digest(parent, name) if name else "folder"
-        is_expected = (
-            found in ("", _digest("file", b""), _digest(entry.kind, entry.data))
-            or found == written != "folder"
-        )
-        if not is_expected:
-            _set_aside(root, parent, name)
-        elif entry.kind == "folder" and found not in ("", "folder"):
-            os.unlink(name, dir_fd=parent)
         if entry.kind != "folder":
-            _write_partial(root, entry)
-            os.rename(_PARTIAL, name, src_dir_fd=root, dst_dir_fd=parent)
+            _replace(root, parent, entry)
             return
+        if name and _read_digest(parent, name) not in ("", "folder"):
+            os.unlink(name, dir_fd=parent)
     with _enter(root, entry.path, create=True) as folder:
         os.fchown(folder, entry.uid, entry.gid)
         os.fchmod(folder, entry.mode)
 
 
-def _write_partial(root: int, entry: ArchiveEntry) -> None:
+def _replace(root: int, parent: int, entry: ArchiveEntry) -> None:
     with contextlib.suppress(FileNotFoundError):
-        os.unlink(_PARTIAL, dir_fd=root)
+        os.unlink(PARTIAL, dir_fd=root)
     if entry.kind == "link":
-        os.symlink(os.fsdecode(entry.data), _PARTIAL, dir_fd=root)
-        return
-    with open(os.open(_PARTIAL, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=root), "wb") as file:
-        file.write(entry.data)
-        file.flush()
-        os.fchown(file.fileno(), entry.uid, entry.gid)
-        os.fchmod(file.fileno(), entry.mode)
-        os.fsync(file.fileno())  # before the record lists it
+        os.symlink(os.fsdecode(entry.data), PARTIAL, dir_fd=root)
+    else:
+        with open(os.open(PARTIAL, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=root), "wb") as file:
+            file.write(entry.data)
+            file.flush()
+            os.fchown(file.fileno(), entry.uid, entry.gid)
+            os.fchmod(file.fileno(), entry.mode)
+            os.fsync(file.fileno())  # before the record lists it
+    os.rename(PARTIAL, posixpath.basename(entry.path), src_dir_fd=root, dst_dir_fd=parent)
+    if entry.path in (RECORD, INDEX):
+        os.fsync(parent)
 
 
-def _set_aside(root: int, parent: int, name: str) -> None:
-    """The suffix keeps programs from loading it, if they search subfolders for their configuration."""
-    with contextlib.suppress(FileExistsError):
-        os.mkdir(REPLACED, 0o700, dir_fd=root)
-    with _open(os.open(REPLACED, _FOLDER, dir_fd=root)) as folder:
-        os.rename(name, f"{name[:50]}.{secrets.token_hex(4)}", src_dir_fd=parent, dst_dir_fd=folder)
+def _choose_name(path: str) -> str:
+    """The suffix cannot be guessed in a URL, and keeps programs from loading the file as configuration."""
+    return f"{posixpath.basename(path)[:50]}.{secrets.token_hex(8)}"
+
+
+def _set_aside(root: int, parent: int, name: str, kept_name: str) -> None:
+    with _enter_kept(root) as folder:
+        os.rename(name, kept_name, src_dir_fd=parent, dst_dir_fd=folder)

@@ -14,11 +14,12 @@ import errno
 import os
 import re
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from swarm_agent.agent.tasks.seeded_folders import ensure_file, seed_folder
+from swarm_agent.agent.tasks.seeded_folders import VolumeSeed, ensure_file, preview_changes, seed_folder
+from swarm_agent.objects.data_surveys import FileFate, SeedTarget
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.system.selinux import label_for_containers
@@ -71,10 +72,12 @@ class Files(Protocol):
     async def move_folder(self, source: Path, target: Path) -> bool:
         """Replace an empty folder with another one. Return False if both have files. Safe to repeat."""
 
-    async def seed(
-        self, folder: Path, entries: Sequence[ArchiveEntry], mount_points: Sequence[ArchiveEntry]
-    ) -> None:
+    async def seed(self, folder: Path, seed: VolumeSeed) -> None:
         """Bring a project's files in a volume up to date (``seeded_folders``)."""
+
+    async def preview_seed(self, folder: Path, target: SeedTarget) -> dict[str, FileFate]:
+        """Return what ``seed`` would do to the service's files, by path."""
+        ...
 
     async def ensure_file(self, folder: Path) -> None:
         """Make sure that the volume of a single file has a regular file to bind."""
@@ -99,10 +102,11 @@ class TmpfsFiles:
     async def ensure_file(self, folder: Path) -> None:
         await self._access(folder, lambda: ensure_file(folder))
 
-    async def seed(
-        self, folder: Path, entries: Sequence[ArchiveEntry], mount_points: Sequence[ArchiveEntry]
-    ) -> None:
-        await self._access(folder, lambda: seed_folder(folder, entries, mount_points))
+    async def seed(self, folder: Path, seed: VolumeSeed) -> None:
+        await self._access(folder, lambda: seed_folder(folder, seed))
+
+    async def preview_seed(self, folder: Path, target: SeedTarget) -> dict[str, FileFate]:
+        return await self._access(folder, lambda: preview_changes(folder, target))
 
     async def is_folder(self, path: Path) -> bool:
         return await self._access(path, lambda: path.is_dir() or not path.exists())

@@ -188,6 +188,7 @@ class Worker:
             assignment.logins,
             assignment.volumes,
             donor=assignment.donor,
+            is_rollback=assignment.is_rollback,
         )
         controller.set_ready_check(assignment.ready_check)
         self.runners[task.id] = Runner(

@@ -7,15 +7,17 @@ import logging
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.questions import MAX_TASKS
 from swarm_agent.api.leader.stack_draft import StackDraft
-from swarm_agent.api.leader.stack_writes import forecast_placements
+from swarm_agent.api.leader.stack_writes import forecast_placements, survey_live_files
 from swarm_agent.api.leader.writes import check_shared_data
 from swarm_agent.control.deployments import failed_releases, history, restoration
+from swarm_agent.control.deployments.live_files import LiveFiles
 from swarm_agent.control.deployments.verdict import judge
 from swarm_agent.control.deployments.watcher import is_running
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import FinishDeployment, RollBackStack
 from swarm_agent.objects.errors import FailedPrecondition, NotFound, UserError
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.stored.records import Stack
 from swarm_agent.store import Group, Put
 
@@ -24,16 +26,20 @@ log = logging.getLogger(__name__)
 
 async def roll_back(backend: Leader, command: RollBackStack) -> Response:
     await backend.read_barrier()
+    live = LiveFiles([], [])
+    if command.dry_run or not command.fingerprint:  # with a fingerprint, the client has seen the preview
+        draft = _prepare(backend, command)[0]
+        live = await survey_live_files(backend, command.name, draft, is_rollback=True)
     response = await _try_rollback(backend, command)
     if response is None:
         async with backend.hold_services():
             while (response := await _try_rollback(backend, command)) is None:
                 pass
-    return response
+    return json_response(live.add_to(response))
 
 
-async def _try_rollback(backend: Leader, command: RollBackStack) -> Response | None:
-    """Return None if somebody else changed the stack first."""
+def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackDraft, int, str]:
+    """Return the checked draft, the number of the deployment that it restores, and the fingerprint."""
     stack = backend.store.stacks.get(command.name)
     if stack is None and history.list_services(backend.store, command.name):
         raise FailedPrecondition(
@@ -51,14 +57,20 @@ async def _try_rollback(backend: Leader, command: RollBackStack) -> Response | N
         plan = plan._replace(warnings=restoration.describe_skipped(stack, target) + plan.warnings)
     draft.restore(stack, plan, f"rollback to deployment {target.number}")
     draft.check()
+    return draft, target.number, fingerprint
+
+
+async def _try_rollback(backend: Leader, command: RollBackStack) -> Json | None:
+    """Return None if somebody else changed the stack first."""
+    draft, number, fingerprint = _prepare(backend, command)
     if command.dry_run:
         placements = forecast_placements(backend, draft) if draft.count_tasks() <= MAX_TASKS else {}
-        preview = {**draft.describe(placements), "To": target.number}
+        preview = {**draft.describe(placements), "To": number}
         if backend.store.feature_level >= features.LEVEL_10:
             preview["Fingerprint"] = fingerprint
         await check_shared_data(backend, (service.spec for service, _ in draft.services))
-        return json_response(preview)
-    return json_response({**draft.describe({}), "To": target.number}) if await draft.commit() else None
+        return preview
+    return {**draft.describe({}), "To": number} if await draft.commit() else None
 
 
 async def finish(backend: Leader, command: FinishDeployment) -> Response:

@@ -19,6 +19,7 @@ from swarm_agent.api.recommended_defaults import fill_stack
 from swarm_agent.api.resolve import content_of
 from swarm_agent.api.service_images.discards import list_discards
 from swarm_agent.api.service_images.facts import read_image_facts
+from swarm_agent.control.deployments.live_files import LiveFileCheck, LiveFiles
 from swarm_agent.control.plan import forecast
 from swarm_agent.control.volumes.stores import coverage, stack_labels
 from swarm_agent.http.server import HttpError, Response, json_response
@@ -64,12 +65,13 @@ async def _apply(backend: Leader, command: ApplyStack, warnings: list[str]) -> R
         return draft
 
     draft, index = prepare(), backend.store.index
+    live = await survey_live_files(backend, command.name, draft, is_rollback=False)
     await check_shared_data(backend, command.spec.services)
     if backend.store.index != index:
         draft = prepare()
     if command.dry_run:
         _check_uploaded(backend, draft)
-        return json_response(await _describe_plan(backend, draft, command))
+        return json_response(live.add_to(await _describe_plan(backend, draft, command)))
     early: list[_EarlyContent] = []
     try:
         if is_divided:
@@ -83,7 +85,14 @@ async def _apply(backend: Leader, command: ApplyStack, warnings: list[str]) -> R
     except SwarmError:
         await _take_back(backend, early)
         raise
-    return json_response(draft.describe({}))
+    return json_response(live.add_to(draft.describe({})))
+
+
+async def survey_live_files(backend: Leader, name: str, draft: StackDraft, *, is_rollback: bool) -> LiveFiles:
+    """This waits for nodes, so the draft may be outdated afterwards."""
+    check = LiveFileCheck(backend.store, name, draft.view, draft.services, is_rollback=is_rollback)
+    query = check.build_query()
+    return check.describe(await backend.survey_data(query) if query else {})
 
 
 async def _describe_plan(backend: Leader, draft: StackDraft, command: ApplyStack) -> Json:

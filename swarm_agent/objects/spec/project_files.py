@@ -13,10 +13,11 @@ from __future__ import annotations
 import hashlib
 import posixpath
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.objects.errors import UNDECODABLE, InvalidSpec
 from swarm_agent.objects.spec import contents, defaults
@@ -30,6 +31,12 @@ PART_BYTES = 1_000_000
 DATA_INFIX = "_dir."  # between the stack's name and the folder's, in the name of a volume
 FOLDER_SUFFIX, FILE_SUFFIX = ".Files", ".File"  # of volumes that receive archives; no other name ends so
 FILE_NAME = "file"  # of a single file in its volume
+RECORD = ".swarm-agent-files"  # in a volume: what was written there
+REPLACED = ".swarm-agent-replaced"  # in a volume: the folder of the files that were replaced or deleted
+PARTIAL = ".swarm-agent-partial"
+NO_ARCHIVE = "none"  # in place of a version, while a volume is mounted without an archive
+DATA_KEY = "x-swarm-data"  # in a Compose file: the paths whose volumes receive files only once
+DATA_LABEL = "swarm-agent.data-mounts"  # of a service: the names of those volumes
 _DIGEST_BYTES = 32
 _PART = re.compile(r"/\.swarm-agent-archive/([0-9]{1,2})(w?)(/.+)", re.DOTALL)
 _NUMERIC_USER = re.compile(r"([0-9]{1,9})(?::([0-9]{1,9})|:.*)?")
@@ -96,6 +103,25 @@ def is_valid_path(path: str) -> bool:
     return all(name not in (b"", b".", b"..") and len(name) <= 255 for name in names)
 
 
+def compute_digest(kind: str, data: bytes) -> str:
+    return kind if kind == "folder" else f"{kind} {hashlib.sha256(data).hexdigest()}"
+
+
+def list_digests(entries: Iterable[ArchiveEntry]) -> dict[str, str]:
+    return {one.path: compute_digest(one.kind, one.data) for one in entries}
+
+
+def place_in_volume(entries: Sequence[ArchiveEntry]) -> list[ArchiveEntry]:
+    """Return the entries of a writable archive with the paths that they have in its volume.
+
+    A checkout may have a copy of a whole volume, whose records must not replace those of the node.
+    """
+    first = entries[0]
+    if first.kind == "file":
+        return [replace(first, kind="folder", mode=0o755, data=b""), replace(first, path=FILE_NAME)]
+    return [one for one in entries if one.path.partition("/")[0] not in (RECORD, REPLACED, PARTIAL)]
+
+
 def add_mount_points(
     entries: Sequence[ArchiveEntry], root: str, targets: Iterable[tuple[str, bool]]
 ) -> list[ArchiveEntry]:
@@ -151,10 +177,27 @@ def list_writable_archives(template: TaskTemplate) -> dict[str, str]:
     return {part[3]: volumes.get(part[3]) or "" for part in parts if part and part[2]}
 
 
+def list_archive_parts(template: TaskTemplate, content_ids: Sequence[str]) -> dict[str, list[str]]:
+    """Return the ids of the contents that make up each writable archive, by its target.
+
+    ``content_ids``: those of the revision. The first part's id is the archive's *version*.
+    """
+    parts = (_PART.fullmatch(one.path) for one in contents.targets(defaults.container(template)))
+    numbered = [(int(p[1]), p[3], id_) for p, id_ in zip(parts, content_ids, strict=False) if p and p[2]]
+    found: dict[str, list[str]] = {}
+    for _, target, id_ in sorted(numbered):
+        found.setdefault(target, []).append(id_)
+    return found
+
+
 def list_data_volumes(template: TaskTemplate) -> list[str]:
     """Return the writable volumes that stand for folders of a project."""
     mounts = defaults.container(template).mounts or ()
     return [mount.source or "" for mount in mounts if _is_data(mount) and not mount.read_only]
+
+
+def list_declared_data(labels: Mapping[str, str]) -> list[str]:
+    return labels.get(DATA_LABEL, "").replace(",", " ").split()
 
 
 def list_file_volumes(template: TaskTemplate) -> list[str]:

@@ -16,6 +16,7 @@ from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.specs import STACK_LABEL, ContainerSpec, Mount, TaskTemplate
 from swarm_agent.objects.stored.records import Task
 from tests.lib.fake_engine import open_containers
+from tests.lib.fake_files import FakeFiles
 
 
 class ListingEngine:
@@ -29,7 +30,7 @@ class ListingEngine:
 
 
 def open_checker(engine, folders):
-    return DataChecker(open_containers(engine), folders)
+    return DataChecker(open_containers(engine), folders, FakeFiles())
 
 
 def container(source, project="shop", service="db", image="postgres:15", folder="/none", **more):

@@ -106,7 +106,7 @@ def test_file_keeps_what_the_service_writes(run):
         await shop.mount("./acme.json:/a")
         await start(shop)
         assert file.read_text() == "edited"
-        assert [one.read_text() for one in (volume / ".swarm-agent-replaced").iterdir()] == ["keys"]
+        assert [one.read_text() for one in (volume / ".swarm-agent-replaced").glob("file.*")] == ["keys"]
         assert f"replaces volume {name}, which keeps its data" in await shop.mount("./acme.json:/a:ro")
 
     run(story)

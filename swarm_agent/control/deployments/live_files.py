@@ -1,0 +1,183 @@
+"""Names the files of writable project mounts that a change of a stack deletes, replaces or restores. Pure.
+
+Only a node knows what the services have written, so those with the volume are asked. Where one cannot
+respond, every file that the project has changed is named as unchecked.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from swarm_agent.control.deployments import archives, history
+from swarm_agent.control.deployments.archives import VolumeArchive
+from swarm_agent.objects import features
+from swarm_agent.objects.data_surveys import DataQuery, DataReport, SeedTarget
+from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.spec import defaults, project_files
+from swarm_agent.objects.spec.project_files import DATA_KEY, FILE_SUFFIX, MAX_ENTRIES, REPLACED
+from swarm_agent.objects.stored.records import Node, Revision, Service
+from swarm_agent.store import View
+
+MAX_NAMED = 10  # in one warning
+_EFFECTS = {
+    "deleted": "deletes files that have left the project",
+    "replaced": "replaces files that the service has written",
+    "restored": "brings back the files that the service had before",
+    "exchanged": "replaces files that the service has written with those that it had before",
+    "unchecked": "may replace or delete files that the service has written",
+}
+
+
+class LiveFiles(NamedTuple):
+    """``files``: each is an ``answers.LiveFileView``."""
+
+    files: list[Json]
+    warnings: list[str]
+
+    def add_to(self, response: Json) -> Json:
+        if not self.warnings:
+            return response
+        return {**response, "Warnings": [*response["Warnings"], *self.warnings], "Files": self.files}
+
+
+class _VolumeChange(NamedTuple):
+    volume: str
+    mount: str  # its target
+    target: SeedTarget
+    before: dict[str, str]  # the digests of the deployed archive
+    nodes: list[Node]
+
+
+class LiveFileCheck:
+    """``draft``: the store with the change. Both are read at once, before the nodes are asked."""
+
+    def __init__(
+        self,
+        store: View,
+        stack: str,
+        draft: View,
+        changed: Iterable[tuple[Service, Revision]],
+        *,
+        is_rollback: bool,
+    ) -> None:
+        self._stack, self._is_rollback = stack, is_rollback
+        self._changes = list(_list_changes(store, stack, draft, changed, is_rollback=is_rollback))
+        self._obstacles = {
+            node.id: _find_obstacle(store, node) for one in self._changes for node in one.nodes
+        }
+
+    def build_query(self) -> DataQuery | None:
+        """Return None if there is no node to ask."""
+        nodes = tuple(id_ for id_, obstacle in self._obstacles.items() if not obstacle)
+        return (
+            DataQuery(seeds={one.volume: one.target for one in self._changes}, nodes=nodes) if nodes else None
+        )
+
+    def describe(self, reports: Mapping[str, DataReport]) -> LiveFiles:
+        found = LiveFiles([], [])
+        for change in self._changes:
+            for node in change.nodes:
+                report = reports.get(node.id, DataReport())
+                preview = report.seeds.get(change.volume)
+                error = preview.error if preview else report.error or "the node does not respond"
+                error = self._obstacles[node.id] or error
+                _describe(
+                    found,
+                    change,
+                    node,
+                    preview.fates if preview and not error else _guess_fates(change),
+                    error,
+                )
+        fates = {one["Action"] for one in found.files}
+        found.warnings.extend(_advise(self._stack, fates, is_rollback=self._is_rollback))
+        return found
+
+
+def _advise(stack: str, fates: set[str], *, is_rollback: bool) -> Iterator[str]:
+    if fates - {"unchecked", "restored"}:
+        command = "another rollback" if is_rollback else f"swarmctl stack rollback {stack}"
+        yield f"what is replaced or deleted is kept in the volume's {REPLACED}, and {command} brings it back"
+    if fates and not is_rollback:
+        yield (
+            f"if a mount holds live data, list its source under {DATA_KEY} in the Compose file, so that "
+            "deployments leave it alone. If this change has been deployed, roll it back first"
+        )
+
+
+def _list_changes(
+    store: View, stack: str, draft: View, changed: Iterable[tuple[Service, Revision]], *, is_rollback: bool
+) -> Iterator[_VolumeChange]:
+    wanted: dict[str, VolumeArchive] = {}
+    services = history.list_services(store, stack)
+    deployed = archives.list_deployed(store, services)
+    for service, revision in changed:
+        own = archives.list_archives(revision)
+        for mount in defaults.container(revision.template).mounts or () if is_rollback else ():
+            if mount.source in deployed:  # what an archive has displaced also returns without one
+                own.setdefault(mount.source, VolumeArchive(mount.target or "", []))
+        data = project_files.list_declared_data(service.spec.labels)
+        wanted |= {volume: one for volume, one in own.items() if volume not in data}
+    for volume, archive in sorted(wanted.items()):
+        old = deployed.get(volume)
+        if (old and old.version == archive.version) or not (nodes := _list_holders(store, services, volume)):
+            continue
+        target = SeedTarget(
+            digests=archive.read_digests(draft), version=archive.version, is_rollback=is_rollback
+        )
+        yield _VolumeChange(volume, archive.target, target, old.read_digests(store) if old else {}, nodes)
+
+
+def _list_holders(store: View, services: Sequence[Service], volume: str) -> list[Node]:
+    """Prefer the nodes on which tasks use the volume, because others may have an outdated copy."""
+    ids = {
+        task.node_id
+        for service in services
+        for task in store.tasks.by("service", service.id)
+        if task.status.state == TaskState.RUNNING
+        and (revision := store.revisions.get(task.revision_id))
+        and volume in project_files.list_data_volumes(revision.template)
+    }
+    nodes = sorted(store.nodes.all(), key=lambda one: one.description.hostname)
+    return [one for one in nodes if (one.id in ids if ids else volume in one.description.volumes)]
+
+
+def _find_obstacle(store: View, node: Node) -> str:
+    """Return why a node cannot be asked; "" if it can."""
+    if node.feature_level < features.LEVEL_12:
+        return "it needs an upgrade, and until then keeps no deleted file and brings none back in a rollback"
+    if store.cluster is None or store.cluster.feature_level < features.LEVEL_12:
+        return "that needs feature level 12, as does a rollback of the service's files: upgrade all managers"
+    return "the node is down" if node.status.state == NodeState.DOWN else ""
+
+
+def _guess_fates(change: _VolumeChange) -> dict[str, str]:
+    before, after = change.before, change.target.digests
+    pairs = {path: {before.get(path, ""), after.get(path, "")} for path in {*before, *after} if after}
+    return {path: "unchecked" for path, pair in pairs.items() if len(pair) > 1 and pair != {"", "folder"}}
+
+
+def _describe(
+    found: LiveFiles, change: _VolumeChange, node: Node, fates: Mapping[str, str], error: str
+) -> None:
+    host, names = node.description.hostname, defaultdict(list)
+    for inner, fate in sorted(fates.items())[: 4 * MAX_ENTRIES]:
+        is_file = change.volume.endswith(FILE_SUFFIX)
+        path = (
+            change.mount if is_file else posixpath.join(change.mount, inner[: project_files.MAX_PATH_BYTES])
+        )
+        found.files.append({"Volume": change.volume, "Node": host, "Path": path, "Action": fate})
+        names[fate].append(path if path.isprintable() else repr(path))
+    place = f"volume {change.volume} on {host}"
+    if error:
+        reason = error if error.isprintable() else repr(error)
+        found.warnings.append(f"cannot check what the service has written to {place}: {reason}")
+    for fate, paths in sorted(names.items()):
+        more = len(paths) - MAX_NAMED
+        rest = f" and {more} more (--verbose lists all, as does --diff in Ansible)" if more > 0 else ""
+        found.warnings.append(
+            f"this change {_EFFECTS[fate]}, in {place}: {', '.join(paths[:MAX_NAMED])}{rest}"
+        )

@@ -1,4 +1,7 @@
-"""Copies a SQLite database that is in use, with SQLite's own backup function.
+"""Copies a SQLite database that may be in use, within one read transaction.
+
+If the file has the whole database, its bytes are copied: it may be an upload with a known checksum. If a
+write-ahead log has a part of it, SQLite's own backup function merges the two.
 
 A child process does it as the file's owner, so that the application can still open any ``-wal`` or ``-shm``
 file that the copy creates. A container wrote the file, so the child is confined to a directory.
@@ -8,10 +11,11 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 import sqlite3
 import stat
 from pathlib import Path
-from typing import NoReturn
+from typing import BinaryIO, NoReturn
 from urllib.parse import quote
 
 from swarm_agent.system import syscalls
@@ -41,6 +45,7 @@ def copy_database(jail: Path, source: str, target: str, file: ScannedFile) -> bo
             )
         os.fchown(copy.fileno(), status.st_uid, status.st_gid)
         os.fchmod(copy.fileno(), stat.S_IMODE(status.st_mode))
+        os.utime(copy.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
     return code == 0
 
 
@@ -63,16 +68,39 @@ def _copy(source: str, target: str, *, is_wal: bool) -> bool:
     uri = f"file:{quote(os.fsencode(source))}?mode={mode}"
     try:
         with (
+            # Closed last, because closing any descriptor of the file releases SQLite's locks.
+            open(os.open(source, os.O_RDONLY | os.O_NONBLOCK), "rb") as file,
             contextlib.closing(sqlite3.connect(uri, LOCK_TIMEOUT_S, uri=True)) as database,
-            contextlib.closing(sqlite3.connect(target)) as copy,
         ):
-            copy.executescript("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")
             # One transaction: a backup in steps begins again after each write, and may never end.
             database.execute("BEGIN")
             database.execute("PRAGMA schema_version").fetchall()
-            database.backup(copy)
+            if _has_whole_database(file, source):
+                with open(target, "wb") as output:
+                    shutil.copyfileobj(file, output)
+            else:
+                with contextlib.closing(sqlite3.connect(target)) as copy:
+                    copy.executescript("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")
+                    database.backup(copy)
+    except FileNotFoundError:
+        return False
     except sqlite3.Error as error:
         if error.sqlite_errorname in _UNUSABLE or not os.path.lexists(source):
             return False
         raise
     return True
+
+
+def _has_whole_database(file: BinaryIO, source: str) -> bool:
+    """Return whether the file is complete, and cannot change until the read transaction ends.
+
+    A reader that has begun with an empty log blocks checkpoints. Without a log, it blocks all commits.
+    """
+    try:
+        is_same = os.path.samestat(os.fstat(file.fileno()), os.lstat(source))
+    except FileNotFoundError:
+        return False
+    try:
+        return is_same and os.lstat(f"{source}-wal").st_size == 0
+    except FileNotFoundError:
+        return is_same

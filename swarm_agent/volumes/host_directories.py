@@ -2,11 +2,16 @@
 
 The directory may be a mount point, so a restore cannot rename it. It copies the present files into a kept
 Docker volume, records that in the journal, and only then makes the directory equal to the staged data.
+
+A container that mounts a parent can replace the directory with a link. So the node records where the path
+leads when it first finds the directory, and refuses every step once it leads elsewhere.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
+import shlex
 from pathlib import Path
 
 from swarm_agent.agent.containers.host_containers import HostContainers
@@ -19,6 +24,28 @@ from swarm_agent.volumes.engine_volumes import EngineVolume, EngineVolumes, chec
 from swarm_agent.volumes.processes import VolumeError, require
 from swarm_agent.volumes.storage import VolumeStorage
 
+RESOLVED = "host-paths"  # in the folder of the volumes' state: a file for each path, with its directory
+
+
+def _resolve(step: VolumeStep, folder: Path) -> Path:
+    """Return the directory of the step's host path. Raises VolumeError if it is not the recorded one."""
+    path, record = Path(step.host_path).resolve(), folder / RESOLVED / check_name(step.volume)
+    known = os.fsdecode(record.read_bytes()) if record.exists() else ""
+    if known not in ("", str(path)):
+        raise VolumeError(
+            f"host path {step.host_path} now leads to {str(path)!r} instead of {known!r}, because a symbolic "
+            "link has changed: undo that change. If you have moved the directory yourself, run on this node: "
+            f"sudo rm {shlex.quote(str(record))}"
+        )
+    return path
+
+
+def _remember(step: VolumeStep, folder: Path, path: Path) -> None:
+    record = folder / RESOLVED / check_name(step.volume)
+    if not (record.exists() and record.stat().st_size):  # a crash can leave it empty
+        record.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        record.write_bytes(os.fsencode(path))
+
 
 def _is_same_disk(one: Path, other: Path) -> bool:
     return one.stat().st_dev == other.stat().st_dev
@@ -26,10 +53,10 @@ def _is_same_disk(one: Path, other: Path) -> bool:
 
 class _VolumesWithDirectory(EngineVolumes):
     def __init__(
-        self, engine: Engine, containers: HostContainers | None, step: VolumeStep, state: Path
+        self, engine: Engine, containers: HostContainers | None, step: VolumeStep, folder: Path
     ) -> None:
         super().__init__(engine, containers)
-        self._step, self._state = step, state
+        self._step, self._folder = step, folder
 
     async def find(self, name: str) -> EngineVolume | None:
         if name != self._step.volume:
@@ -40,13 +67,13 @@ class _VolumesWithDirectory(EngineVolumes):
     def _describe(self, docker_root: Path) -> EngineVolume | None:
         """Check the path again, because only the node knows its links and its own directories."""
         given, backup = Path(self._step.host_path), self._step.backup
-        path = given.resolve()
+        path = _resolve(self._step, self._folder)
         try:
             check_path(str(path))
         except ValueError as error:
             raise VolumeError(f"host path {given}: {error}") from None
         repositories = [Path(backup.repository)] if backup and backup.repository.startswith("/") else []
-        for other in (one.resolve() for one in (docker_root, self._state, *repositories)):
+        for other in (one.resolve() for one in (docker_root, self._folder.parent, *repositories)):
             if other.is_relative_to(path) or path.is_relative_to(other):
                 raise VolumeError(f"host path {given} overlaps {other}, which a restore must not replace")
         if not path.exists():
@@ -55,6 +82,7 @@ class _VolumesWithDirectory(EngineVolumes):
             raise VolumeError(
                 f"host path {given} is not a directory: mount and back up its directory instead"
             )
+        _remember(self._step, self._folder, path)
         return EngineVolume(self._step.volume, path, given, {}, in_pool=False, custom=False)
 
 
@@ -70,7 +98,7 @@ class HostDirectoryStorage(VolumeStorage):
         containers: HostContainers | None = None,
     ) -> None:
         super().__init__(engine, folder, "", images, containers)
-        self.volumes = _VolumesWithDirectory(engine, containers, step, folder.parent)
+        self.volumes = _VolumesWithDirectory(engine, containers, step, folder)
         self._step = step
 
     async def get(self, name: str) -> EngineVolume:
@@ -100,7 +128,7 @@ class HostDirectoryStorage(VolumeStorage):
             raise VolumeError(f"this node has no complete copy of host path {step.host_path} to activate")
         if previous := await self.check_replaceable(step):
             reject_users(previous, [u for u in await self.volumes.list_users(previous) if u.running], "stop")
-        path = Path(step.host_path)
+        path = await asyncio.to_thread(_resolve, step, self.folder)
         if not self.is_installing(step):
             await self._keep(step, path, staged)
             await self._record(step.volume, kept=step.operation_id)
@@ -115,11 +143,13 @@ class HostDirectoryStorage(VolumeStorage):
         needed = await files.measure(staged) - size
         files.check_space(parent, needed + size * await asyncio.to_thread(_is_same_disk, parent, staged))
         await asyncio.to_thread(path.mkdir, parents=True, exist_ok=True)
+        await asyncio.to_thread(_remember, step, self.folder, path)
         if files.is_empty(path):
             return
         kept = await self.volumes.create(check_name(step.keep_as), {})
         try:
             await rsync.copy(path, kept.mountpoint, final=True, progress=lambda _: None)
+            await asyncio.to_thread(_resolve, step, self.folder)  # the copy can take long
         except (VolumeError, OSError):
             await self.volumes.remove(kept)  # a part of the data must not look like a complete copy
             raise

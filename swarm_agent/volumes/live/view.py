@@ -54,7 +54,12 @@ class ViewFolder:
 
 def _mount(folder: ViewFolder, *, read_only: bool) -> None:
     syscalls.unshare_mounts()
-    syscalls.mount_bind(Path(folder.read_settings().root), folder.files, recursive=True)
+    root = folder.read_settings().root
+    opened = Path(f"/proc/self/fd/{os.open(root, os.O_PATH)}")
+    if opened.readlink() != Path(root):
+        raise OSError(f"{root} has been replaced with a symbolic link")
+    syscalls.mount_bind(opened, folder.files, recursive=True)
+    os.close(int(opened.name))
     lines = Path("/proc/self/mountinfo").read_bytes().splitlines()
     fields = (
         re.sub(rb"\\([0-7]{3})", lambda m: bytes([int(m[1], 8)]), line.split(b" ")[4]) for line in lines

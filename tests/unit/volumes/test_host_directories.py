@@ -111,3 +111,26 @@ def test_unsuitable_path_is_rejected_before_the_download(tmp_path, monkeypatch, 
     with pytest.raises(VolumeError, match=error):
         asyncio.run(host.fetch(replace(host.step, backup=backup)))
     assert not host.volumes
+
+
+@pytest.mark.parametrize("action", ["check", "fetch", "activate"])
+def test_link_in_place_of_the_directory_is_refused(tmp_path, monkeypatch, action):
+    async def scenario():
+        host = Host(tmp_path, monkeypatch)
+        host.fill()
+        await host.fetch()
+        neighbour = host.directory.rename(host.directory.with_name("neighbour"))
+        host.directory.symlink_to("neighbour")
+        step = replace(host.step, action=action, operation="backup" if action == "check" else "restore")
+        host.restart()
+        with pytest.raises(VolumeError, match=r"now leads to '.*/neighbour' instead of") as refusal:
+            await (host.fetch() if action == "fetch" else host.execute(step))
+        assert (neighbour / "rows").read_text() == "present"
+
+        (tmp_path / str(refusal.value).partition("sudo rm ")[2]).unlink()  # an admin has moved it
+        await host.fetch()
+        await host.execute(host.step)
+        await host.executor.close()
+        assert ((neighbour / "rows").read_text(), host.read(KEPT)) == ("restored", "present")
+
+    asyncio.run(scenario())

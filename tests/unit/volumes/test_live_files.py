@@ -183,3 +183,34 @@ def test_empty_volume_is_restored(node):
     node.back_up()
     node.restore()
     assert (node.list_files(), node.data.stat().st_uid) == ([], USER)
+
+
+@pytest.mark.part("cluster-core")
+def test_sqlite_file_that_nobody_writes_returns_unchanged(node):
+    paths = [node.data / mode for mode in ("delete", "wal")]
+    for path in paths:
+        create_database(path, path.name)
+        path.chmod(0o444)
+        os.utime(path, (1e9, 1e9))
+    before = [(path.read_bytes(), 1e9) for path in paths]
+    node.back_up()
+    assert node.list_files() == ["delete", "rows", "wal"]
+    node.restore()
+    assert [(path.read_bytes(), path.stat().st_mtime) for path in paths] == before
+
+
+def test_commits_in_the_log_of_an_idle_database_are_stored(node):
+    create_database(node.data / "db")
+    with contextlib.closing(sqlite3.connect(node.data / "db")) as database:
+        database.executescript("INSERT INTO t VALUES (2)")
+        node.back_up()
+    node.restore()
+    with contextlib.closing(sqlite3.connect(node.data / "db")) as database:
+        assert database.execute("SELECT count(*) FROM t").fetchone() == (2,)
+
+
+def test_root_that_becomes_a_link_is_not_read(node, tmp_path):
+    node.data.rename(tmp_path / "neighbour")
+    node.data.symlink_to(tmp_path / "neighbour")
+    with pytest.raises(VolumeError, match="replaced with a symbolic link"):
+        node.back_up()

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_agent.backup_methods.servers import DatabaseServer, find_option
@@ -21,6 +21,7 @@ class DatabaseRecipe(NamedTuple):
     marker: str  # a file that every data directory has; "" if there is none
     replaces: tuple[str, ...] = ("/*",)  # what the dump stands for, as exclusions in the data directory
     keeps: tuple[str, ...] = ()  # exceptions, which are backed up as files
+    takes_options: bool = False  # the arguments of ``load`` are the result of ``select_options``
 
 
 _COMMON = r"""
@@ -51,7 +52,28 @@ result=$(psql -Xqw -o /dev/null -d replication=true \
     -c '\! pg_basebackup -w -D - -Ft -X fetch -c fast >&3 && echo complete')
 [ "$result" = complete ]
 """
+# PostgreSQL 13 and 14 end the archive within a block, which BusyBox rejects. The padding could hide a
+# truncation, so the last file is checked: since PostgreSQL 13, that is the manifest.
+_LOAD_POSTGRESQL = r"""
+{ cat; head -c 511 /dev/zero; } | tar -xf -
+[ -s global/pg_control ] || fail "the dump is truncated: it has no global/pg_control"
+case $(cat PG_VERSION) in 9.* | 1[012]) exit ;; esac
+grep -qs '^"Manifest-Checksum": "[0-9a-f]*"}$' backup_manifest ||
+    fail "the dump is truncated: it has no complete backup_manifest"
+"""
 
+# These settings of MySQL and MariaDB shape the loaded files, so the temporary server needs them too.
+_SERVER_SETTINGS = (
+    *("ft_max_word_len", "ft_min_word_len", "ft_stopword_file", "ngram_token_size"),
+    *("innodb_ft_enable_stopword", "innodb_ft_server_stopword_table"),
+    *("innodb_ft_max_token_size", "innodb_ft_min_token_size"),
+    *("innodb_data_file_path", "innodb_undo_tablespaces"),
+)
+_OPTION = f"--(loose[-_])?(skip[-_])?({'|'.join(_SERVER_SETTINGS).replace('_', '[-_]')})"
+_VALUE = "[A-Za-z0-9_:;./]*"
+_PATTERNS = f"settings='{'|'.join(_SERVER_SETTINGS)}' pattern='^{_OPTION}(={_VALUE})?$'"
+
+# The dump's first line is a comment with tabs between its fields. Earlier releases ignore the first field.
 _LOG_IN = r"""
 client=$(pick mariadb mysql)
 log_in() {
@@ -69,7 +91,9 @@ query() { connect "$client" --batch --raw --skip-column-names --execute "$1"; }
 dump() {
     dumper=$(pick mariadb-dump mysqldump)
     [ "${client##*/}" = mariadb ] || set -- --loose-set-gtid-purged=OFF "$@"
-    query "SELECT '--', @@version, @@lower_case_table_names, @@innodb_page_size"
+    values=$(query "SHOW GLOBAL VARIABLES WHERE Variable_name REGEXP '^($settings)\$'")
+    server=$(query 'SELECT @@version, @@lower_case_table_names, @@innodb_page_size')
+    printf '#%s\t%s\n' "$(printf %s "$values" | sed 's/^/--/' | tr '\t\n ' '=,?')" "$server"
     connect "$dumper" --single-transaction --routines --events --hex-blob --no-tablespaces \
         --max-allowed-packet=1G --default-character-set=utf8mb4 "$@"
 }
@@ -140,12 +164,25 @@ check_version "$version"
 program=$(pick mariadb-backup mariabackup)
 "$program" --prepare --target-dir="$PWD"
 """
+# Later options override earlier ones: the image's configuration, the service's present options, and those
+# that the dump has recorded. Checks are off, because the dumped server has already accepted every table.
 _TEMPORARY_SERVER = r"""
 client=$(pick mariadb mysql)
-read -r _ version lower_case page_size
+IFS=$(printf '\t') read -r recorded version lower_case page_size
+options=$(printf '%s\n' "$("$server" --print-defaults || :)" "$@" "${recorded#?}" | tr ' ,' '\n\n' |
+    grep -E "$pattern" | sed 's/^--\(loose.\)\{0,1\}/--loose-/')
 work=$(mktemp -d)
 trap '[ $? = 0 ] || grep -s ERROR "$work/log" >&2' EXIT
 set -- --no-defaults "--datadir=$PWD" "--lower-case-table-names=$lower_case" "--innodb-page-size=$page_size"
+set -- "$@" --innodb-strict-mode=OFF --loose-restrict-fk-on-non-standard-key=OFF
+stopwords=
+for option in $options; do
+    case $option in
+    *stopword?table=*) stopwords=${option#*=} ;;
+    *stopword?file=?* | */*) ;; # files that only the service has
+    *) set -- "$@" "$option" ;;
+    esac
+done
 [ "$(id -u)" != 0 ] || set -- "$@" --user=root
 execute() { "$client" --no-defaults "--socket=$work/socket" --user=root --max-allowed-packet=1G "$@"; }
 start() {
@@ -156,6 +193,19 @@ start() {
         kill -0 $! 2>/dev/null || fail "the temporary server has not started"
         sleep 0.2
     done
+}
+load() {
+    execute --binary-mode --comments
+    # The table of stopwords is in the dump, so the full-text indexes can use it only now.
+    [ -n "$stopwords" ] || return 0
+    execute --execute "SET GLOBAL innodb_ft_server_stopword_table = '$stopwords'" || return 0
+    execute --default-character-set=utf8mb4 --batch --raw --skip-column-names >"$work/rebuild" <<'END'
+SELECT DISTINCT CONCAT('ALTER TABLE `', REPLACE(table_schema, '`', '``'), '`.`',
+    REPLACE(table_name, '`', '``'), '` FORCE;')
+FROM information_schema.statistics WHERE index_type = 'FULLTEXT'
+END
+    # A table that cannot be rebuilt still has all its rows.
+    execute --force --default-character-set=utf8mb4 --init-command="SET sql_mode = ''" <"$work/rebuild" || :
 }
 stop() {
     kill $!
@@ -174,7 +224,7 @@ start "$@"
 execute --execute "DELETE FROM mysql.global_priv WHERE user = 'root' AND host <> 'localhost'"
 """
 _LOAD_ALL = r"""
-execute --binary-mode --comments
+load
 stop
 """
 _LOAD_AS_USER = r"""
@@ -182,7 +232,7 @@ if program=$(pick mariadb-tzinfo-to-sql mysql_tzinfo_to_sql 2>/dev/null) && [ -d
     "$program" /usr/share/zoneinfo >"$work/zones" 2>"$work/skipped"
     execute mysql <"$work/zones"
 fi
-execute --binary-mode --comments
+load
 random=$(od -An -N24 -tx8 /dev/urandom)
 execute <<END
 ALTER USER root@localhost IDENTIFIED BY '$random';
@@ -193,10 +243,30 @@ stop
 # With appendonly, the server ignores a snapshot under its own name, but accepts one as its log.
 _REDIS = r"""
 program=$(pick valkey-cli redis-cli)
+unescape() {
+    while [ "$1" != "${1#*\\}" ]; do
+        printf %s "${1%%\\*}"
+        set -- "${1#*\\}"
+        rest=${1#?}
+        case $1 in
+        x[0-9A-Fa-f][0-9A-Fa-f]*) rest=${1#???} && printf "\\$(printf %o "0${1%"$rest"}")" ;;
+        [abnrt]*) printf "\\${1%"$rest"}" ;;
+        *) printf %s "${1%"$rest"}" ;;
+        esac
+        set -- "$rest"
+    done
+    printf %s "$1"
+}
 configured() {
-    [ ! -f "$RECIPE_CONFIG" ] ||
-        sed -n "s/^[[:space:]]*$1[[:space:]]*[\"']\{0,1\}\(.*[^\"'[:space:]]\).*/\1/p" "$RECIPE_CONFIG" |
-        tail -n 1
+    [ -f "$RECIPE_CONFIG" ] || return 0
+    text=$(grep -i "^[[:space:]]*$1[[:space:]]" "$RECIPE_CONFIG" | tail -n 1 |
+        sed 's/^[[:space:]]*[^[:space:]]*[[:space:]]*//; s/[[:space:]]*$//')
+    inner=${text#?}
+    case $text in
+    \"*\") unescape "${inner%?}" ;;
+    \'*\') printf %s "${inner%?}" | sed "s/\\\\'/'/g" ;;
+    *) printf %s "$text" ;;
+    esac
 }
 port=${RECIPE_PORT:-$(configured port)}
 call() { "$program" -p "${port:-6379}" "$@"; }
@@ -240,31 +310,37 @@ _SETTINGS = ("/*.cnf", "/*.pem", "/*_upgrade_info", "/*.sql", "/*.sql.*")
 _REDIS_FILES = ("*.rdb", "*.aof", "*.manifest", "/.swarm-agent-dump")
 _REDIS_NAMES = ("dir", "dbfilename", "appendfilename")  # for a server that refuses CONFIG GET
 _LOAD_SQL = _CHECK_VERSION + _TEMPORARY_SERVER
+
+
+def _build_sql_recipe(dump: str, load: str) -> DatabaseRecipe:
+    dump, load = _PATTERNS + _LOG_IN + dump, _PATTERNS + _LOAD_SQL + load
+    return DatabaseRecipe(dump, load, "ibdata1", keeps=_SETTINGS, takes_options=True)
+
+
 RECIPES = {
-    "postgresql": DatabaseRecipe(_POSTGRESQL, "tar -xf -", "PG_VERSION"),
+    "postgresql": DatabaseRecipe(_POSTGRESQL, _LOAD_POSTGRESQL, "PG_VERSION"),
     "mariadb": DatabaseRecipe(_LOG_IN + _MARIADB, _CHECK_VERSION + _LOAD_MARIADB, "ibdata1", keeps=_SETTINGS),
-    "mariadb-user": DatabaseRecipe(
-        _LOG_IN + _AS_USER, _LOAD_SQL + _INITIALIZE_MARIADB + _LOAD_AS_USER, "ibdata1", keeps=_SETTINGS
-    ),
-    "mysql": DatabaseRecipe(
-        _LOG_IN + _MYSQL,
-        _LOAD_SQL + 'check_version "$version"' + _INITIALIZE_MYSQL + _LOAD_ALL,
-        "ibdata1",
-        keeps=_SETTINGS,
-    ),
-    "mysql-user": DatabaseRecipe(
-        _LOG_IN + _AS_USER, _LOAD_SQL + _INITIALIZE_MYSQL + _LOAD_AS_USER, "ibdata1", keeps=_SETTINGS
-    ),
+    "mariadb-user": _build_sql_recipe(_AS_USER, _INITIALIZE_MARIADB + _LOAD_AS_USER),
+    "mysql": _build_sql_recipe(_MYSQL, 'check_version "$version"' + _INITIALIZE_MYSQL + _LOAD_ALL),
+    "mysql-user": _build_sql_recipe(_AS_USER, _INITIALIZE_MYSQL + _LOAD_AS_USER),
     "redis": DatabaseRecipe(_REDIS, _LOAD_REDIS, "", _REDIS_FILES),
     "valkey": DatabaseRecipe(_REDIS, _LOAD_REDIS, "", _REDIS_FILES),
 }
+PRINT_OPTIONS = 'server=$(pick mariadbd mysqld); "$server" --print-defaults'  # those of configuration files
 _FLAG_VARIABLES = ("REDIS_ARGS", "VALKEY_EXTRA_FLAGS")  # entrypoints append these to the server's arguments
-_VARIABLE = re.compile(r"\$\{?(\w+)(?::?\?[^}]*)?\}?")
+_VARIABLE = re.compile(r"\$(\w+)|\$\{(\w+)(?:(:?[-=?+])((?:\$\{[^}]*\}|[^}])*))?\}")
 _FILE = re.compile(r"\$\((?:cat |<) *\"?([^\"]+)\"?\)")
 
 
-def build_command(script: str) -> tuple[str, ...]:
-    return ("sh", "-c", _COMMON + script)
+def build_command(script: str, *arguments: str) -> tuple[str, ...]:
+    return ("sh", "-c", _COMMON + script, "sh", *arguments)
+
+
+def select_options(words: Sequence[str]) -> list[str]:
+    """Return the options of MySQL or MariaDB that a load needs. A word can be a whole script."""
+    pattern = rf"(?<!\S)(?P<name>{_OPTION})(?:(?:=| (?!-))(?P<value>{_VALUE}))?(?!\S)"
+    found = re.finditer(pattern, re.sub("[\"']", "", " ".join(words)))
+    return [one["name"] if one["value"] is None else f"{one['name']}={one['value']}" for one in found]
 
 
 def build_variables(server: DatabaseServer, env: Mapping[str, str], directory: str) -> dict[str, str]:
@@ -272,19 +348,34 @@ def build_variables(server: DatabaseServer, env: Mapping[str, str], directory: s
     arguments = (*server.arguments, *(word for name in _FLAG_VARIABLES for word in _split(env.get(name, ""))))
 
     def expand(text: str) -> str:
-        return _VARIABLE.sub(lambda match: env.get(match[1], match[0]), text)
+        return _expand(text, env)
 
-    password = find_option(arguments, "--requirepass")
+    password = expand(find_option(arguments, "--requirepass"))
     file = _FILE.fullmatch(password)
     return {
         "RECIPE_DIRECTORY": directory,
         "RECIPE_PORT": expand(find_option(arguments, "--port|-p")),
         "RECIPE_SOCKET": expand(find_option(arguments, "--socket")),
         "RECIPE_CONFIG": arguments[0] if arguments and not arguments[0].startswith("-") else "",
-        "RECIPE_PASSWORD": "" if file else expand(password),
-        "RECIPE_PASSWORD_FILE": expand(file[1]) if file else "",
+        "RECIPE_PASSWORD": "" if file else password,
+        "RECIPE_PASSWORD_FILE": file[1] if file else "",
         **{f"RECIPE_{name.upper()}": expand(find_option(arguments, f"--{name}")) for name in _REDIS_NAMES},
     }
+
+
+def _expand(text: str, env: Mapping[str, str]) -> str:
+    """Replace variables as a shell does. An unknown one stays, because the command may have no shell."""
+
+    def substitute(match: re.Match[str]) -> str:
+        value, operator = env.get(match[1] or match[2]), match[3] or ""
+        is_set = bool(value) if operator.startswith(":") else value is not None
+        if operator.endswith("+"):
+            return _expand(match[4], env) if is_set else ""
+        if operator.endswith(("-", "=")) and not is_set:
+            return _expand(match[4], env)
+        return match[0] if value is None else value
+
+    return _VARIABLE.sub(substitute, text)
 
 
 def _split(text: str) -> list[str]:

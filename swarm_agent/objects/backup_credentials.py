@@ -11,6 +11,7 @@ _PREFIXES = ("AWS_", "AZURE_", "B2_", "GOOGLE_", "MINIO_", "OS_", "ST_", "RCLONE
 _NAMES = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "GOMAXPROCS", "GOGC", "TMPDIR")
 _RESERVED = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
 _ASSIGNMENT = re.compile(r"(?:export\s+)?(\w+)=(['\"]?)(.*)\2", re.ASCII)
+_COMMENTED = re.compile(r"""(?:export\s+)?(\w+)\s*=(?:\s*(['"]))?(.*?)(?(2)\2)(?:\s+#.*)?""", re.ASCII)
 _SENSITIVE = re.compile("KEY|PASS|SECRET|TOKEN|SAS")
 _RECOGNIZABLE = 8  # characters of a truncated secret
 
@@ -23,12 +24,32 @@ def parse_password(data: bytes) -> str:
 
 
 def parse_variables(data: bytes) -> dict[str, str]:
-    """Parse NAME=VALUE lines. Raises ValueError."""
+    """Parse NAME=VALUE lines, without comments and the spaces around a value. Raises ValueError.
+
+    Unlike in Compose's env files, dollar signs and backslashes are ordinary characters.
+    """
+    try:
+        return _parse_lines(re.split(r"\r\n?|\n", _decode(data)), _COMMENTED)
+    except ValueError:
+        if literal := parse_literally(data):
+            return literal
+        raise
+
+
+def parse_literally(data: bytes) -> dict[str, str]:
+    """Take the rest of each line as its value, which a password may need. Return nothing if that fails."""
+    try:
+        return _parse_lines(_decode(data).split("\n"), _ASSIGNMENT)
+    except ValueError:
+        return {}
+
+
+def _parse_lines(lines: list[str], assignment: re.Pattern[str]) -> dict[str, str]:
     found = {}
-    for number, line in enumerate(map(str.strip, _decode(data).split("\n")), 1):
+    for number, line in enumerate(map(str.strip, lines), 1):
         if not line or line.startswith("#"):
             continue
-        match = _ASSIGNMENT.fullmatch(line)
+        match = assignment.fullmatch(line)
         if match is None:
             raise ValueError(f"line {number} is not NAME=VALUE")
         if match[1].startswith(_RESERVED):
@@ -38,7 +59,7 @@ def parse_variables(data: bytes) -> dict[str, str]:
         if not match[1].startswith(_PREFIXES) and match[1].upper() not in _NAMES:
             supported = ", ".join((*(f"{prefix}*" for prefix in _PREFIXES), *_NAMES))
             raise ValueError(f"line {number} sets an unsupported variable: use {supported}")
-        found[match[1]] = match[3]
+        found[match[1]] = match[3] if match[2] or assignment is _ASSIGNMENT else match[3].strip()
     return found
 
 

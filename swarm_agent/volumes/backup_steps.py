@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from swarm_agent.agent.engine.engine_client import EngineClient, EngineError
-from swarm_agent.backup_methods import recipes
+from swarm_agent.backup_methods import recipes, servers
 from swarm_agent.backup_methods.error_output import hide_secrets
 from swarm_agent.backup_methods.exclusions import PathExclusion
 from swarm_agent.backup_methods.methods import STOP
 from swarm_agent.config import IMAGE_FOLDER
 from swarm_agent.objects import backup_choice
-from swarm_agent.objects.backup_credentials import parse_password, parse_variables
+from swarm_agent.objects.backup_credentials import parse_literally, parse_password, parse_variables
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.volume_options import LIVE_CONSISTENCIES, PREFIX, BackupPolicy
@@ -31,7 +31,7 @@ from swarm_agent.system.waiting import defer_cancellation, supervise
 from swarm_agent.volumes import files, lookup, processes, repair, retention, state_steps, verification
 from swarm_agent.volumes.live import databases
 from swarm_agent.volumes.live.source import open_view
-from swarm_agent.volumes.postgres.placement import place_database
+from swarm_agent.volumes.postgres.placement import pad_archive, place_database
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     DUMP,
@@ -49,6 +49,7 @@ from swarm_agent.volumes.transfers import Progress
 
 RESTORE_MOUNT = "/volume"
 VIEWS = "_views"  # in the folder of the volumes' state; no volume can have this name
+OPTIONS_TIMEOUT_S = 30.0
 ALTERNATIVES = 5  # earlier backups that a failed restore names
 _EXEC_WHILE_FROZEN = b"cannot exec in a paused container"  # runc's error; docker exec prints it to stdout
 _NO_OUTPUT = "the dump command wrote nothing to its standard output"
@@ -128,6 +129,7 @@ def open_repository(step: VolumeStep, policy: BackupPolicy, folder: Path) -> Res
         variables,
         folder / "restic",
         former=former,
+        literal=parse_literally(step.environment),
         read_only=step.read_only,
     )
 
@@ -210,7 +212,7 @@ class _Runner:
             number = self._step.snapshot if self._step.names else 0  # one of a set
             async with (
                 self._storage.open_snapshot(self._step.volume, number) as path,
-                self._open_files(path) as source,
+                self._open_files(await asyncio.to_thread(path.resolve)) as source,
             ):
                 yield source
         elif self._policy.consistency == "stop":
@@ -426,12 +428,28 @@ class _Runner:
     async def _restore_database(self, snapshot: ResticSnapshot, target: Path, image: str) -> None:
         """Restore the volume's other files, and load the dump with the recipe that made it."""
         recipe, place = databases.read_tags(snapshot.tags)
-        settings = await self._storage.engine.call("GET", f"/images/{image}/json")
-        databases.check_place(self._step, settings.get("Config") or {}, place)
+        config = (await self._storage.engine.call("GET", f"/images/{image}/json")).get("Config") or {}
+        databases.check_place(self._step, config, place)
+        options = await self._list_server_options(config) if recipe.takes_options else []
         await self.repository.restore(snapshot.id, target, has_dump=True)
         loaded = Path(tempfile.mkdtemp(dir=databases.open_place(target, place)))
-        await self._load_dump(snapshot, loaded, image, recipes.build_command(recipe.load))
+        await self._load_dump(snapshot, loaded, image, recipes.build_command(recipe.load, *options))
         await defer_cancellation(asyncio.to_thread(databases.merge, loaded, recipe))
+
+    async def _list_server_options(self, image: servers.ImageConfig) -> list[str]:
+        """Return the service's present options, for a dump that has not recorded those of its server."""
+        words: list[str] = []
+        if self._step.container:  # it may be on another node, or have stopped
+            argv = ("exec", self._step.container, *recipes.build_command(recipes.PRINT_OPTIONS))
+            with tempfile.TemporaryFile(dir=self._storage.folder, buffering=0) as output:
+                with contextlib.suppress(VolumeError, TimeoutError):
+                    async with asyncio.timeout(OPTIONS_TIMEOUT_S):
+                        await self._run_docker("the server", *argv, stdout=output.fileno())
+                words += os.pread(output.fileno(), 1 << 16, 0).decode(errors="replace").split()
+        if self._step.writer is not None:
+            settings = servers.combine_settings(self._step.writer, image)
+            words += (*settings.entrypoint, *settings.arguments)
+        return recipes.select_options(words)
 
     async def _load_dump(
         self, snapshot: ResticSnapshot, target: Path, image: str, command: Sequence[str]
@@ -449,6 +467,8 @@ class _Runner:
         with tempfile.TemporaryFile(dir=self._storage.folder, buffering=0) as dump:
             async with files.guard_disk(self._storage.folder):
                 await self.repository.read_dump(snapshot.id, dump.fileno())
+            if "recipe" not in snapshot.tags:
+                pad_archive(dump.fileno())
             dump.seek(0)
             try:
                 await self._run_docker(

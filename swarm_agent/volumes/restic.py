@@ -82,6 +82,10 @@ class RepositoryDamaged(VolumeError, DamagedBackup):
     """The storage has returned corrupt data, or has confirmed that data is missing."""
 
 
+class _StorageClosed(VolumeError):
+    """The storage has refused the credentials, or cannot be reached."""
+
+
 class _PackUnreadable(VolumeError):
     """A download has failed, which may or may not be damage."""
 
@@ -140,6 +144,7 @@ class ResticRepository:
     """Credentials reach restic only through its environment, and are removed from its errors.
 
     ``former``: earlier passwords, newest first. They are tried if ``password`` has no key.
+    ``literal``: another reading of ``variables``. It is tried once if the storage cannot be opened.
     ``read_only``: take no locks, and refuse every command that writes.
     """
 
@@ -152,11 +157,13 @@ class ResticRepository:
         cache: Path,
         *,
         former: Sequence[str] = (),
+        literal: Mapping[str, str] | None = None,
         read_only: bool = False,
     ) -> None:
         self._read_only = read_only
         self.location = locate_repository(base, volume)
         self._base, self._variables = base, variables
+        self._literal = literal if literal != variables else None
         self.cache = cache
         self.unreadable: tuple[str, ...] = ()  # the snapshots that the last listing left out, by short id
         self.preceding: list[VolumeBackup] = []  # the listing just before the last ``back_up``
@@ -186,6 +193,7 @@ class ResticRepository:
             self._variables,
             self.cache,
             former=self._former,
+            literal=self._literal,
             read_only=self._read_only,
         )
 
@@ -445,6 +453,12 @@ class ResticRepository:
                 if not self._untried:
                     raise
                 self._environment["RESTIC_PASSWORD"] = self._untried.pop(0)
+            except _StorageClosed:
+                if not self._literal:
+                    raise
+                self._variables, self._literal = self._literal, None
+                password = self._environment["RESTIC_PASSWORD"]
+                self._environment |= build_environment(self.location, password, self._variables)
 
     async def _detect_missing_packs(self) -> None:
         """Each backend has its own errors for a missing or truncated file, so ask for its listing."""
@@ -529,12 +543,12 @@ class ResticRepository:
         if "Load(<data/" in text:
             return _PackUnreadable(detail)
         if _REFUSED.search(text):
-            return VolumeError(
+            return _StorageClosed(
                 f"cannot open repository {self.location}: the storage refuses the credentials. Check the "
                 f"variables in its env secret, and their permissions ({detail})"
             )
-        if "unable to open config file" in text:
-            return VolumeError(f"cannot open repository {self.location}: {detail}")
+        if re.search("unable to open (config file|repo)", text):
+            return _StorageClosed(f"cannot open repository {self.location}: {detail}")
         return VolumeError(detail)
 
     def _describe_damage(self, line: str) -> RepositoryDamaged:

@@ -39,14 +39,16 @@ def open_repository(arguments: argparse.Namespace, scratch: Path | None = None) 
         subject = arguments.password_file
         password = backup_credentials.parse_password(read_file(subject, MAX_CONTENT_BYTES))
         subject = arguments.env_file
-        variables = (
-            backup_credentials.parse_variables(read_file(subject, MAX_CONTENT_BYTES)) if subject else {}
+        data = read_file(subject, MAX_CONTENT_BYTES) if subject else b""
+        variables, literal = (
+            backup_credentials.parse_variables(data),
+            backup_credentials.parse_literally(data),
         )
     except (OSError, ValueError) as err:
         raise Failed(f"{subject}: {err}") from err
     with tempfile.TemporaryDirectory(dir=scratch) as cache:
         name = volume_options.STATE_REPOSITORY
-        yield ResticRepository(base, name, password, variables, Path(cache), read_only=True)
+        yield ResticRepository(base, name, password, variables, Path(cache), literal=literal, read_only=True)
 
 
 def restore(path: str, arguments: argparse.Namespace) -> None:

@@ -33,6 +33,18 @@ log = logging.getLogger(__name__)
 
 MAX_DEPTH = 6  # of a data directory below the volume's root
 _DATA_MODES = (0o700, 0o750)  # PostgreSQL refuses all others
+_TAR_BLOCK = 512
+_ARCHIVE_END = re.compile(rb'"Manifest-Checksum": "[0-9a-f]{64}"\}\n\0{1024}\Z')
+
+
+def pad_archive(dump: int) -> None:
+    """Fill the last block of a complete archive from ``pg_basebackup``, and leave any other dump as it is.
+
+    PostgreSQL 13 and 14 omit that padding, so BusyBox would reject the restore command ``tar -x``.
+    """
+    size = os.fstat(dump).st_size
+    if _ARCHIVE_END.search(os.pread(dump, 3 * _TAR_BLOCK, max(0, size - 3 * _TAR_BLOCK))):
+        os.ftruncate(dump, size + -size % _TAR_BLOCK)
 
 
 async def place_database(

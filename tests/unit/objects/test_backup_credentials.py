@@ -65,3 +65,26 @@ def test_invalid_label_is_rejected(label, value, error):
     with pytest.raises(InvalidSpec, match=error) as caught:
         options({f"swarm-agent.volume.backup.{key}": text for key, text in labels.items()})
     assert "hunter2" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("key # of the backups", "key"),
+        (" key", "key"),
+        (' "a # b"\t# of the backups', "a # b"),
+        ("' key '", " key "),
+        (" # none", ""),
+        ("key\r# of the backups\r", "key"),
+        ("#a$b\\n#'", "#a$b\\n#'"),
+        ('"a"b"', 'a"b'),
+        ('"a', '"a'),
+    ],
+)
+def test_comments_and_spaces_are_not_part_of_a_value(text, value):
+    assert credentials.parse_variables(f"B2_ACCOUNT_KEY={text}".encode()) == {"B2_ACCOUNT_KEY": value}
+
+
+def test_carriage_return_ends_a_line_unless_only_a_password_can_explain_it():
+    assert credentials.parse_variables(b"B2_ID=a\rB2_KEY=b\r") == {"B2_ID": "a", "B2_KEY": "b"}
+    assert credentials.parse_variables(b"B2_KEY=a\rb") == {"B2_KEY": "a\rb"}

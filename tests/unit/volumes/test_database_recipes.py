@@ -8,6 +8,8 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.backup_methods.recipes import RECIPES
+from swarm_agent.objects.spec.specs import ContainerSpec
 from swarm_agent.volumes.backup_files import BackupReader
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import ResticRepository
@@ -86,6 +88,9 @@ def test_postgresql_18_with_a_role_and_password_in_files(node):
         ):
             node.back_up()
         until(lambda: query("select count(*) from pg_replication_slots") == "0", "the slot's end", 30)
+        call(env, "mkdir", node.root / "space")
+        query(f"create tablespace other location '{node.root}/space'")
+        check_failure(node, "can only write single tablespace")
         (node.root / "password").write_text("wrong $ecret")
         check_failure(node, "password authentication failed")
     node.policy = replace(node.policy, consistency="dump", command=("a",), restore_command=("false",))
@@ -170,14 +175,15 @@ def test_mariadb_and_mysql_return_with_their_accounts(node, product, root):
     [
         ("redis", 'exec redis-server --port $PORT --appendonly yes --requirepass "$(cat ROOT/password)"'),
         ("redis", "exec redis-server ROOT/_data/redis.conf"),
-        ("valkey", 'exec valkey-server --port $PORT --appendonly yes --requirepass "$SECRET"'),
+        ("valkey", 'exec valkey-server --port $PORT --appendonly yes --requirepass "${SECRET:-x}"'),
     ],
     ids=["secret", "configuration", "variable"],
 )
 def test_redis_and_valkey_load_the_dump_with_and_without_a_log(node, product, script):
     image, port = database_programs.require(product), find_port()
-    password = "plain$ecret" if ".conf" in script else PASSWORD
-    (node.data / "redis.conf").write_text(f'port {port}\nrequirepass "{password}"\ndbfilename data.bin\n')
+    password = 'a "plain" $ecret' if ".conf" in script else PASSWORD
+    quoted = password.replace('"', r"\"").replace("p", r"\x70")
+    (node.data / "redis.conf").write_text(f'port {port}\nrequirepass "{quoted}"\ndbfilename data.bin\n')
     script = script.replace("ROOT", str(node.root)) + " --bind 127.0.0.1 --repl-diskless-sync-delay 0"
     command, variables = ["sh", "-c", script], {"PORT": port, "SECRET": password}
     node.declare_task(command, variables, image)
@@ -256,3 +262,58 @@ def test_dump_is_verified_and_listed_and_its_directory_cannot_be_excluded(node):
     node.restore()
     with serving(node, image, command, lambda: query("ping") == "PONG"):
         assert query("get", "order") == "paid"
+
+
+SEARCH = """
+CREATE DATABASE shop; USE shop;
+CREATE TABLE words (value VARCHAR(30)) CHARSET latin1; INSERT INTO words VALUES ('small');
+CREATE TABLE product (id INT, version INT, name TEXT, PRIMARY KEY (id, version), FULLTEXT (name))
+    CHARSET latin1;
+CREATE TABLE review (product INT, FOREIGN KEY (product) REFERENCES product (id));
+INSERT INTO product VALUES (1, 1, 'small tv with stand');
+CREATE USER app@'%' IDENTIFIED BY 'a'; GRANT ALL ON shop.* TO app@'%';
+"""
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+@pytest.mark.parametrize("product", ["mariadb", "mysql"])
+def test_server_with_options_finds_the_same_rows_after_a_restore(node, monkeypatch, product, is_recorded):
+    image, socket_path = database_programs.require(product), f"--socket={node.root}/socket"
+    options = ["--innodb-ft-min-token-size=2", "--innodb_data_file_path=ibdata1:16M;ibdata2:16M:autoextend"]
+    options += ["--loose-restrict-fk-on-non-standard-key=OFF", "--innodb-strict-mode=OFF"]
+    settings = ["--no-defaults", f"--datadir={node.data}", *options]
+    command = [f"{product}d", *settings, socket_path, "--skip-networking", "--performance-schema=OFF"]
+    command += ["--loose-mysqlx=OFF", f"--pid-file={node.root}/pid"]
+    command += ["--innodb-ft-server-stopword-table=shop/words"]
+    if product == "mysql":
+        node.declare_task(command, {"MYSQL_ALLOW_EMPTY_PASSWORD": "1"}, image)
+        call(image, "mysqld", *settings, "--initialize-insecure")
+    else:
+        command += ["--version=10.11.1-MariaDB-0+deb12u1 from Debian"]
+        variables = {"MYSQL_RANDOM_ROOT_PASSWORD": "1", "MYSQL_USER": "app", "MYSQL_PASSWORD": "a"}
+        node.declare_task(command, variables, image)
+        more = ("--auth-root-authentication-method=normal", "--skip-test-db", "--force")
+        call(image, "mariadb-install-db", *settings, *more)
+    if not is_recorded:  # the first line of a dump of 0.9.0
+        name = "mysql" if product == "mysql" else "mariadb-user"
+        dump = RECIPES[name].dump.replace("printf '#%s", "printf -- '--%.0s")
+        assert dump != RECIPES[name].dump
+        monkeypatch.setitem(RECIPES, name, RECIPES[name]._replace(dump=dump))
+        node.step = replace(node.step, writer=ContainerSpec(args=tuple(command[1:])), container="task")
+
+    def query(sql, *login, check=True):
+        login = login or ("--user=app", "--password=a")
+        return call(image, product, "--no-defaults", socket_path, *login, "-BNe", sql, check=check)
+
+    def search():
+        sql = "SELECT COUNT(*) FROM shop.product WHERE MATCH (name) AGAINST ('{}' IN BOOLEAN MODE)"
+        return [query(sql.format(word)) for word in ("tv", "with", "small")]
+
+    wide = ", ".join(f"c{number} CHAR(200)" for number in range(50))
+    with serving(node, image, command, lambda: query("SELECT 1", "--user=root", check=False)):
+        query(f"{SEARCH} CREATE TABLE wide ({wide}) CHARSET latin1", "--user=root")
+        assert search() == ["1", "1", "0"]
+        node.back_up()
+    node.restore()
+    with serving(node, image, command, lambda: query("SELECT 1", check=False)):
+        assert search() == ["1", "1", "0"]

@@ -1,10 +1,14 @@
 """Which errors of a restic without distinct exit codes allow creating the repository."""
 
 import asyncio
+import contextlib
 
 import pytest
 
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import restic
+from swarm_agent.volumes.backup_steps import open_repository
 from swarm_agent.volumes.processes import VolumeError
 
 
@@ -62,3 +66,15 @@ def test_refused_credentials_are_named_as_the_cause(tmp_path, monkeypatch, cause
     with pytest.raises(VolumeError, match="cannot open repository") as caught:
         asyncio.run(restic.ResticRepository(str(tmp_path), "db", "secret", {}, tmp_path).list_snapshots())
     assert ("the storage refuses the credentials" in str(caught.value)) is refused
+
+
+@pytest.mark.parametrize(("key", "opens"), [("a", True), ("a #b", True), ("other", False)])
+def test_key_that_looks_like_a_comment_still_opens_the_storage(tmp_path, monkeypatch, key, opens):
+    refuse = "echo 'Fatal: unable to open config file: Stat: Access Denied.' >&2; exit 1"
+    (tmp_path / "restic").write_text(f"#!/bin/sh\n[ \"$B2_KEY\" = '{key}' ] || {{ {refuse}; }}\necho []\n")
+    (tmp_path / "restic").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    step = VolumeStep(id="1", action="check", volume="db", password=b"a", environment=b"B2_KEY=a #b")
+    repository = open_repository(step, BackupPolicy(repository=str(tmp_path), secret="password"), tmp_path)
+    with contextlib.nullcontext() if opens else pytest.raises(VolumeError, match="refuses the credentials"):
+        assert asyncio.run(repository.list_snapshots()) == []

@@ -205,9 +205,9 @@ _FEATURES = (
         18,
         f"{HOSTS} rsync btrfs restic",
         "volume-backups",
-        setup=f"{UNPACK}, {_RESTIC}, devtools.hosts.images.vendors",
+        setup=f"{UNPACK}, {_RESTIC}, devtools.hosts.images.vendors, devtools.hosts.images.rabbitmq",
         timeout=1500,
-        covers=_VOLUMES + _BACKUPS,
+        covers="devtools/hosts/images/rabbitmq.py " + _VOLUMES + _BACKUPS + _daemon("control/host_names/"),
     ),
     Part(
         "restic",

@@ -32,6 +32,7 @@ from swarm_agent.objects.labels.volume_options import STATE_SECRET, TARGET_PREFI
 from swarm_agent.objects.registries import scopes
 from swarm_agent.objects.spec.specs import STACK_LABEL, CAConfig, NetworkCreate, TaskDefaults
 from swarm_agent.objects.stored.certificate_records import AcmeSettings
+from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.identity_records import ALL_STACKS, Identity
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.policy_records import StackPolicy
@@ -98,6 +99,9 @@ def select_rows(store: Store, scope: ReadScope) -> Iterator[Record]:
     for path in store.tables[HostPath].all():
         if not ids.isdisjoint(store.services.ids("host-path", path.id)):
             yield path
+    yield from (
+        one for one in store.tables[SlotHostName].all() if one.service in names and one.data in volumes
+    )
     for claim in store.volume_claims.all():
         is_removed = not store.services.has("name", claim.service.lower())
         is_own = claim.service in names or (is_removed and _has_prefix(scope, claim.service))

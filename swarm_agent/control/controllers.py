@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from swarm_agent.control.allocator import NetworkController
 from swarm_agent.control.attachments import AttachmentController
 from swarm_agent.control.controller import Controller, Wanted
+from swarm_agent.control.host_names.controller import HostNameController
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.content_rollout import (
     ContentRolloutController,
@@ -38,6 +39,7 @@ MAX_BOOKED = 5000  # tasks per call while a new leader computes the usage
 
 CONTROLLERS: tuple[type[Controller], ...] = (
     VolumeClaimController,
+    HostNameController,
     VolumeController,
     ManagedVolumeController,
     ServiceController,

@@ -31,6 +31,7 @@ class KeyKind(StrEnum):
     EVEN = "even"  # a service whose policy starts rebalancing
     DRAIN = "drain"  # a draining node
     CLAIM = "claim"  # a service with named volumes; ``slot_key`` is the slot
+    HOST_NAME = "host-name"  # likewise; or "": the names that nothing uses
     VOLUME = "volume"  # the name of a volume
     MANAGED_VOLUME = "managed-volume"  # likewise
     PENDING = "pending"  # "": all tasks that wait for a node; or what may help some of them (``scheduler.placement``)

@@ -10,7 +10,9 @@ from collections import Counter
 from collections.abc import Callable
 
 from swarm_agent.control import rehearsal
+from swarm_agent.control.host_names.slots import get_assigned
 from swarm_agent.dispatcher import assignments
+from swarm_agent.dispatcher.hostnames import with_assigned_name
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.readiness import ReadyCheck
 from swarm_agent.objects.spec.contents import content_ids
@@ -36,8 +38,8 @@ class NodeOutbox:
         self._contents: set[str] = set()  # ids of the contents that the node has
         self._revision_of: dict[str, str] = {}  # task id -> revision id, for tasks that were sent
         self._uses: Counter[str] = Counter()  # revision id -> number of its tasks that were sent
-        # ids of the revisions that the node has -> the log driver sent with them
-        self._revisions: dict[str, DriverSpec | None] = {}
+        # ids of the revisions that the node has -> the log driver sent with them, and whether a task has a name
+        self._revisions: dict[str, tuple[DriverSpec | None, bool]] = {}
 
     def changed(self, task_id: str) -> None:
         """A task may have changed."""
@@ -70,11 +72,8 @@ class NodeOutbox:
                 continue
             self._give(task, revision)
             given.append(self._assign(task))
-            log_driver = assignments.choose_log_driver(self._store, task)
-            if revision.id not in self._revisions or self._revisions[revision.id] != log_driver:
-                self._revisions[revision.id] = log_driver
-                sent = assignments.with_log_driver(revision, log_driver)
-                revisions[revision.id] = rehearsal.isolate(self._store, sent)
+            if completed := self._complete(task, revision):
+                revisions[revision.id] = completed
         if not (full or given or removed):
             return []
         self._revisions = {id_: told for id_, told in self._revisions.items() if id_ in self._uses}
@@ -95,6 +94,17 @@ class NodeOutbox:
             and (revision := self._store.revisions.get(task.revision_id)) is not None
             and fits(revision)
         }
+
+    def _complete(self, task: Task, revision: Revision) -> Revision | None:
+        """Return the revision as the node needs it for this task; None if it has that already."""
+        known = self._revisions.get(revision.id)
+        log_driver = assignments.choose_log_driver(self._store, task)
+        is_named = bool(get_assigned(task)) or (known is not None and known[1])
+        if known == (log_driver, is_named):
+            return None
+        self._revisions[revision.id] = (log_driver, is_named)
+        sent = assignments.with_log_driver(revision, log_driver)
+        return rehearsal.isolate(self._store, with_assigned_name(sent) if is_named else sent)
 
     def _assign(self, task: Task) -> Assignment:
         assignment = assignments.assignment(self._store, task)

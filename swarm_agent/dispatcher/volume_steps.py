@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
+from swarm_agent.control.host_names.restores import list_for_backup
 from swarm_agent.control.volumes import (
     backup_retention,
     backups,
@@ -116,6 +117,7 @@ def _build_step(
         keep_as=operations.make_kept_name(volume, operation),
         backup_id=operation.backup_id,
         backup_of=operation.backup_of,
+        host_names=list_for_backup(store, volume) if name == "backup" else {},
     )
     if name in operations.TRANSFERS and operation.kind == "adopt":
         return replace(step, action="stage", final=name == "sync")

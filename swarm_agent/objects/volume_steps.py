@@ -123,6 +123,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     logins: tuple[str, ...] = ()
     # Level 11, for ``fetch`` and ``clone``: the settings that decide where the service looks for its data.
     writer: ContainerSpec | None = None
+    host_names: dict[str, str] = {}  # level 12: ``backup`` stores these, of the writers by ``SERVICE.SLOT``
 
     def get_owner(self) -> BackupOwner:
         """Return what identifies the swarm's own backups, as far as the leader has sent it."""
@@ -154,3 +155,4 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     other_writer: VolumeBackup | None = None  # level 11: what a backup has found of another swarm
     inaccessible: bool = False  # ``lookup``: the repository exists, but rejects the password
     outside: tuple[OutsideData, ...] | None = None  # None: no running task was inspected
+    host_names: dict[str, str] = {}  # level 12, ``fetch``: as in the step; the key "" has an unknown writer

@@ -12,6 +12,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import host_paths, http_routes
 from swarm_agent.objects.ports import published_ports
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
+from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
@@ -73,6 +74,11 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
     ManagedVolume: {},
     StoredImage: {"repository": attrgetter("repository")},
     HostPath: {},
+    SlotHostName: {
+        "data": attrgetter("data"),
+        "service": attrgetter("service"),
+        "place": attrgetter("data", "slot", "node"),
+    },
     GroupPart: {},
 }
 

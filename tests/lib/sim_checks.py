@@ -9,10 +9,11 @@ from collections import Counter
 from swarm_agent.control import impairment
 from swarm_agent.control.orchestrator import global_, jobs
 from swarm_agent.control.orchestrator.rebalance import SETTLING, suggest
-from swarm_agent.control.orchestrator.slot import given_up, moves_start_first
+from swarm_agent.control.orchestrator.slot import given_up
 from swarm_agent.control.orchestrator.update import going
 from swarm_agent.control.orchestrator.update_progress import PAUSED
 from swarm_agent.control.revisions import revision_of
+from swarm_agent.control.scheduler.start_order import moves_start_first
 from swarm_agent.control.scheduler.usage import ClusterUsage, bare, reserved
 from swarm_agent.control.transaction import Key, KeyKind
 from swarm_agent.manager.manager import Manager

@@ -132,6 +132,7 @@ class SimStorage:
                 listed = replace(listed, lineage=step.get_owner().lineage, order=order)
                 other = backup_choice.find_other_writer(earlier, step.get_owner(), backup.at)
                 self.world.note_stored(name, backup.id)
+                self.world.host_names[backup.id] = step.host_names
                 backups[name].append((listed, list(await self._read_for_backup(step))))
                 return VolumeReport(id=step.id, backups=(backup,), other_writer=other)
             case "forget":
@@ -158,7 +159,8 @@ class SimStorage:
                 found = [one for one in found if one[0] in preferred]
                 self._check_intact(found[-1][0])
                 backup, self.staged[name] = found[-1]
-                return VolumeReport(id=step.id, backups=(backup,))
+                names = self.world.host_names.get(backup.id, {})
+                return VolumeReport(id=step.id, backups=(backup,), host_names=names)
             case "measure":
                 return VolumeReport(id=step.id, sizes={n: len(self.read(n)) for n in step.names})
         return None
@@ -300,6 +302,7 @@ class SimVolumes:
         self.storages = {}
         self.outside = {}  # by volume: what an inspection finds
         self.backups = defaultdict(list)
+        self.host_names = {}  # by the id of a backup
         self.damaged = set()  # ids of backups
         self.poisoned = set()  # volumes whose new backups reuse damaged data, until a repair
         self.history = defaultdict(list)  # the acknowledged rows of the present data

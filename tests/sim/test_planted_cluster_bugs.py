@@ -30,7 +30,7 @@ from swarm_agent.control.orchestrator import (
     update_progress,
 )
 from swarm_agent.control.orchestrator.restart import restart
-from swarm_agent.control.scheduler import feasibility
+from swarm_agent.control.scheduler import feasibility, start_order
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.transaction import KeyKind
 from swarm_agent.dispatcher.heartbeat_monitor import HeartbeatMonitor
@@ -180,6 +180,7 @@ def writes_are_answered_before_they_are_agreed_on(m: pytest.MonkeyPatch) -> None
 def replacements_do_not_wait(m: pytest.MonkeyPatch) -> None:
     m.setattr(slot, "moves_start_first", lambda service: True)
     m.setattr(drain, "moves_start_first", lambda service: True)
+    m.setattr(start_order, "moves_start_first", lambda service: True)
 
 
 def new_leaders_count_attempts_from_nothing(m: pytest.MonkeyPatch) -> None:

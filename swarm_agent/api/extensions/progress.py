@@ -29,8 +29,8 @@ from swarm_agent.control.diagnostics.service_state import (
 )
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
-from swarm_agent.control.orchestrator.update_budget import choose_settings
 from swarm_agent.control.revisions import up_to_date
+from swarm_agent.control.scheduler.start_order import choose_settings
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.manager.overview import task_fact
 from swarm_agent.objects.causes.codes import Cause

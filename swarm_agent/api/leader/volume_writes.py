@@ -8,6 +8,7 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_until
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import show_claim
+from swarm_agent.control.host_names.restores import list_switched
 from swarm_agent.control.restore import giving_up
 from swarm_agent.control.volumes import selection
 from swarm_agent.http.server import Response, json_response
@@ -30,7 +31,7 @@ async def select_copy(backend: Leader, command: SelectVolumeCopy) -> Response:
             changed[:] = selection.use_copy(store, usage, selected, node, allow_empty=command.allow_empty)
         else:
             changed[:] = selection.accept_copies(store, selected)
-        return [Put(row, row.version) for row in changed]
+        return [Put(row, row.version) for row in (*changed, *list_switched(store, changed, store.now))]
 
     await write_until(backend, f"volume/{command.volume}", decide)
     shown = [show_claim(c) for c in changed if isinstance(c, VolumeClaim) and c.volume == command.volume]

@@ -15,7 +15,8 @@ from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.recovery import carry_recovery
 from swarm_agent.control.orchestrator.restart import carry_failures, delay, ended_at
-from swarm_agent.control.orchestrator.slot import is_current, moves_start_first, newest
+from swarm_agent.control.orchestrator.slot import is_current, newest
+from swarm_agent.control.scheduler.start_order import moves_start_first
 from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import aim, at_work, draining, live, make, same_for_tasks
 from swarm_agent.control.transaction import Key, KeyKind, Transaction

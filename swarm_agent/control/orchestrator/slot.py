@@ -22,11 +22,12 @@ from swarm_agent.control.orchestrator.restart import (
     ended_at,
     restart,
 )
-from swarm_agent.control.orchestrator.update_budget import choose_settings, claim_turn
+from swarm_agent.control.orchestrator.update_budget import claim_turn
 from swarm_agent.control.restore import backup_first
 from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.scheduler.capacity import fits_only_without
 from swarm_agent.control.scheduler.rejections import ADDRESS
+from swarm_agent.control.scheduler.start_order import moves_start_first, starts_first
 from swarm_agent.control.tasks import (
     aim,
     at_work,
@@ -353,29 +354,6 @@ def keeps_apart_from_itself(service: Service) -> bool:
     """Whether the service's labels forbid two of its tasks on the same node."""
     wishes = options(service.spec.labels).affinities
     return any(a.hard and not a.together and names_itself(service, a.service) for a in wishes)
-
-
-def starts_first(service: Service, task: Task) -> bool:
-    """Whether ``task`` must run before the task that it replaces is stopped."""
-    if options(service.spec.labels).singleton:
-        return False
-    if task.replaces:
-        return task.cause == impairment.CAUSE or moves_start_first(service)
-    status = service.update_status
-    back = status is not None and status.state.startswith("rollback")
-    return choose_settings(service.spec, back=back).order == "start-first"
-
-
-def moves_start_first(service: Service) -> bool:
-    """Whether a replacement starts before the old task stops: according to the update order if it is set; else if the service has several
-    replicas and no writable mounts, which an additional task could damage."""
-    spec = service.spec
-    if options(spec.labels).singleton:
-        return False
-    if spec.update_config is not None and spec.update_config.order:
-        return spec.update_config.order == "start-first"
-    mounts = defaults.container(spec.task_template).mounts or ()
-    return defaults.replicas(spec) > 1 and all(m.read_only or m.type == "tmpfs" for m in mounts)
 
 
 def _move(p: Transaction, service: Service, replacement: Task, old: Task) -> None:

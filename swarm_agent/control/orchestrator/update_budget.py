@@ -8,26 +8,15 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.control.scheduler.start_order import choose_settings
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.records import Service, Task
 
 LISTEN_DEADLINE = 2 * defaults.MINUTE
-
-
-def choose_settings(spec: ServiceSpec, *, back: bool) -> defaults.Update:
-    """Return the settings of an update or, with ``back``, of a rollback.
-
-    A routed service without a ``rollback_config`` keeps its update order, so that it loses no request.
-    """
-    settings = defaults.update(spec.rollback_config if back else spec.update_config)
-    if back and spec.rollback_config is None and options(spec.labels).http is not None:
-        return settings._replace(order=defaults.update(spec.update_config).order)
-    return settings
 
 
 def claim_turn(p: Transaction, service: Service, new: Task, old: list[Task]) -> bool:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.control.orchestrator.slot import is_blocked_by, starts_first
+from swarm_agent.control.orchestrator.slot import is_blocked_by
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.control.orchestrator.update_progress import (
     Rules,
@@ -21,6 +21,7 @@ from swarm_agent.control.scheduler import host_paths
 from swarm_agent.control.scheduler.capacity import CapacityForecast, list_candidates
 from swarm_agent.control.scheduler.feasibility import static_refusal
 from swarm_agent.control.scheduler.rejections import ADDRESS
+from swarm_agent.control.scheduler.start_order import starts_first
 from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import at_work, live
 from swarm_agent.control.transaction import Key, KeyKind, Transaction

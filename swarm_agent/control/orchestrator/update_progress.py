@@ -8,7 +8,8 @@ from swarm_agent.control.orchestrator.early_failure import shorten_deadline
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.control.orchestrator.update_budget import choose_settings, get_listen_deadline
+from swarm_agent.control.orchestrator.update_budget import get_listen_deadline
+from swarm_agent.control.scheduler.start_order import choose_settings
 from swarm_agent.control.tasks import is_ended_by_node, live
 from swarm_agent.control.transaction import Transaction
 from swarm_agent.objects.causes.codes import Cause

@@ -12,6 +12,7 @@ import msgspec
 
 from swarm_agent.control import rehearsal
 from swarm_agent.control.allocator import allocate_task
+from swarm_agent.control.host_names.assignment import name_task
 from swarm_agent.control.names import names_itself
 from swarm_agent.control.scheduler import host_paths, volume_affinity
 from swarm_agent.control.scheduler.feasibility import (
@@ -195,7 +196,7 @@ def _assign(
         reasons=_moved(p, task, preferences, node) if list_mounts(revision.template) else (),
         generic=generic,
     )
-    allocate_task(p, placed, revision)
+    allocate_task(p, name_task(p, placed, revision), revision)
 
 
 def _await_directories(p: Transaction, task: Task, revision: Revision, node: Node) -> bool:

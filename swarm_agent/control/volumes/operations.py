@@ -11,6 +11,7 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
+from swarm_agent.control.host_names import slots
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
     arrival,
@@ -23,6 +24,7 @@ from swarm_agent.control.volumes import (
 )
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects import features
+from swarm_agent.objects.stored.host_name_records import limit_host_names
 from swarm_agent.objects.stored.volume_records import (
     BackupRepository,
     KeptCopy,
@@ -127,7 +129,8 @@ def apply_report(
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
                 restored = backups.summarize(report.backups[0]) if backups.has_level_11(view) else None
-                changed = replace(changed, restored=restored)
+                names = limit_host_names(report.host_names) if slots.is_stored(view) else {}
+                changed = replace(changed, restored=restored, host_names=names)
             if report.removed_keys is not None and backups.has_level_10(view):
                 changed = replace(changed, removed_keys=report.removed_keys)
             done = replace(changed, done=True, size=max(operation.size, report.total))

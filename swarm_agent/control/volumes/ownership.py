@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from swarm_agent.control.controller import Controller, Wanted
+from swarm_agent.control.host_names.restores import list_restored
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.slot import is_current
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
@@ -189,7 +190,14 @@ def _advance_group(tx: Transaction, members: list[Member]) -> bool:
         ended = changed.operation is None and not operations.has_moved(operation)
         if operation.kind in operations.NEW_EPOCH and (ended or changed.epoch != volume.epoch):
             _update_claims(tx, volume, changed, operation)
+        if operation.kind == "restore" and changed.epoch != volume.epoch:
+            _restore_host_names(tx, volume, operation)
     return True
+
+
+def _restore_host_names(tx: Transaction, volume: ManagedVolume, operation: VolumeOperation) -> None:
+    for record in list_restored(tx.view, volume.id, operation, tx.now):
+        tx.put(record)
 
 
 def _end_step(tx: Transaction, members: list[Member], error: str) -> list[ManagedVolume]:

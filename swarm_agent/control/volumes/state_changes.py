@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
+from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import NotificationJournal, Notifications
 from swarm_agent.objects.stored.path_records import HostPath
@@ -59,6 +60,7 @@ _REDUCERS: Final[dict[type[Record], Callable[[Any], object]]] = {
     Service: _reduce_service,
     ManagedVolume: _reduce_volume,
     HostPath: lambda path: (path.seen, path.writers),
+    SlotHostName: lambda record: record.name,
     StoredImage: lambda image: replace(image, pushed_at=0, holders=(), errors={}),
     SiteCertificate: lambda site: site.current,
     CertificateIssuers: _reduce_issuers,

@@ -39,6 +39,7 @@ from swarm_agent.objects.spec.specs import (
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
 from swarm_agent.objects.stored.conditions import NodeCondition, decode_legacy, get_effect
 from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment, RouteErrors
+from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.mute_records import Mute
@@ -588,5 +589,6 @@ AnyRecord = (
     | ManagedVolume
     | StoredImage
     | HostPath
+    | SlotHostName
     | GroupPart
 )

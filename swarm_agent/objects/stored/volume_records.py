@@ -142,6 +142,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     backup_id: str = ""  # restore: a restic snapshot, or "latest"
     backup_of: str = ""  # restore: the volume's name in the repository
     restored: VolumeBackup | None = None  # restore: the backup that was fetched (feature level 11)
+    host_names: dict[str, str] = {}  # restore: those of that backup, as in ``VolumeReport`` (level 12)
     deleted: tuple[VolumeBackup, ...] = ()  # backup: the newest that retention deleted (feature level 10)
     deleted_count: int = 0  # of all that it deleted
     accepts_size: bool = False  # backup: it counts as normal, however much it has shrunk (feature level 11)

@@ -31,6 +31,7 @@ from swarm_agent.objects.spec.specs import (
 )
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
 from swarm_agent.objects.stored.deployment_records import ContentRef
+from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
@@ -475,7 +476,8 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
         answered |= heard(world, act, monkeypatch)[1]
     watched = {(c.kind, record) for c in EVERYBODY for record in c.watches}
     watched |= {(c.kind, Task) for c in EVERYBODY if asked_of_tasks(c)}
-    # these need volumes: test_volume_claims.py and test_managed_volumes.py
+    # these need volumes: test_volume_claims.py and test_managed_volumes.py, and test_host_names.py
+    answered |= {pair for pair in watched if pair[0] == KeyKind.HOST_NAME}
     answered |= {
         pair for pair in watched if pair[0] in (KeyKind.CLAIM, KeyKind.VOLUME, KeyKind.MANAGED_VOLUME)
     }
@@ -489,6 +491,7 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
         Identity,
         CertificateIssuers,
         SiteCertificate,
+        SlotHostName,
         Content,
         Notifications,
         Stack,

@@ -1,0 +1,119 @@
+"""Stores the host name of each slot with data, and deletes the oldest names that nothing uses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from swarm_agent.control.controller import PerServiceController, Wanted
+from swarm_agent.control.host_names import slots
+from swarm_agent.control.tasks import shifted
+from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.host_name_records import SlotHostName
+from swarm_agent.objects.stored.records import Cluster, Service
+from swarm_agent.recommended.choice import is_recommended
+from swarm_agent.store import Change
+
+MAX_UNUSED: Final = 1000  # their data may be on a host path, on shared storage or on an absent host
+_UNUSED: Final = Key(KeyKind.HOST_NAME, "")
+
+
+class HostNameController(PerServiceController):
+    """Reconciles the records of one slot."""
+
+    kind = KeyKind.HOST_NAME
+    watches = (Cluster, Service)
+    early = True  # before the tasks that it reads are reaped
+
+    def everything(self) -> Iterable[Wanted]:
+        keys = [key for service in self.store.services.all() for key in self._list_keys(service)]
+        return keys + self._list_cleanup()
+
+    def _is_concerned(self, service: Service | None) -> bool:
+        if service is None or not slots.is_stored(self.store):
+            return False
+        return is_recommended(service.spec) or self.store.tables[SlotHostName].has(
+            "service", service.spec.name
+        )
+
+    def _list_keys(self, service: Service | None) -> list[Key]:
+        if service is None or not slots.is_stored(self.store):
+            return []
+        if not defaults.container(service.spec.task_template).mounts:
+            return []
+        is_concerned, tasks = self._is_concerned(service), self.store.tasks.by("service", service.id)
+        found = {task.slot_key for task in tasks if is_concerned or slots.get_assigned(task)}
+        return [Key(self.kind, service.id, slot_key) for slot_key in sorted(found, key=str)]
+
+    def _list_cleanup(self) -> list[Key]:
+        return [_UNUSED] if len(self.store.tables[SlotHostName]) > MAX_UNUSED else []
+
+    def interests(self, change: Change) -> Iterable[Wanted]:
+        old, new = change.old, change.new
+        if old is None:
+            return ()
+        if isinstance(old, Cluster):
+            return self.everything() if new and old.feature_level != new.feature_level else ()
+        if new is None:
+            return self._list_cleanup()
+        return self._list_keys(new) if is_recommended(old.spec) != is_recommended(new.spec) else ()
+
+    @property
+    def heeds_tasks(self) -> bool:
+        return slots.is_stored(self.store)
+
+    def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:
+        task = change.new
+        if task is None or not (task.ready or task.status.started_at) or not self._is_concerned(service):
+            return ()
+        is_due = shifted(change) and slots.list_data(self.store, task)
+        return (Key(self.kind, task.service_id, task.slot_key),) if is_due else ()
+
+    def subject(self, key: Key) -> Key:
+        return key if key == _UNUSED else super().subject(key)
+
+    def again(self, subject: Key) -> Iterable[Key]:
+        if subject.kind == KeyKind.SERVICE:
+            return self._list_keys(self.store.services.get(subject.id))
+        return (subject,) if subject == _UNUSED else ()
+
+    def reconcile(self, p: Transaction, key: Key) -> None:
+        if key == _UNUSED:
+            _delete_unused(p)
+            return
+        p.view.group(key.id)
+        service, tasks = p.view.services.get(key.id), p.at(key.id, key.slot_key)
+        p.charge(len(tasks))
+        last = slots.find_last(tasks)
+        if service is None or last is None:
+            return
+        slot, data = slots.identify(p.view, last), slots.list_data(p.view, last)
+        records = slots.list_records(p.view, slot, data)
+        name = slots.find_present(p.view, last, tasks, records)
+        if not name or not slots.keeps_name(service, tasks, records):
+            return
+        for one in data:
+            record = slots.make_record(p.view, slot, one, name, p.now)
+            if record not in records:
+                p.put(replace(record, since=max(record.since, last.created_at)))
+
+
+def _delete_unused(tx: Transaction) -> None:
+    view = tx.view
+    view.group(f"{_UNUSED.kind}/")
+    tx.charge(len(view.tables[SlotHostName]))
+    unused = [
+        record
+        for record in view.tables[SlotHostName].all()
+        if not any(view.services.by("name", record.service.lower()))
+        and record.data not in tx.usage.volumes
+        and view.volumes.get(record.data) is None
+    ]
+    for record in sorted(unused, key=lambda record: (-record.since, record.id))[MAX_UNUSED:]:
+        if tx.full:
+            tx.more(_UNUSED)
+            return
+        tx.delete(record)

@@ -1,0 +1,134 @@
+"""Reads and writes the host name that a slot has for its data. Pure."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from swarm_agent.control.volumes import claims
+from swarm_agent.objects import features, registries, volumes
+from swarm_agent.objects.labels import backup_scope
+from swarm_agent.objects.labels.options import DEFAULTS
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import TaskTemplate
+from swarm_agent.objects.stored.host_name_records import HOST_NAME, SlotHostName
+from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.recommended.choice import RECOMMENDED, is_recommended
+from swarm_agent.store import View
+
+TASK_LABEL: Final = "swarm-agent-task.host-name"
+"""Has the name in a task's ``service_labels``, which every release stores and offers to templates."""
+MAX_FORMER: Final = 16
+
+
+class NamedSlot(NamedTuple):
+    service: str
+    slot: int
+    node: str = ""  # as in ``SlotHostName``
+
+    def make_id(self, data: str) -> str:
+        return f"{self.service}/{self.node or self.slot}/{data}"
+
+
+def is_stored(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_12
+
+
+def identify(view: View, task: Task) -> NamedSlot:
+    node = claims.make_copy(view, task.preset).hostname if task.preset else ""
+    return NamedSlot(task.service_name, task.slot, node)
+
+
+def has_own_name(template: TaskTemplate) -> bool:
+    """Return whether the spec decides the name. On the host's network, a container has the host's."""
+    on_host = any(network.target == "host" for network in template.networks or ())
+    return on_host or bool(defaults.container(template).hostname)
+
+
+def list_data(view: View, task: Task) -> list[str]:
+    """Return the volumes and host paths that the task writes, and that its slot's next task finds again."""
+    revision = view.revisions.get(task.revision_id)
+    if revision is None or not defaults.container(revision.template).mounts:
+        return []
+    binds = (m for m in volumes.list_binds(revision.template) if _may_have_data(m.source or ""))
+    sources = [m.source or "" for m in (*volumes.list_mounts(revision.template), *binds) if not m.read_only]
+    lasting = [source for source in sources if ".Task.ID" not in source and ".Task.Name" not in source]
+    if not lasting:
+        return []
+    named = (name for name, mount in claims.get_mounts(view, task).items() if not mount.read_only)
+    unresolved = (source for source in lasting if source.startswith("/") or ".Node" in source)
+    return sorted({*named, *unresolved}) or sorted(lasting)
+
+
+@functools.lru_cache(maxsize=1024)
+def _may_have_data(path: str) -> bool:
+    return not backup_scope.is_system_path(path) or path == "/home"
+
+
+def list_records(view: View, slot: NamedSlot, data: Sequence[str]) -> list[SlotHostName]:
+    return list(filter(None, (view.tables[SlotHostName].get(slot.make_id(one)) for one in data)))
+
+
+def keeps_name(service: Service, tasks: Sequence[Task], records: Sequence[SlotHostName]) -> bool:
+    """Return whether a slot with data keeps its name. Once it does, the defaults no longer matter."""
+    if defaults.is_job(service.spec) or service.one_off is not None:
+        return False
+    return is_recommended(service.spec) or bool(records) or any(map(get_assigned, tasks))
+
+
+def get_assigned(task: Task) -> str:
+    """Return the name that the scheduler has given a task; "" if the engine or the spec decides."""
+    name = task.service_labels.get(TASK_LABEL, "")
+    return name if name and task.node_id and HOST_NAME.fullmatch(name) else ""
+
+
+def find_task_name(view: View, task: Task) -> str:
+    """Return the name with which a task has run; "" if its spec decided."""
+    revision, container = view.revisions.get(task.revision_id), task.status.container
+    if revision is None or has_own_name(revision.template):
+        return ""
+    name = get_assigned(task) or (container.container_id[:12] if container else "")
+    return name if HOST_NAME.fullmatch(name) else ""
+
+
+def find_last(tasks: Sequence[Task]) -> Task | None:
+    """Return the task that has the slot's present name: the last one that has run."""
+    ran = (task for task in tasks if task.ready or task.status.started_at)
+    return max(ran, key=lambda task: (task.ready, task.created_at, task.version), default=None)
+
+
+def find_present(view: View, task: Task, tasks: Sequence[Task], records: Sequence[SlotHostName]) -> str:
+    """Return the name under which the slot last wrote the data of ``task``. The records may lag behind."""
+    last, record = find_last(tasks), max(records, key=lambda one: one.since, default=None)
+    is_newer = last is not None and (record is None or last.ready or last.created_at > record.since)
+    name = find_task_name(view, last) if last and is_newer and _has_written(view, last, task) else ""
+    return name or (record.name if record else "")
+
+
+def _has_written(view: View, earlier: Task, task: Task) -> bool:
+    """Return whether ``task`` gets data of ``earlier``, perhaps from an anonymous volume."""
+    if not set(list_data(view, earlier)).isdisjoint(list_data(view, task)):
+        return True
+    revision = view.revisions.get(task.revision_id)
+    if revision is None or earlier.service_labels.get(DEFAULTS) == RECOMMENDED:
+        return False
+    return claims.find_donor(view, revision.template, [earlier]) is not None
+
+
+def get_repository(service: Service) -> str:
+    return registries.repository(defaults.container(service.spec.task_template).image or "")
+
+
+def make_record(view: View, slot: NamedSlot, data: str, name: str, now: int) -> SlotHostName:
+    """Return the slot's record with this name. It keeps the previous one, for copies of the data."""
+    stored: SlotHostName | None = view.tables[SlotHostName].get(slot.make_id(data))
+    service = next(view.services.by("name", slot.service.lower()), None)
+    record = stored or SlotHostName(
+        id=slot.make_id(data), data=data, service=slot.service, slot=slot.slot, node=slot.node, name=name
+    )
+    if record.name != name:
+        record = replace(record, name=name, former=(*record.former, (now, record.name))[-MAX_FORMER:])
+    return replace(record, image=get_repository(service)) if service else record

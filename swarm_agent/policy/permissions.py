@@ -6,7 +6,8 @@ from swarm_agent.objects.errors import PermissionDenied
 from swarm_agent.policy.lookup import get_policy
 from swarm_agent.store import View
 
-PERMISSIONS = ("backup", "exec", "run")
+SHARED_VOLUMES = "shared-volumes"  # feature level 12; see ``control.volumes.stores.other_stacks``
+PERMISSIONS = ("backup", "exec", "run", SHARED_VOLUMES)
 
 
 def require_permission(view: View, stack: str, permission: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarm_agent.api.backend import Leader
+from swarm_agent.control.volumes.stores import other_stacks
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import SetPolicies
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
@@ -28,6 +29,8 @@ async def set_(backend: Leader, command: SetPolicies) -> Response:
     while True:
         view = _draft(store, changed)
         audit = audit_policies(view, [stack for stack, spec in changed.items() if spec is not None])
+        for stack in changed:
+            audit.violations.extend(other_stacks.list_violations(store, view, stack))
         _check(audit.violations)
         for service in audit.services:
             view.put(service)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from swarm_agent.control.diagnostics import labels, volume_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.restore import backup_first
 from swarm_agent.control.volumes import backups, claims
 from swarm_agent.objects import volumes
 from swarm_agent.objects.spec import defaults
@@ -107,6 +108,7 @@ def list_warnings(view: View, service: Service) -> list[str]:
         *labels.find_in_service(service),
     )
     warnings = [f"{one.what}; {one.do}" for one in found]
+    warnings += backup_first.list_warnings(view, service)
     return warnings + backups.list_warnings(view, service) + volume_data.list_warnings(view, service)
 
 

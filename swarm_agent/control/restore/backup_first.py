@@ -7,9 +7,10 @@ For each volume with backup labels, the first rule that applies decides:
 3. A backup that began after the run's first task was created is complete: nothing more is needed.
 4. A backup that began after this task was created has failed: the task is rejected.
 5. The volume is dumped, and its database is starting: the task waits.
-6. A backup is due, which ``volumes.policies`` begins.
+6. A backup is due, which ``volumes.policies`` begins. Retention treats it like one on request.
 
-A task without any such volume is rejected. A rehearsal makes no backups, so its tasks start at once.
+A restricted stack leaves out the shared volumes that it may not back up (``other_stacks``). A task without
+any such volume is rejected. A rehearsal makes no backups, so its tasks start at once.
 """
 
 from __future__ import annotations
@@ -21,10 +22,12 @@ from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.volumes import managed
+from swarm_agent.control.volumes.stores import other_stacks
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.policy.permissions import SHARED_VOLUMES
 from swarm_agent.store import View
 
 LABEL = f"{PREFIX}backup-first"
@@ -43,10 +46,10 @@ def judge(view: View, service: Service, task: Task, now: int) -> BackupGate:
     """Return what keeps a prepared task from starting, once its dependencies are met."""
     if not options(service.spec.labels).backup_first or rehearsal.is_active(view):
         return BackupGate()
-    changed = sorted(migrations.list_changed_volumes(view, service))
-    names = [name for name in changed if managed.find_backup(view, name)]
+    names, foreign = _list_backed_up(view, service)
     if not names:
-        return BackupGate(error=f"it has the label {LABEL}, but no volume that it depends on has backups")
+        cause = _describe_foreign(foreign) if foreign else "no volume that it depends on has backups"
+        return BackupGate(error=f"it has the label {LABEL}, but {cause}")
     created = task.created_at or now
     since = min([created, *(one.created_at or now for one in dependencies.list_current(view, service))])
     gates = (_judge_volume(view, name, since, created) for name in names)
@@ -65,6 +68,26 @@ def is_due(view: View, name: str, now: int) -> bool:
         and at_work(task)
         and task.start_after <= now
         if not dependencies.unmet(view, service, task.revision_id)
+    )
+
+
+def list_warnings(view: View, service: Service) -> list[str]:
+    foreign = _list_backed_up(view, service)[1] if options(service.spec.labels).backup_first else []
+    return [f"it has the label {LABEL}, but {_describe_foreign(foreign)}"] if foreign else []
+
+
+def _list_backed_up(view: View, service: Service) -> tuple[list[str], list[str]]:
+    """Return the changed volumes with backup labels: those that the service may back up, and the others."""
+    changed = sorted(migrations.list_changed_volumes(view, service))
+    names = [name for name in changed if managed.find_backup(view, name)]
+    foreign = [name for name in names if not other_stacks.may_back_up(view, service, name)]
+    return [name for name in names if name not in foreign], foreign
+
+
+def _describe_foreign(names: list[str]) -> str:
+    return (
+        f"starts no backup of {', '.join(names)}, which another stack uses: for that, the stack's policy "
+        f"must list {SHARED_VOLUMES} under allow"
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarm_agent.control.volumes import backups, managed, state_backups
-from swarm_agent.control.volumes.stores import sharing
+from swarm_agent.control.volumes.stores import other_stacks, sharing
 from swarm_agent.control.volumes.stores.slots import list_candidates
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
@@ -22,7 +22,7 @@ from swarm_agent.store import View
 
 
 def check_service(view: View, service: Service) -> None:
-    """Raises InvalidSpec. Two requests can race past this, so the scheduler checks for writers too."""
+    """Raises UserError. Two requests can race past this, so the scheduler checks for writers too."""
     state_backups.check_service(view, service)
     policy = options(service.spec.labels).volume
     _check_scope(view, service)
@@ -45,6 +45,7 @@ def check_service(view: View, service: Service) -> None:
                 f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, "
                 f"but the labels {PREFIX}* allow only one: mount it read-only in the other service"
             )
+    other_stacks.check_service(view, service, slots)
 
 
 def _list_other_users(view: View, service: Service, slots: list[managed.VolumeUser]) -> list[Service]:

@@ -122,7 +122,9 @@ class VolumePolicyPass:
             self._tx.wake(Key(KeyKind.MANAGED_VOLUME, self._name), at)
         return self._tx.now >= at
 
-    def _start(self, kind: str, plan: Callable[[ManagedVolume], list[ManagedVolume]]) -> None:
+    def _start(
+        self, kind: str, plan: Callable[[ManagedVolume], list[ManagedVolume]], *, automatic: bool = True
+    ) -> None:
         """A refusal is stored as a failed operation, so that it is reported like one."""
         tx, volume = self._tx, self._volume
         last = volume.results.get(kind)
@@ -135,7 +137,7 @@ class VolumePolicyPass:
             self._is_due(tx.now + RETRY)
             if last is None or last.error != str(err) or kind == "backup":
                 refused = VolumeOperation(
-                    id=self._id, kind=kind, target="", error=str(err), automatic=True, started_at=tx.now
+                    id=self._id, kind=kind, target="", error=str(err), automatic=automatic, started_at=tx.now
                 )
                 tx.put(operations.finish(volume, refused, tx.now))
             return
@@ -185,10 +187,13 @@ class VolumePolicyPass:
         self._start("adopt", self._planner.plan_adoption)
 
     def _back_up_first(self) -> None:
-        if backup_first.is_due(self._tx.view, self._name, self._tx.now) and not any(
+        """The backup counts as requested, so that repeated migrations displace no earlier backup."""
+        tx = self._tx
+        if backup_first.is_due(tx.view, self._name, tx.now) and not any(
             map(managed.is_busy, self._planner.list_backed_up(self._name))
         ):
-            self._start("backup", self._planner.plan_backup)
+            planner = VolumePlanner(tx.view, tx.usage, tx.now, self._id)
+            self._start("backup", planner.plan_backup, automatic=False)
 
     def _back_up(self) -> None:
         tx, volume = self._tx, self._volume

@@ -1,9 +1,13 @@
 """What a policy's ``allow`` opens to a deployer, and what stays closed."""
 
+import asyncio
 import json
+from argparse import Namespace
 
 import pytest
 
+from swarm_agent.cli import secrets
+from swarm_agent.cli.client import Failed, make_failure
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import ContainerStatus
 from tests.unit.access.identity_bed import Clients
@@ -51,6 +55,36 @@ async def deploy(home):
     backend.settle()
     await permit(home)
     return Clients(backend)
+
+
+@pytest.mark.parametrize("kind", ["secret", "config"])
+def test_deployer_creates_only_its_own_contents_with_swarmctl(tmp_path, monkeypatch, capsys, kind):
+    (tmp_path / "file").write_text("content")
+
+    async def story(home):
+        clients, loop = await deploy(home), asyncio.get_running_loop()
+
+        def call(_path, *request):
+            status, text = asyncio.run_coroutine_threadsafe(clients.call("deployer", *request), loop).result()
+            if status >= 300:
+                raise make_failure(status, text.encode())
+            return json.loads(text)
+
+        async def create(name):
+            arguments = Namespace(kind=kind, name=name, file=str(tmp_path / "file"), create=True)
+            await asyncio.to_thread(secrets.set_version, "", arguments)
+            return capsys.readouterr().out
+
+        monkeypatch.setattr(secrets, "call", call)
+        assert [await create("shop_x"), await create("shop_x")] == [
+            "shop_x: created\n",
+            "shop_x: version 2\n",
+        ]
+        for name in ("blog_x", "x"):
+            with pytest.raises(Failed, match="can change only the stack shop"):
+                await create(name)
+
+    play(tmp_path, story)
 
 
 def test_run_needs_the_permission_and_is_audited(tmp_path):
@@ -142,6 +176,7 @@ def test_backup_covers_only_own_volumes_and_settings(tmp_path):
     ("level", "path", "body", "error"),
     [
         (10, "policies", {"Policies": {"shop": {"allow": "shell"}}}, "not one of backup, exec, run"),
+        (11, "policies", {"Policies": {"shop": {"allow": "shared-volumes"}}}, "needs feature level 12"),
         (9, "policies", {"Policies": {"shop": {"allow": "run"}}}, "needs feature level 10"),
         (9, "services/web/runs", COMMAND, "need feature level 10"),
         (10, "services/web/runs", {"Cmd": []}, "the command is empty"),

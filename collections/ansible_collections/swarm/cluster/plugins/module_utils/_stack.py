@@ -33,6 +33,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
     has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build.
     ``resolve`` is the option ``resolve_image``."""
     target = "/swarm-agent/compose?mounts=1" + (build and "&build=" + build)
+    target += "&env_file=" + ("missing" if env_files is None else "read")
     if resolve is None:  # the stack's defaults decide
         target += "&resolve=default"
     files, contents, inline = [], {}, set()

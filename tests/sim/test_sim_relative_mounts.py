@@ -118,6 +118,26 @@ def test_host_folder_guides_placement_and_outlives_the_stack(tmp_path):
     play(story)
 
 
+@pytest.mark.parametrize("has_volume", [False, True])
+def test_missing_folder_is_created_in_its_parent_unless_it_has_a_volume(tmp_path, has_volume):
+    async def story(c):
+        host, inner = list(c.hosts.values())[-1], str(tmp_path / "web/acme")
+        host.paths.add(str(tmp_path / "web"))
+        a, b = (SERVICE | {"volumes": [mount]} for mount in ("./web:/web:ro", "./web/acme:/out"))
+        if has_volume:
+            await deploy(c, tmp_path, b=b)
+        found = await deploy(c, tmp_path, a=a, b=b)
+        assert not found["Warnings"]
+        assert ("the services that mount ./web do not see its files" in str(found["Notes"])) == has_volume
+        assert ("shop_dir.web.acme" in str(found["Spec"])) == has_volume
+        if not has_volume:
+            assert await find_host(c) is host
+            assert inner in host.paths
+        assert (await deploy(c, tmp_path, a=a, b=b))["Spec"] == found["Spec"]
+
+    play(story)
+
+
 def test_renamed_service_of_another_checkout_does_not_start_empty(tmp_path):
     async def story(c):
         (await c.any_leader()).paths.add(str(tmp_path / "data"))

@@ -7,6 +7,7 @@
    file's volume stays as it is if the client has no such file, or a database.
 5. The client's files travel as configs. ``writable`` decides whether a service may change them.
 6. A folder with no files, only logs or a database becomes a volume, unless its data may be on a node.
+   If it is new, and another service mounts its parent from one node, it is created in that parent instead.
 
 Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
 ``sent_files`` refuses a path whose deployed files the client lacks.
@@ -155,6 +156,7 @@ class MountResolver:
         self._errors: list[Remark] = []
         self._warnings: list[Remark] = []
         self._cautions: list[Remark] = []
+        self._parents: dict[str, str] = {}  # the sources of the paths that exactly one node has
         self._data: list[MountedPath] = []
         self._seeded: list[MountedPath] = []
         self._notes: list[Remark] = []
@@ -240,6 +242,8 @@ class MountResolver:
             where = "as before, though no node that responds has it"
         else:
             return False
+        if len(found.present) == 1:
+            self._parents[path.absolute] = source
         self._rewriter.bind(path, source)
         self._bound.add(source)
         self._notes.append(path.remark(f"is not sent: it is the host path {source} {where}"))
@@ -324,6 +328,8 @@ class MountResolver:
             )
             self._errors.append(path.remark(text))
             return
+        if self._nest(path):
+            return
         self._rewriter.use_volume(path)
         self._data.append(path)
         is_new = path.volume not in self._deployed.volumes
@@ -332,6 +338,25 @@ class MountResolver:
         if not path.is_file:
             self._warn_of_folder(path, found, is_new=is_new)
             self._warn_of_unsent(path, found)
+
+    def _list_outer(self, inner: MountedPath) -> list[MountedPath]:
+        """Return the paths through which other services expect this one's files, the nearest first."""
+        users = {use.service.name for use in inner.uses}
+        outer = [one for one in self._paths if inner.absolute.startswith(one.absolute + "/")]
+        found = [one for one in outer if any(use.service.name not in users for use in one.uses)]
+        return sorted(found, key=lambda one: -len(one.absolute))
+
+    def _nest(self, path: MountedPath) -> bool:
+        """A path that has a volume keeps it, because its data is there."""
+        outer = next((one for one in self._list_outer(path) if one.absolute in self._parents), None)
+        if outer is None or self._deployed.is_known(path) or _looks_like_file(path):
+            return False
+        source = self._parents[outer.absolute] + path.absolute.removeprefix(outer.absolute)
+        if set(self._deployed.list_replaced(path)) - {source}:
+            return False
+        self._rewriter.bind(path, source, create=True)
+        self._notes.append(path.remark(f"is part of {outer}: it is created as the host path {source}"))
+        return True
 
     def _warn_of_unsent(self, path: MountedPath, found: LocalPath) -> None:
         """Never advise to send a local database, which is normal in a data folder."""
@@ -353,8 +378,7 @@ class MountResolver:
         self._cautions.append(path.remark(text))
 
     def _warn_of_folder(self, path: MountedPath, found: LocalPath, *, is_new: bool) -> None:
-        names = map(posixpath.basename, (path.relative, path.uses[0].target))
-        if found.kind == "missing" and any(map(FILE_NAME.fullmatch, names)):
+        if found.kind == "missing" and _looks_like_file(path):
             self._warn(path, "looks like a file, but is mounted as a folder: correct its name, or create it")
         elif found.kind == "missing" and not path.is_writable:
             self._warn(path, "stays empty, because no service writes to it: correct its name, or create it")
@@ -384,9 +408,22 @@ class MountResolver:
                     self._warn(
                         inner, f"is separate from the volume of {outer}: mount it wherever it is needed"
                     )
+        for inner in self._data:
+            outer = next((one for one in self._list_outer(inner) if one not in self._data), None)
+            if outer is not None:
+                text = (
+                    f"is volume {inner.volume}, so the services that mount {outer} do not see its files: "
+                    f"mount {inner} wherever they are needed"
+                )
+                is_incidental = set(outer.relative.split("/")) <= {".", ".."}  # the whole project
+                (self._notes if is_incidental else self._cautions).append(inner.remark(text))
 
     def _warn(self, path: MountedPath, text: str) -> None:
         self._warnings.append(path.remark(text))
+
+
+def _looks_like_file(path: MountedPath) -> bool:
+    return any(FILE_NAME.fullmatch(posixpath.basename(one)) for one in (path.relative, path.uses[0].target))
 
 
 def _is_spread(service: ServiceSpec) -> bool:

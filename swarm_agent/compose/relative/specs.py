@@ -12,7 +12,7 @@ from swarm_agent.compose.relative import writable
 from swarm_agent.compose.relative.paths import MountedPath, PathUse
 from swarm_agent.compose.stack import Project
 from swarm_agent.objects.labels import host_paths
-from swarm_agent.objects.labels.options import PREFIX, PROJECT_FILES
+from swarm_agent.objects.labels.options import PREFIX, PROJECT_FILES, options
 from swarm_agent.objects.spec import defaults, project_files
 from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.objects.spec.specs import (
@@ -38,19 +38,23 @@ class MountRewriter:
         self._mounts: defaultdict[str | None, dict[str | None, Mount | None]] = defaultdict(dict)
         self._references: defaultdict[str | None, list[ConfigReference]] = defaultdict(list)
         self._required: defaultdict[str | None, list[str]] = defaultdict(list)
+        self._created: defaultdict[str | None, list[str]] = defaultdict(list)
         self._choices: dict[str | None, str] = {}  # the values of the label PROJECT_FILES
         self._with_data: set[str | None] = set()
 
-    def bind(self, path: MountedPath, source: str) -> None:
+    def bind(self, path: MountedPath, source: str, *, create: bool = False) -> None:
+        """A path that was created keeps its label, so that the next deployment changes nothing."""
         for use in path.uses:
             self._replace(use, replace(use.mount, source=source))
-            self._required[use.service.name].append(source)
+            stored = writable.get_stored(use)
+            is_created = create or (stored is not None and source in options(stored.labels).created_paths)
+            (self._created if is_created else self._required)[use.service.name].append(source)
 
     def use_volume(self, path: MountedPath) -> None:
-        options = VolumeOptions(no_copy=True, labels=self._labels)  # a bind mount hides the image's files too
+        given = VolumeOptions(no_copy=True, labels=self._labels)  # a bind mount hides the image's files too
         for use in path.uses:
             mount = replace(use.mount, type="volume", source=path.volume, bind_options=None)
-            self._replace(use, replace(mount, volume_options=options))
+            self._replace(use, replace(mount, volume_options=given))
             if path.is_writable and not defaults.is_global(use.service):  # global tasks never move
                 self._with_data.add(use.service.name)
 
@@ -107,6 +111,7 @@ class MountRewriter:
             labels.setdefault(f"{PREFIX}volume-affinity", "require")
         if required := self._required[service.name]:
             labels = host_paths.add_paths(labels, host_paths.REQUIRE, required)
+        labels = host_paths.add_paths(labels, host_paths.CREATE, self._created[service.name])
         template = replace(service.task_template, container_spec=container)
         return replace(service, labels=labels, task_template=template)
 

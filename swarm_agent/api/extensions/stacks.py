@@ -34,7 +34,7 @@ from swarm_agent.compose.relative.paths import LocalPath, NeededMounts
 from swarm_agent.compose.relative.sent_files import MountConsent
 from swarm_agent.compose.sources import FilesNeeded, Remark, Sources
 from swarm_agent.compose.stack import Project, read_defaults, read_stack
-from swarm_agent.control.deployments import databases, history, networks, stack_warnings
+from swarm_agent.control.deployments import databases, history, networks, renamed_stacks, stack_warnings
 from swarm_agent.control.deployments.failures import find_failure, find_warning
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -158,8 +158,10 @@ async def read(backend: Reader, request: Request) -> Response:
     spec = project.spec
     warned = set()
     unmet = []
+    cautions, is_apart = list(map(str, project.cautions)), request.query.get("cautions") == "1"
     if readiness.is_managing(backend):
         unmet = stack_warnings.list_unmet(backend.store, spec)
+        cautions += renamed_stacks.list_warnings(backend.store, project.name, spec)
         warned = {
             one.name
             for one in spec.services
@@ -170,7 +172,6 @@ async def read(backend: Reader, request: Request) -> Response:
     labelled = stack_labels.fill_labels(spec).services
     advice = list_volume_notes(project.name, labelled, project.fields, warned)
     auth = {service.name: _login(_image(service), given.registries) for service in spec.services}
-    cautions, is_apart = list(map(str, project.cautions)), request.query.get("cautions") == "1"
     return json_response(
         {
             "Name": project.name,

@@ -83,10 +83,10 @@ def parse_env_file(
             found[name] = variables.get(name, found.get(name))
             budget.charge(place, 0, len(found[name] or ""))
             continue
-        unset: list[str] = []
+        unset: dict[str, bool] = {}
         try:
             found[name] = earlier[name] = _expand(
-                written, quote, VariableScope(known, unset.append, budget, place)
+                written, quote, VariableScope(known, unset.__setitem__, budget, place)
             )
         except ValueError as err:
             if not may_be_comment:
@@ -99,7 +99,7 @@ def parse_env_file(
     return found
 
 
-def _list_warnings(entry: _Entry, unset: list[str]) -> Iterator[str]:
+def _list_warnings(entry: _Entry, unset: Mapping[str, bool]) -> Iterator[str]:
     """Describe the surprises in a value without quoting it, because it may be a password."""
     if unset:
         yield (

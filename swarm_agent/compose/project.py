@@ -82,9 +82,15 @@ class _Loader:
             out.append(self._long(expanded, folder))
         return out
 
-    def _unset(self, node: YamlNode, name: str) -> None:
-        self._reading.unset.setdefault(name, set()).add(node.place)
-        self._reading.warn(node.place, "", f"variable {name} is not set and counts as empty")
+    def _unset(self, place: Place, key: str, name: str, may_quote: bool) -> None:
+        self._reading.unset.setdefault(name, set()).add(place)
+        if may_quote:
+            self._reading.warn(place, "", f"variable {name} is not set and counts as empty")
+        else:
+            advice = "to keep the dollar sign, write $$"
+            self._reading.warn(
+                place, key, f"a variable in the value is not set and counts as empty; {advice}"
+            )
 
     def _long(self, document: YamlNode, folder: Folder) -> YamlNode:
         out = dict(document.mapping)

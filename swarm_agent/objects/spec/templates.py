@@ -7,7 +7,9 @@ with placeholder values, so that the API refuses most mistakes at once.
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -29,6 +31,9 @@ from swarm_agent.objects.stored.records import Node, NodeDescription, Task
 DRIVER = "golang"
 _FILE_FUNCTIONS = frozenset({"secret", "config", "env"})
 _Fill = Callable[[str], str]
+_MESSAGE = re.compile(r'(template: \w+[0-9:]*:) (?:executing "\w+" at <(.*?)>: )?(.*)', re.DOTALL)
+_KNOWN = re.compile(r"\.(Service|Node|Task)\b.*|secret|config|env|join|index", re.DOTALL)
+_UNQUOTED = re.compile(r"(unclosed|unterminated|missing value|it |the result|too deep)[\w ]*")
 
 
 class _AnyLabel(dict[str, str]):
@@ -120,7 +125,7 @@ def map_texts(spec: ContainerSpec, fill: _Fill) -> ContainerSpec:
 def _env(i: int, line: str, fill: _Fill) -> str:
     """Expand only the value, not the name."""
     name, equals, value = line.partition("=")
-    return name + equals + _text(value, fill, f"Env[{i}]")
+    return name + equals + _text(value, _conceal(fill), f"Env[{i}]")
 
 
 def _mount(mount: Mount, fill: _Fill, path: str) -> Mount:
@@ -132,7 +137,8 @@ def _mount(mount: Mount, fill: _Fill, path: str) -> Mount:
             labels=_values(options.labels, fill, f"{path}.VolumeOptions.Labels"),
             driver_config=driver
             and msgspec.structs.replace(
-                driver, options=_values(driver.options, fill, f"{path}.VolumeOptions.DriverConfig.Options")
+                driver,
+                options=_values(driver.options, _conceal(fill), f"{path}.VolumeOptions.DriverConfig.Options"),
             ),
         )
     return msgspec.structs.replace(
@@ -153,6 +159,30 @@ def _text(text: str, fill: _Fill, path: str) -> str:
     except TemplateError as err:
         full = f"TaskTemplate.ContainerSpec.{path}"
         raise TemplateError(f"{err} (in {full})", full) from err
+
+
+def _conceal(fill: _Fill) -> _Fill:
+    def fill_secret(text: str) -> str:
+        with _hide_text(text):
+            return fill(text)
+
+    return fill_secret
+
+
+@contextlib.contextmanager
+def _hide_text(text: str) -> Iterator[None]:
+    """Keep Go's message only if it is about a real template, because a password may contain ``{{``."""
+    try:
+        yield
+    except TemplateError as err:
+        match = _MESSAGE.fullmatch(str(err))
+        place, operand, cause = match.groups("") if match else ("template:", "", "")
+        is_field = re.match(r"\.[A-Z]", operand) and not re.search(r"[^\s=:/]\{\{", text)
+        if cause.startswith("range can't iterate over"):  # Go adds the value, which may be a secret's
+            raise TemplateError(f"{place} range can't iterate over this value") from None
+        if is_field or _KNOWN.fullmatch(operand) or (not operand and _UNQUOTED.fullmatch(cause)):
+            raise
+        raise TemplateError(f"{place} the text after {{{{ is not a valid action") from None
 
 
 # --- validation -------------------------------------------------------------------------------------------------------
@@ -184,7 +214,8 @@ def check_driver(templating: DriverSpec | None, data: bytes) -> None:
             f'unrecognized template type "{templating.name or ""}": only {DRIVER} is supported',
             "Templating.Name",
         )
-    parse(_decoded(data), _FILE_FUNCTIONS | FUNCTIONS.keys())
+    with _hide_text(text := _decoded(data)):
+        parse(text, _FILE_FUNCTIONS | FUNCTIONS.keys())
 
 
 # --- secrets and configs -------------------------------------------------------------------------------------------------
@@ -211,7 +242,8 @@ def file_expanded(data: bytes, dot: Fields, env: tuple[str, ...], secret: Lookup
         return next((value for key, _, value in (line.partition("=") for line in env) if key == name), "")
 
     functions = {**FUNCTIONS, "secret": of("secret", secret), "config": of("config", config), "env": variable}
-    return expand(_decoded(data), dot, functions).encode(errors="surrogateescape")
+    with _hide_text(text := _decoded(data)):
+        return expand(text, dot, functions).encode(errors="surrogateescape")
 
 
 def _decoded(data: bytes) -> str:

@@ -90,7 +90,7 @@ def test_the_life_of_one(tmp_path: Path, kind: str, limit: int) -> None:
         ({"Name": "x", "Data": "YQ"}, "illegal base64 data"),
         ({"Name": "x"}, "data must be larger than 0 and less than {limit} bytes"),
         ({"Name": "x", "Data": "YQ==", "Templating": {"Name": "jinja"}}, 'unrecognized template type "jinja"'),
-        ({"Name": "x", "Data": b64(b"{{nope}}"), "Templating": {"Name": "golang"}}, 'template: expansion:1: function "nope" not defined'),
+        ({"Name": "x", "Data": b64(b"{{nope}}"), "Templating": {"Name": "golang"}}, "template: expansion:1: the text after {{ is not a valid action"),
     ],
 )  # fmt: skip
 def test_what_is_refused(tmp_path: Path, kind: str, limit: int, body: dict[str, Any], text: str) -> None:

@@ -28,11 +28,12 @@ def check_size(
 ) -> None:
     """Raise InvalidSpec if the stack is too large. ``kept``: its services that stay, though undeclared."""
     sizes = [(_measure(one), kind, one.name) for kind, one in list_members(spec)]
-    for size, kind, member in sizes:
-        if kind == "service" and size > STACK_SERVICE_BYTES:
+    services = (size for size, kind, _ in sizes if kind == "service")
+    for service, size in zip(spec.services, services, strict=True):
+        if size > STACK_SERVICE_BYTES:
             raise InvalidSpec(
-                f"service {member}: its spec has {format_size(size)}, and the limit is "
-                f"{STACK_SERVICE_BYTES // MIB} MiB: move large values into configs"
+                f"service {service.name}: its spec has {format_size(size)}, and the limit is "
+                f"{STACK_SERVICE_BYTES // MIB} MiB: {_advise_on_size(service, size)}"
             )
     undeclared = sum(map(_measure, kept))
     total = sum(size for size, *_ in sizes) + _measure(logins) + undeclared
@@ -45,6 +46,17 @@ def check_size(
             f"{STACK_BYTES // MIB} MiB{largest}: {advice}divide the stack, "
             "or move shared variables into a config"
         )
+
+
+def _advise_on_size(service: ServiceSpec, size: int) -> str:
+    ports = (service.endpoint_spec and service.endpoint_spec.ports) or ()
+    if (of_ports := _measure(ports)) * 2 < size:
+        return "move large values into configs"
+    fitting = max(0, STACK_SERVICE_BYTES - (size - of_ports)) * len(ports) // of_ports
+    return (
+        f"it publishes {len(ports)} ports, of which about {fitting // 100 * 100} fit. "
+        "Publish fewer, or use network_mode: host"
+    )
 
 
 def check_names(spec: StackSpec) -> None:

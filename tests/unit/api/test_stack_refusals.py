@@ -6,7 +6,8 @@ from swarm_agent.objects import limits
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.images import UPLOAD_DOMAIN
 from swarm_agent.objects.labels.options import options
-from swarm_agent.objects.spec import templates
+from swarm_agent.objects.spec import stack_checks, templates
+from swarm_agent.objects.spec.specs import EndpointSpec, PortConfig, ServiceSpec, StackSpec
 from tests.unit.api.backend_double import replace
 from tests.unit.api.test_stacks import shop  # noqa: F401
 
@@ -49,9 +50,23 @@ def test_undeclared_services_count_unless_they_are_pruned(shop):  # noqa: F811
 def test_oversized_service_is_refused(shop):  # noqa: F811
     async def story(s):
         error = await refuse(s, repeat(1, limits.STACK_SERVICE_BYTES))
-        assert "service shop_s0: its spec has 1.1 MiB, and the limit is 1 MiB" in error
+        assert "service shop_s0: its spec has 1.1 MiB, and the limit is 1 MiB: move large" in error
 
     shop(story)
+
+
+def test_error_names_how_many_ports_fit_into_a_service():
+    def check(count):
+        ports = tuple(
+            PortConfig(protocol="udp", target_port=n, published_port=n, publish_mode="ingress")
+            for n in range(20_000, 20_000 + count)
+        )
+        service = ServiceSpec(name="turn", endpoint_spec=EndpointSpec(ports=ports))
+        stack_checks.check_size("shop", StackSpec(services=(service,)), {})
+
+    check(12_400)
+    with pytest.raises(InvalidSpec, match="it publishes 12500 ports, of which about 12400 fit"):
+        check(12_500)
 
 
 def test_oversized_request_is_refused_in_terms_of_the_stack(shop):  # noqa: F811

@@ -13,6 +13,7 @@ from swarm_agent.api.answers import ApiAnswer, Maybe
 from swarm_agent.api.views import time_text
 from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics import volume_data
+from swarm_agent.control.host_names.slots import has_own_name
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.volumes import claims, lookups, managed, verification
 from swarm_agent.control.volumes.stores import coverage
@@ -20,6 +21,7 @@ from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import VolumeClaim
 from swarm_agent.objects.stored.volume_records import (
@@ -56,6 +58,15 @@ class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
     pending: bool
     deleted: bool
     previous: list[str]
+
+
+class HostNameView(ApiAnswer, frozen=True, kw_only=True):
+    """The host name that a slot keeps with the volume. A global service has a ``Node``, and ``Slot`` 0."""
+
+    service: str
+    slot: int
+    node: str
+    name: str
 
 
 class VolumeStandbyView(ApiAnswer, frozen=True, kw_only=True):
@@ -214,6 +225,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     verification: VolumeOperationView | None = None
     results: tuple[VolumeOperationView, ...] = ()
     undone_migrations: tuple[UndoneMigrationView, ...] = ()
+    host_names: tuple[HostNameView, ...] = ()
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
@@ -341,6 +353,15 @@ def show_claim(claim: VolumeClaim) -> VolumeClaimView:
     )
 
 
+def _show_host_names(store: Store, volume: str) -> tuple[HostNameView, ...]:
+    """Leave out the names that a service's spec overrides."""
+    return tuple(
+        HostNameView(service=one.service, slot=one.slot, node=one.node, name=one.name)
+        for one in sorted(store.tables[SlotHostName].by("data", volume), key=lambda one: one.id)
+        if not any(has_own_name(s.spec.task_template) for s in store.services.by("name", one.service.lower()))
+    )
+
+
 def list_volumes(store: Store, live: LiveVolumes | None = None, now: int = 0) -> list[SwarmVolumeView]:
     live = live or LiveVolumes()
     copies, undone = _list_copies(store, live), list(migrations.list_all_undone(store))
@@ -351,6 +372,7 @@ def list_volumes(store: Store, live: LiveVolumes | None = None, now: int = 0) ->
         shown = [show_claim(claim) for claim in rows]
         view = SwarmVolumeView(name=name, copies=copies[name], claims=shown, warnings=warnings)
         view = replace(view, undone_migrations=tuple(show_migration(m) for m in undone if m.volume == name))
+        view = replace(view, host_names=_show_host_names(store, name))
         volume = store.volumes.get(name)
         found.append(_add_record(store, view, volume, live, now or store.now) if volume else view)
     return found

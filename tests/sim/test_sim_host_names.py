@@ -1,0 +1,100 @@
+"""The host name of a container with data, through moves, failovers, power cuts and restores."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.dispatcher.hostnames import derive_hostnames
+from tests.sim.test_levels import upgrade
+from tests.sim.test_sim_defaults import RECOMMENDED
+from tests.sim.test_sim_image_volumes import crash, database, play
+from tests.sim.test_sim_outcomes import release
+from tests.sim.test_sim_volumes import AUTOMATIC, BACKED_UP, PREFIX, simulate
+
+YEARLY = BACKED_UP | {f"{PREFIX}backup.schedule": "@yearly"}
+OLD = "0123456789ab"
+
+
+def read_name(c, service="db"):
+    (task,) = c.running(service)
+    container = c.host_of(task.node_id).engine.containers[task.name]
+    name = container.body.get("Hostname") or container.id[:12]
+    assert name in derive_hostnames(c.store, task)
+    return name
+
+
+async def switch(world, labels):
+    """Return the name that the engine has chosen for a task that runs before the defaults apply."""
+    await world.deploy(labels)
+    name = read_name(world.cluster)
+    await world.cluster.update("db", lambda spec: spec["Labels"].update(RECOMMENDED))
+    await asyncio.sleep(1)
+    return name
+
+
+def test_name_survives_a_backup_a_move_and_restores():
+    async def story(world):
+        c, name = world.cluster, await switch(world, YEARLY)
+        shown = (await c.api("GET", "/swarm-agent/volumes/data"))["HostNames"]
+        assert shown == [{"Service": "db", "Slot": 1, "Node": "", "Name": name}]
+        assert (await world.run("backup"), read_name(c)) == ("", name)
+        assert (await world.run("move", Node=world.other), read_name(c)) == ("", name)
+
+        backup = world.record.last_backup.id
+        assert world.host_names[backup] == {"db.1": name}
+        world.host_names[backup] = {"": OLD}
+        world.rewinds.add("data")
+        assert (await world.run("restore", Backup=backup), read_name(c)) == ("", OLD)
+        await asyncio.sleep(2)
+        kept = max((copy for copy in world.record.copies if copy.name), key=lambda copy: copy.at)
+        world.rewinds.add("data")
+        assert (await world.run("restore", Copy=kept.id), read_name(c)) == ("", name)
+
+    simulate(story)
+
+
+def test_name_survives_a_crash_before_the_feature_level_rises():
+    async def story(world):
+        c = world.cluster
+        c.feature_level = 11
+        name = await switch(world, {})
+        for level in (11, 12):
+            task, engine = c.running("db")[0], c[world.owner].engine
+            engine.fail(engine.running()[0])
+            await world.until("a new task", lambda old=task.id: any(t.id != old for t in c.running("db")))
+            assert (c.store.feature_level, read_name(c)) == (level, name)
+            if level == 11:
+                await upgrade(c, "m1")  # the workers stay behind
+                await world.until("level 12", lambda: c.store.feature_level == 12)
+
+    simulate(story)
+
+
+@pytest.mark.slow
+def test_name_survives_a_failover_and_a_power_cut():
+    async def story(world):
+        c, name = world.cluster, await switch(world, AUTOMATIC)
+        standby, world.max_loss_s = world.other, 30
+        await c[world.owner].power_cut()
+        await world.until("the standby takes over", lambda: world.owner == standby)
+        await world.settle()
+        assert read_name(c) == name
+        task = c.running("db")[0]
+        await c[standby].power_cut()
+        c[standby].start()
+        await world.until("a new task", lambda: any(one.id != task.id for one in c.running("db")))
+        assert read_name(c) == name
+
+    simulate(story)
+
+
+@pytest.mark.slow
+def test_data_of_an_anonymous_volume_keeps_its_name_in_the_named_one():
+    async def story(c):
+        await release(c, database(labels={}))
+        name = read_name(c, "shop_db")
+        await release(c, database())
+        await crash(c)
+        assert read_name(c, "shop_db") == name
+
+    play(story)

@@ -71,18 +71,7 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Silence notifications
-      ansible.builtin.include_role:
-        name: swarm.cluster.swarm_agent
-        tasks_from: silence.yml
-      vars:
-        swarm_agent_silence_reason: reset.yml
-        swarm_agent_silence_nodes: >-
-          {{ ansible_play_hosts | map('extract', hostvars, 'cluster_own_nodes') | flatten }}
-        swarm_agent_silence_managers: "{{ [cluster_manager] }}"
-      when: cluster_manager != '' and cluster_own_nodes | length > 0
-
-    - name: Drain the hosts
+    - name: Check that the hosts can leave
       when:
         - cluster_remaining | length > 0
         - not cluster_force | default(false) | bool
@@ -110,13 +99,31 @@
             - cluster_manager != ''
             - not cluster_remove_last_proxy | default(false) | bool
 
-        - name: Check that managed volumes can move
+        - name: Check that no task needs a volume on the host
           swarm.cluster.swarm_maintenance:
             node: "{{ item }}"
             step: check_movable
+            nodes: "{{ ansible_play_hosts | map('extract', hostvars, 'cluster_own_nodes') | flatten }}"
+            reachable: "{{ item == ansible_facts.cluster_host.stored.node_id }}"
           loop: "{{ cluster_own_nodes }}"
           delegate_to: "{{ cluster_manager or inventory_hostname }}"
 
+    - name: Silence notifications
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: silence.yml
+      vars:
+        swarm_agent_silence_reason: reset.yml
+        swarm_agent_silence_nodes: >-
+          {{ ansible_play_hosts | map('extract', hostvars, 'cluster_own_nodes') | flatten }}
+        swarm_agent_silence_managers: "{{ [cluster_manager] }}"
+      when: cluster_manager != '' and cluster_own_nodes | length > 0
+
+    - name: Drain the hosts
+      when:
+        - cluster_remaining | length > 0
+        - not cluster_force | default(false) | bool
+      block:
         - name: Drain the node
           swarm.cluster.swarm_node:
             node: "{{ item }}"
@@ -129,6 +136,7 @@
           swarm.cluster.swarm_maintenance:
             node: "{{ item }}"
             step: check_moved
+            nodes: "{{ ansible_play_hosts | map('extract', hostvars, 'cluster_own_nodes') | flatten }}"
           loop: "{{ cluster_own_nodes }}"
           delegate_to: "{{ cluster_manager or inventory_hostname }}"
 

@@ -38,10 +38,11 @@
       run_once: true
       when: not cluster_remove_last_proxy | default(false) | bool
 
-    - name: Check that managed volumes can move
+    - name: Check that no task needs a volume on the nodes
       swarm.cluster.swarm_maintenance:
         node: "{{ item }}"
         step: check_movable
+        nodes: "{{ cluster_found.leaving }}"
       loop: "{{ cluster_found.leaving }}"
       run_once: true
 
@@ -66,6 +67,7 @@
       swarm.cluster.swarm_maintenance:
         node: "{{ item }}"
         step: check_moved
+        nodes: "{{ cluster_found.leaving }}"
       loop: "{{ cluster_found.leaving }}"
       run_once: true
 

@@ -3,12 +3,18 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils._hidden_values import HIDDEN
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets
+
+
+def _is_binary(value: Any) -> bool:
+    """Ansible would fail to log such a text, before the module can name the remedy."""
+    return isinstance(value, str) and bool(re.search(r"[\ud800-\udfff]", value))
 
 
 class PrivateOptionsModule(AnsibleModule):
@@ -26,7 +32,8 @@ class PrivateOptionsModule(AnsibleModule):
 
     def _hide_options(self) -> dict[str, Any]:
         return {
-            name: HIDDEN if value and name in self._private else value for name, value in self.params.items()
+            name: HIDDEN if (value and name in self._private) or _is_binary(value) else value
+            for name, value in self.params.items()
         }
 
     def _log_invocation(self) -> None:

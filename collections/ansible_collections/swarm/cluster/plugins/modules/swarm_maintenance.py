@@ -31,6 +31,7 @@ options:
   nodes:
     description:
       - With V(check_proxies) and V(silence), the IDs of the nodes. None silences the whole swarm.
+      - With V(check_movable) and V(check_moved), the IDs of all nodes that are being removed.
       - With V(replace), the IDs or names of nodes to ignore.
     type: list
     elements: str
@@ -42,6 +43,11 @@ options:
     elements: dict
     default: []
     version_added: 0.9.0
+  reachable:
+    description: With V(check_movable), the host still has this node's data even if the node is down.
+    type: bool
+    default: false
+    version_added: 0.10.0
   reason:
     description: With V(silence) and V(unsilence), the name of the silence.
     type: str
@@ -52,8 +58,9 @@ options:
       - V(start) records the node's availability, and makes tasks with a volume there wait for the node.
       - V(finish) restores the availability, waits for O(replicas) and rebalances stateless services.
       - V(rebalance) spreads the stateless services that have too many tasks on the node.
-      - V(check_movable) fails if the node owns a managed volume that a drain would not move.
-      - V(check_moved) fails if it still owns one.
+      - V(check_movable) fails if the node has a volume that tasks wait for and a drain would not move.
+        On a lost host, a volume that is not managed causes only a warning.
+      - V(check_moved) fails if the node still has such a volume, or one that a drain moves.
       - V(check_proxies) fails if services have routes, and O(nodes) are the last proxy hosts that are up.
       - V(replace) removes the former nodes of rebuilt O(hosts), and warns about managers that are down.
       - V(silence) postpones notifications for O(wait_timeout) and five minutes. It never reports a change.
@@ -115,6 +122,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _last_proxy,
     _maintenance,
     _outcome,
+    _removal,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import MAINTENANCE_LABEL, Json
@@ -149,10 +157,12 @@ class MaintenanceModule:
         return self.result
 
     def report(self) -> None:
-        found = []
+        found, awaited = [], self.list_awaited()
         tracked = self.level >= _maintenance.VOLUME_TRACKING_LEVEL
         for volume in self.client.get("/swarm-agent/volumes", {"node": self.node_id}) if tracked else ():
             if _maintenance.moves_on_drain(volume, self.node):
+                continue
+            if any(other["Name"] == volume["Name"] for other in awaited):
                 continue
             for copy in volume["Copies"]:
                 if copy["NodeID"] == self.node_id and copy["State"] in ("current", "previous"):
@@ -165,6 +175,11 @@ class MaintenanceModule:
             ]
             if not tracked:
                 found += [f"volume {name} ({spec['Name']})" for name in _maintenance.list_local_volumes(spec)]
+        if staying := [volume for volume in awaited if not _maintenance.moves_on_drain(volume, self.node)]:
+            self.module.warn(
+                f"This data stays on {self.hostname}: volume {join_names(staying)}. "
+                "Its tasks wait for this node, and do not start on another one."
+            )
         if found:
             self.module.warn(
                 f"This data stays on {self.hostname}: {', '.join(sorted(found))}. "
@@ -173,25 +188,50 @@ class MaintenanceModule:
         self.report_anonymous_volumes(services)
 
     def check_movable(self) -> None:
-        self.refuse_removal([v for v in self.list_owned() if not _maintenance.moves_on_drain(v, self.node)])
+        staying = [v for v in self.list_awaited() if not _maintenance.moves_on_drain(v, self.node)]
+        self.refuse_removal(staying)
+        if staying:
+            self.module.warn(
+                f"{self.hostname} is down, and has the only current copy of volume {join_names(staying)}. "
+                "After its removal, the tasks wait until the host joins again. swarmctl doctor shows how to "
+                "continue without the data."
+            )
 
     def check_moved(self) -> None:
         if not self.module.check_mode:
-            self.refuse_removal(self.list_owned())
+            self.refuse_removal(self.list_awaited())
 
-    def list_owned(self) -> list[Json]:
-        volumes = (
-            self.client.get("/swarm-agent/volumes") if self.level >= _maintenance.MANAGED_VOLUME_LEVEL else ()
-        )
-        return [v for v in volumes if v["OwnerID"] == self.node_id and v["OnDrain"] and v["Epoch"]]
+    def list_awaited(self) -> list[Json]:
+        """The volumes on the node that tasks would wait for."""
+        if self.level < _maintenance.VOLUME_TRACKING_LEVEL:
+            return []
+        services = self.client.get("/services")
+        return [
+            volume
+            for volume in self.client.get("/swarm-agent/volumes")
+            if _removal.is_owned(volume, self.node_id)
+            or _removal.list_waiting_claims(volume, self.node_id, services)
+        ]
 
     def refuse_removal(self, volumes: list[Json]) -> None:
-        if volumes:
-            raise ApiError(
-                f"{self.hostname} was not removed: it has the only current copy of volume "
-                f"{', '.join(volume['Name'] for volume in volumes)}. Move, fail over or restore it with "
-                f"swarmctl volume, or give up the data with docker node rm --force {self.node_id}"
-            )
+        """A lost host's volumes cannot move, and only the managed ones can be recovered."""
+        is_down, is_reachable = _former_nodes.is_down(self.node), self.module.params["reachable"]
+        if is_down and not is_reachable:
+            volumes = [volume for volume in volumes if _removal.is_owned(volume, self.node_id)]
+        if not volumes:
+            return
+        if not is_down:
+            advice = _removal.MoveAdvisor(self.client, self.node, self.module.params["nodes"]).advise(volumes)
+        elif is_reachable:
+            advice = ["The node is down. Start its agent with site.yml; this playbook then names the move."]
+        else:
+            advice = ["The node is down. swarmctl doctor shows how to fail over or restore the data."]
+        lines = [
+            f"{self.hostname} was not removed: it has the only current copy of volume {join_names(volumes)}.",
+            *advice,
+            f"To give up the data instead, run: {_removal.format_override(self.node)}",
+        ]
+        raise ApiError("\n".join(lines))
 
     def start(self) -> None:
         spec = self.node["Spec"]
@@ -384,6 +424,10 @@ class MaintenanceModule:
         return True
 
 
+def join_names(volumes: list[Json]) -> str:
+    return ", ".join(volume["Name"] for volume in volumes)
+
+
 def set_silence(module: AnsibleModule) -> list[Json]:
     client, params = _client.Client.of(module), module.params
     client.patience = 5  # the work that follows may be what restores a leader
@@ -428,6 +472,7 @@ def main() -> None:
         node={"type": "str"},
         nodes={"type": "list", "elements": "str", "default": []},
         hosts={"type": "list", "elements": "dict", "default": []},
+        reachable={"type": "bool", "default": False},
         reason={"type": "str"},
         step={
             "type": "str",

@@ -1,0 +1,113 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: the volumes that prevent a node's removal, and how to move them.
+
+A move is only suggested after the swarm has accepted it in a dry run.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import _maintenance
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._volumes import build_path
+
+Json = dict[str, Any]
+MAX_TARGETS = 10  # that are tried for each volume
+_TEMPLATE = re.compile(r"\{\{.*?\}\}")
+
+
+def is_owned(volume: Json, node_id: str) -> bool:
+    """Whether labels, the pool or an operation tie a volume with data to the node."""
+    return bool(volume.get("OwnerID") == node_id and volume["OnDrain"] and volume["Epoch"])
+
+
+def list_waiting_claims(volume: Json, node_id: str, services: list[Json]) -> list[Json]:
+    """Return the claims whose next task would wait for the node, even if none is wanted now."""
+    if volume.get("OnDrain"):  # the owner decides
+        return []
+    specs = {service["Spec"]["Name"]: service["Spec"] for service in services}
+    return [
+        claim
+        for claim in volume["Claims"]
+        if claim["NodeID"] == node_id
+        and not claim["Deleted"]
+        and (spec := specs.get(claim["Service"]))
+        and (claim["Pending"] or _requires_its_data(spec))
+        and any(_matches(source, volume["Name"]) for source in _maintenance.list_local_volumes(spec))
+    ]
+
+
+def _requires_its_data(spec: Json) -> bool:
+    labels = spec.get("Labels") or {}
+    is_labelled = any(label.startswith("swarm-agent.volume.") for label in labels)
+    return is_labelled or labels.get(_maintenance.AFFINITY_LABEL) == "require"
+
+
+def _matches(source: str, name: str) -> bool:
+    return bool(re.fullmatch(".*".join(map(re.escape, _TEMPLATE.split(source))), name))
+
+
+def format_override(node: Json) -> str:
+    demotion = f"docker node demote {node['ID']} && " if node["Spec"]["Role"] == "manager" else ""
+    return f"{demotion}docker node rm --force {node['ID']}"
+
+
+class MoveAdvisor:
+    """``leaving``: the IDs of the other nodes that are being removed."""
+
+    def __init__(self, client: Client, node: Json, leaving: Collection[str]) -> None:
+        self._client = client
+        self._node = node
+        self._nodes = sorted(client.get("/nodes"), key=lambda one: one["Description"]["Hostname"])
+        self._targets = [
+            one
+            for one in self._nodes
+            if one["ID"] not in (node["ID"], *leaving)
+            and (one["Status"]["State"], one["Spec"]["Availability"]) == ("ready", "active")
+        ]
+        self._moving: set[str] = set()
+
+    def advise(self, volumes: list[Json]) -> list[str]:
+        """Return a line for each volume, except for those that move with another one."""
+        if not self._targets:
+            return ["No other node is active: add or activate one, and run the playbook again."]
+        return [self._advise_move(volume) for volume in volumes if volume["Name"] not in self._moving]
+
+    def _advise_move(self, volume: Json) -> str:
+        name, errors = volume["Name"], []
+        standbys = {standby["NodeID"] for standby in volume.get("Standbys") or ()}
+        for target in sorted(self._targets, key=lambda one: one["ID"] not in standbys)[:MAX_TARGETS]:
+            body = {"Node": target["ID"], "From": self._node["ID"], "DryRun": True}
+            try:
+                planned = self._client.call("POST", f"{build_path(name)}/move", body=body)
+            except ApiError as error:
+                errors.append(str(error).rpartition("desc = ")[2])
+                continue
+            self._moving.update(planned["Volumes"])
+            is_elsewhere = any(claim["NodeID"] != self._node["ID"] for claim in volume["Claims"])
+            source = f" --from {self._name(self._node)}" if is_elsewhere else ""
+            return f"To keep the data, run: swarmctl volume move {name} {self._name(target)}{source}"
+        return self._describe_obstacle(volume, errors[0])
+
+    def _describe_obstacle(self, volume: Json, error: str) -> str:
+        text = f"Volume {volume['Name']} cannot move yet: {error}."
+        if "swarm_agent_volumes" in error:
+            return f"{text} Keep this host in the inventory for that run. This playbook then names the move."
+        own = [claim for claim in volume["Claims"] if claim["NodeID"] == self._node["ID"]]
+        if volume.get("OnDrain") or not own:
+            return text
+        is_shared = len(own) < len(volume["Claims"])
+        scope = f" --service {own[0]['Service']} --slot {own[0]['Slot']}" if is_shared else ""
+        return (
+            f"{text} If that cannot be changed, stop its services, copy its files into a volume of that name "
+            f"on a NODE that has none, and run: swarmctl volume use {volume['Name']} NODE{scope}"
+        )
+
+    def _name(self, node: Json) -> str:
+        """A host that has joined again shares its name with its former node."""
+        hostname: str = node["Description"]["Hostname"]
+        is_unique = sum(one["Description"]["Hostname"] == hostname for one in self._nodes) == 1
+        return hostname if is_unique else str(node["ID"])

@@ -49,6 +49,7 @@ class ManagedVolumeController(Controller):
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
         self._labelled = {service.id for service in store.services.all() if _is_labelled(service)}
+        self._woken_at = -1  # the store's index when a service last woke all volumes
 
     def everything(self) -> list[Key]:
         names = {volume.id for volume in self.store.volumes.all()}
@@ -77,10 +78,7 @@ class ManagedVolumeController(Controller):
                 self._labelled.add(row.id)
             mounts = any(uses_volumes(one, one.spec.task_template) for one in (old, new) if one)
             if mounts and (old is None or new is None or old.spec != new.spec):
-                yield from self.everything()
-                # a task may no longer be waiting for its volume to move
-                owners = dict.fromkeys(volume.owner for volume in self.store.volumes.all())
-                yield from (Key(KeyKind.DRAIN, node_id) for node_id in owners)
+                yield from self._wake_for_service(new)
         elif isinstance(row, Cluster | Secret):  # a backup target or a password may have changed
             if self._labelled and old is not None and new is not None:
                 yield from self.everything()
@@ -92,6 +90,18 @@ class ManagedVolumeController(Controller):
                 yield Key(self.kind, row.volume)
         elif self.heeds_tasks and (old is None or new is None or not same_for_tasks(old, new)):
             yield from self.everything()
+
+    def _wake_for_service(self, service: Service | None) -> Iterator[Key]:
+        """Wake all volumes only once for each entry, which can have a thousand services of a stack."""
+        if self._woken_at != self.store.index:
+            self._woken_at = self.store.index
+            yield from self.everything()
+            # a task may no longer be waiting for its volume to move
+            owners = dict.fromkeys(volume.owner for volume in self.store.volumes.all())
+            yield from (Key(KeyKind.DRAIN, node_id) for node_id in owners)
+        elif service is not None and service.id in self._labelled:
+            slots = managed.list_slots(self.store, service)
+            yield from (Key(self.kind, name) for user in slots for name in user.written)
 
     def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:  # noqa: ARG002
         task = change.row

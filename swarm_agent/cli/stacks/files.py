@@ -20,7 +20,8 @@ from swarm_agent.cli.stacks import file_choice
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
-from swarm_agent.compose.nodes import ComposeError
+from swarm_agent.compose.nodes import ComposeError, Place
+from swarm_agent.compose.used_variables import is_about_unused, list_used
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.text_files import decode_text
 from swarm_agent.system.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
@@ -33,7 +34,8 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     """The stack's specs, as the agent reads them from the files, with the images that they build."""
     names, unread = (arguments.compose_file, "") if arguments.compose_file else _choose_files(path, arguments)
     warnings: list[str] = []
-    body = _build_request(names, arguments, warnings)
+    surprises: list[tuple[Place, str]] = []
+    body = _build_request(names, arguments, surprises)
     folders = [Path(body["Files"][0]).parent, *(() if arguments.compose_file else [Path.cwd()])]
     env_files = [Path(name).absolute() for name in arguments.env_file or [one / ".env" for one in folders]]
     target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
@@ -63,15 +65,30 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
             "check that they are readable and that x-swarm-defaults is in one of them, or pass -c"
         )
     _check_name(answer["Name"], arguments)
-    for note in answer.get("Notes", ()):
+    of_used, of_unused = _split_by_use(surprises, body, env_files)
+    for note in (*of_unused, *answer.get("Notes", ())):
         print(f"note: {_shorten_positions(note)}", file=sys.stderr)
-    warnings += answer["Warnings"]
+    warnings = [*of_used, *warnings, *answer["Warnings"]]
     for warning in (*warnings, *answer.get("Cautions", ())):
         print(f"warning: {_shorten_positions(warning)}", file=sys.stderr)
     if warnings and arguments.strict:
         raise Failed("nothing was changed, because there are warnings and --strict was given")
     build_images(path, arguments, answer, body["Environment"])
     return answer
+
+
+def _split_by_use(
+    surprises: list[tuple[Place, str]], body: Json, env_files: list[Path]
+) -> tuple[list[str], list[str]]:
+    """Return the warnings about variables that the project may use, and those about the others."""
+    if not surprises:
+        return [], []
+    contents = (*body["Contents"].values(), *(_content(file) for file in env_files if file.is_file()))
+    used = list_used(map(base64.b64decode, filter(None, contents)))
+    found: tuple[list[str], list[str]] = ([], [])
+    for place, text in surprises:
+        found[is_about_unused(text, used)].append(f"{place}: {text}")
+    return found
 
 
 def _print_files(body: Json, env_files: list[Path]) -> None:
@@ -96,7 +113,9 @@ def _read_files(path: str, target: str, body: Json) -> Json:
             return answer
 
 
-def _build_request(names: list[str], arguments: argparse.Namespace, warnings: list[str]) -> Json:
+def _build_request(
+    names: list[str], arguments: argparse.Namespace, warnings: list[tuple[Place, str]]
+) -> Json:
     files = [_standard_input() if name == "-" else Path(name).absolute() for name in names]
     environment = _environment(arguments, files[0].parent, warnings)
     if not (arguments.compose_file or arguments.env_file) and files[0].parent != Path.cwd():
@@ -180,7 +199,9 @@ def _content(file: Path) -> str | None:
     return base64.b64encode(data).decode()
 
 
-def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str]) -> dict[str, str]:
+def _environment(
+    arguments: argparse.Namespace, folder: Path, warnings: list[tuple[Place, str]]
+) -> dict[str, str]:
     """The variables of this process and, where it has none, of the file .env beside the first Compose file.
 
     ``warnings``: receives those about that file.
@@ -195,7 +216,7 @@ def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str
                 text,
                 str(name),
                 own,
-                lambda place, said: warnings.append(f"{place}: {said}"),
+                lambda place, said: warnings.append((place, said)),
                 ExpansionBudget(),
                 found,
             )

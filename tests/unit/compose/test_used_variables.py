@@ -1,0 +1,33 @@
+import pytest
+
+from swarm_agent.compose.used_variables import is_about_unused, list_used
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a: $A",
+        "a: x${A:-1}",
+        "B=$A-1",
+        "- A",
+        '- "A"\r\n',
+        "[A, B]",
+        "{A: , B: 1}",
+        "A:\n",
+        "A: null # b",
+        "x: A",
+    ],
+)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_reference_or_bare_name_is_a_use(text, encoding):
+    assert not is_about_unused("A: odd", list_used([text.encode(encoding)]))
+
+
+@pytest.mark.parametrize("text", ["A= # none", "A: fixed", "- A=1", "a: $AB ${BA}", "  # a: $A", "- B.A"])
+def test_other_mention_is_no_use(text):
+    assert is_about_unused("A: odd", list_used([text.encode()]))
+
+
+@pytest.mark.parametrize("warning", ["COMPOSE_PROFILES: odd", "the text after the quote is odd"])
+def test_warning_stays_if_its_variable_is_implicit_or_unknown(warning):
+    assert not is_about_unused(warning, set())

@@ -1,6 +1,7 @@
 """The released commits, from which upgrades are tested.
 
-python -m devtools.released COMMIT    # write its fixtures in tests/fixtures
+python -m devtools.released COMMIT              # write its fixtures in tests/fixtures
+python -m devtools.released COMMIT behaviour    # only those of this folder
 """
 
 import os
@@ -26,8 +27,10 @@ LAST_0_7_1 = "8581f4b4"
 LAST_0_7 = "af9013d9"
 LAST_0_8 = "b3c08148"
 LATEST = "8f9ca460"
+WITH_PROJECTS = (LAST_0_8, LATEST)  # their stacks and their behaviour are recorded too
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 STACK_FIXTURES = FIXTURES.with_name("stacks")
+BEHAVIOUR_FIXTURES = FIXTURES.with_name("behaviour")
 
 
 def is_available(commit: str) -> bool:
@@ -45,16 +48,20 @@ def check_out(commit: str) -> Path:
     return build_once(f"released/{commit}", extract)
 
 
-def write_fixtures(commit: str) -> None:
+def write_fixtures(commit: str, only: str = "") -> None:
     checkout = check_out(commit)
     # Held at level 1, format 1 has other snapshots, and the same level number as format 2.
     variants = {commit: "0", f"{commit}-level-1": "1"} if commit == FORMAT_1 else {commit: "0"}
-    calls = [(FIXTURES, name, [level]) for name, level in variants.items()]
-    calls += [(STACK_FIXTURES, commit, [])] if commit in (LAST_0_8, LATEST) else []
-    for folder, name, more in calls:
-        command = [sys.executable, str(folder / "record.py"), str(folder / f"{name}.msgpack.xz"), *more]
+    calls = [(FIXTURES / f"{name}.msgpack.xz", [level]) for name, level in variants.items()]
+    if commit in WITH_PROJECTS:
+        calls += [(STACK_FIXTURES / f"{commit}.msgpack.xz", []), (BEHAVIOUR_FIXTURES / f"{commit}.json", [])]
+    chosen = [(file, more) for file, more in calls if only in ("", file.parent.name)]
+    if not chosen:
+        sys.exit(f"{commit} has no fixtures in a folder {only}")
+    for file, more in chosen:
+        command = [sys.executable, str(file.with_name("record.py")), str(file), *more]
         subprocess.run(command, cwd=checkout, env={**os.environ, "PYTHONPATH": str(checkout)}, check=True)
 
 
 if __name__ == "__main__":
-    write_fixtures(sys.argv[1])
+    write_fixtures(*sys.argv[1:3])

@@ -48,7 +48,7 @@ def test_name_survives_a_backup_a_move_and_restores():
         await asyncio.sleep(2)
         kept = max((copy for copy in world.record.copies if copy.name), key=lambda copy: copy.at)
         world.rewinds.add("data")
-        assert (await world.run("restore", Copy=kept.id), read_name(c)) == ("", name)
+        assert (await world.run("restore", Backup=f"copy:{kept.id}"), read_name(c)) == ("", name)
 
     simulate(story)
 

@@ -63,6 +63,8 @@ def test_command_refuses_a_large_file(tmp_path, capsys, monkeypatch, command, er
     [
         ("swarm_secret", {"data_src": "large"}),
         ("swarm_config", {"data_src": "large"}),
+        ("swarm_stack", {"compose": ["large"]}),
+        ("swarm_stack", {"compose": ["secret.yaml"]}),
         ("swarm_service", {"image": "registry.test/app:1", "env_files": ["large"]}),
     ],
 )

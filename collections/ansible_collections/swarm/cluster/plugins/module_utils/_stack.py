@@ -10,6 +10,7 @@ import os
 import re
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _change, _env_files, _hidden_values
+from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
 from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
@@ -137,8 +138,7 @@ def _send(client, target, body):
 def _content(path):
     """In base64; None if there is no such file."""
     try:
-        with open(path, "rb") as file:
-            return base64.b64encode(file.read()).decode()
+        return base64.b64encode(read_file(path, MAX_PROJECT_FILE_BYTES)).decode()
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:

@@ -142,7 +142,7 @@ class StackDraft:
                 given.append(self._deploy_service(one, command, awaited, after_rollback=after_rollback))
         self.warnings += stack_warnings.list_unmet(self.view, spec)
         self.warnings += stack_warnings.list_traefik_hints(self.view, spec)
-        self.warnings += databases.list_warnings(self.view, spec)
+        self.warnings += databases.list_warnings(self.view, spec) + databases.list_renamed_brokers(spec)
         self.warnings += unsaved_data.list_stack_warnings(
             self.view, history.list_services(self.view, self._name)
         )

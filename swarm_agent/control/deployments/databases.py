@@ -10,11 +10,13 @@ import re
 from typing import Final
 
 from swarm_agent.backup_methods.server_data import is_database_path
+from swarm_agent.backup_methods import servers
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.objects.volumes import classify_mount, list_mounts
+from swarm_agent.recommended.choice import is_recommended
 from swarm_agent.store import View
 
 _LABEL: Final = f"{PREFIX}volume-affinity"
@@ -36,6 +38,26 @@ def list_warnings(view: View, stack: StackSpec) -> list[str]:
         "the value prefer accepts the risk"
     )
     return [warning]
+
+
+def list_renamed_brokers(stack: StackSpec) -> list[str]:
+    """Warn of RabbitMQ where the defaults cannot keep its host name, because two tasks overlap."""
+    return [
+        f"service {spec.name}: with the order start-first, each update gets a new host name, under which "
+        "RabbitMQ does not find its messages: use stop-first"
+        for spec in stack.services
+        if _is_renamed_broker(spec)
+    ]
+
+
+def _is_renamed_broker(spec: ServiceSpec) -> bool:
+    container = defaults.container(spec.task_template)
+    orders = (config.order for config in (spec.update_config, spec.rollback_config) if config)
+    if "start-first" not in orders or container.hostname or options(spec.labels).singleton:
+        return False
+    server = servers.recognize(container, None) if is_recommended(spec) else None
+    has_data = any(not mount.read_only for mount in container.mounts or ())
+    return server is not None and server.product == "rabbitmq" and has_data
 
 
 def _has_database(spec: ServiceSpec) -> bool:

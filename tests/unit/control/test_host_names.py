@@ -5,10 +5,11 @@ import hashlib
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.control.deployments.databases import list_renamed_brokers
 from swarm_agent.control.host_names import controller, restores, slots
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.spec.normalise import normalise
-from swarm_agent.objects.spec.specs import ServiceSpec
+from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.records import ContainerStatus
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeBackup, VolumeOperation
@@ -184,6 +185,16 @@ def test_task_beside_its_predecessor_gets_a_new_name_and_keeps_it():
     assert swarm.crash() == first
     second = swarm.deploy(**order)
     assert first != second == swarm.crash()
+
+
+@pytest.mark.parametrize(
+    ("order", "image", "count"),
+    [("start-first", "rabbitmq:4", 1), ("stop-first", "rabbitmq:4", 0), ("start-first", "nginx", 0)],
+)
+def test_rabbitmq_that_starts_first_gets_a_warning(order, image, count):
+    swarm = Swarm()
+    swarm.deploy(container={"Image": image}, UpdateConfig={"Order": order})
+    assert len(list_renamed_brokers(StackSpec(services=(swarm.find("mq").spec,)))) == count
 
 
 def test_renamed_service_takes_the_name_along_once():

@@ -16,6 +16,7 @@ from swarm_agent.compose.merging import apply_tags, merge
 from swarm_agent.compose.nodes import ComposeError, Place, YamlNode, charge_tree, parse_documents
 from swarm_agent.compose.short_forms import Folder, long_resource, long_service, pin_context
 from swarm_agent.compose.sources import Reading
+from swarm_agent.objects.spec.project_files import DATA_KEY
 
 WORKLOADS = ("services", "jobs")
 SECTIONS = (*WORKLOADS, "networks", "volumes", "secrets", "configs")
@@ -217,10 +218,11 @@ class _Loader:
         """Add what is included. The including file overrides it, and so does an earlier include."""
         self._reading.input.charge_copy(item.place, _count_entries(tree))
         out = dict(tree.mapping)
-        if backup := included.mapping.get(backups.KEY):
-            self._reading.warn(
-                backup.place, backups.KEY, "has no effect in an included file: move it to the main file"
-            )
+        for key in (backups.KEY, DATA_KEY):
+            if node := included.mapping.get(key):
+                self._reading.warn(
+                    node.place, key, "has no effect in an included file: move it to the main file"
+                )
         for section in SECTIONS:
             theirs = included.mapping.get(section)
             if theirs is None or not theirs.mapping:
@@ -243,6 +245,8 @@ def _enabled(tree: YamlNode, reading: Reading) -> YamlNode:
             profiles = [node.value for node in _listed(workload.mapping.get("profiles"))]
             if not profiles or "*" in active or any(isinstance(p, str) and p in active for p in profiles):
                 kept[name] = workload
+            else:
+                reading.has_inactive = True
         if section in out:
             out[section] = out[section]._replace(value=kept)
     return tree._replace(value=out)

@@ -65,6 +65,7 @@ class Reading:
         self.warnings: dict[Remark, None] = {}  # above all, what the files ask for and a swarm does not do
         self.notes: dict[Remark, None] = {}  # advice, which does not fail --strict
         self.needed: dict[str, None] = {}
+        self.has_inactive = False  # whether a service is left out because of its profiles
         self.unset: dict[str, set[Place]] = {}  # where each variable without a value is used
         self.skipped_files: dict[str, list[str]] = {}  # by the service's path: its missing optional env files
         # By the service's path in the file: its devices, and whether each host path may be created.

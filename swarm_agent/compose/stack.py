@@ -18,6 +18,7 @@ from swarm_agent.compose.project import load_project
 from swarm_agent.compose.relations import apply_relations
 from swarm_agent.compose.sources import FilesNeeded, Reading, Remark, Sources
 from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.spec.project_files import DATA_KEY
 from swarm_agent.objects.spec.specs import StackSpec
 from swarm_agent.recommended.choice import DOCKER, RECOMMENDED
 
@@ -38,6 +39,7 @@ class Project(msgspec.Struct, frozen=True, kw_only=True):
     builds: tuple[ServiceBuild, ...] = ()
     fields: dict[str, ComposeFields] = {}  # of each object, by "KIND NAME"
     buildable: frozenset[str] = frozenset()  # images that are built if their registry lacks them
+    data_paths: tuple[str, ...] = ()  # the relative paths that are declared as data, as they are written
     private_files: tuple[str, ...] = ()  # the paths of secrets and of files with variables
     build_variables: dict[str, str] = {}  # the values of the builds' secrets
 
@@ -161,6 +163,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     backup = backups.read_backup(project, names)
     reading.has_backups = backup is not None
     specs = backups.complete_labels(specs, backup)
+    data_paths = project.texts(DATA_KEY) or ()
     add_advice(entries | jobs, specs)
     resources.volumes(names)
     spec = StackSpec(
@@ -173,6 +176,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     project.finish()
     fields = {f"network {names.scoped(DEFAULT_NETWORK)}": project.nothing("services")}
     fields[backups.KEY] = project.nothing(backups.KEY)
+    fields[DATA_KEY] = project.nothing(DATA_KEY)
     fields |= {f"service {names.scoped(key)}": entry for key, entry in (entries | jobs).items()}
     for kind in ("network", "secret", "config"):
         fields |= {f"{kind} {one.name}": one.fields for one in names.declared[f"{kind}s"].values()}
@@ -188,6 +192,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         builds=tuple(builds.values()),
         fields=fields,
         buildable=frozenset(reading.buildable),
+        data_paths=data_paths,
         private_files=tuple(filter(None, private)),
         build_variables={name: reading.sources.environment[name] for name in secret},
     )

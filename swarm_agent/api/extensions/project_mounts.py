@@ -16,6 +16,7 @@ from swarm_agent.api.leader.stack_draft import list_of_stack
 from swarm_agent.compose.blanked_variables import ENV_FILE
 from swarm_agent.compose.relative.backed_up import CheckoutCoverage, note_sent
 from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
+from swarm_agent.compose.relative.declared_data import check_declared
 from swarm_agent.compose.relative.left_data import LeftData
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, list_paths
 from swarm_agent.compose.relative.sent_files import MountConsent, SentFiles
@@ -47,7 +48,7 @@ async def resolve_relative_mounts(
 ) -> Project | NeededMounts:
     """Return the project with its final mounts and the notes about them, or what the client has to send."""
     paths = await asyncio.to_thread(list_paths, project, folder)
-    project = _check_consent(backend, project, paths, consent)
+    project = check_declared(_check_consent(backend, project, paths, consent), folder, paths, consent)
     if not paths:
         return project
     if not readiness.is_managing(backend) or backend.store.feature_level < features.LEVEL_10:

@@ -117,7 +117,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "-v",
         "--verbose",
         action="store_true",
-        help="on a terminal, show all output of builds, and whole digests",
+        help="list all live files that change; on a terminal, show all output of builds, and whole digests",
     )
     add_show_values(command)
     if waits:
@@ -125,6 +125,12 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
             "--rollback-on-failure",
             action="store_true",
             help="have the swarm undo the whole deployment if one of its services or jobs fails",
+        )
+        command.add_argument(
+            "-y",
+            "--yes",
+            action="store_true",
+            help="on a terminal, replace or delete live files without asking",
         )
         _add_waiting(command)
     else:
@@ -140,6 +146,7 @@ def _add_rollback(command: argparse.ArgumentParser) -> None:
         help="the deployment to restore (default: the last one that worked)",
     )
     command.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
+    command.add_argument("-v", "--verbose", action="store_true", help="list all live files that change")
     add_show_values(command)
     command.add_argument(
         "-y", "--yes", action="store_true", help="on a terminal, do not ask for confirmation"

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Container
 
 from swarm_agent.cli.services import print_fields
-from swarm_agent.cli.terminal import plain
+from swarm_agent.cli.terminal import escape_controls, plain
 from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
 
@@ -15,9 +15,7 @@ def print_changes(
     answer: Json, *, would: bool, show_values: bool = False, known: Container[str] = (), brief: bool = False
 ) -> None:
     """``known``: warnings that were printed when the files were read. ``brief``: shorten images."""
-    for warning in answer["Warnings"]:
-        if warning not in known:
-            print(f"warning: {warning}", file=sys.stderr)
+    print_warnings(answer, known)
     if not answer["Changes"]:
         print("nothing would change" if would else "nothing has changed")
     done = {"create": "created", "update": "updated", "remove": "removed"}
@@ -39,6 +37,22 @@ def print_changes(
                     if (line := f"    {reason['Code']}: {reason['Text']}") not in printed:
                         printed.add(line)
                         print(line)
+
+
+def print_warnings(answer: Json, known: Container[str]) -> None:
+    for warning in answer["Warnings"]:
+        if warning not in known:
+            print(f"warning: {warning}", file=sys.stderr)
+
+
+def print_files(answer: Json, *, is_verbose: bool) -> None:
+    """List all live files that change, of which the warnings name only the first."""
+    sys.stdout.flush()
+    for one in answer.get("Files", ()) if is_verbose else ():
+        print(
+            escape_controls(f"{one['Action']}: {one['Path']} ({one['Volume']} on {one['Node']})"),
+            file=sys.stderr,
+        )
 
 
 def _shorten_images(change: Json) -> tuple[Json, str]:

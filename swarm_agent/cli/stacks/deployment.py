@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 import time
+from http import HTTPStatus
 
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.progress import (
@@ -15,11 +16,12 @@ from swarm_agent.cli.progress import (
     wait_for_services,
 )
 from swarm_agent.cli.services import hide_in_change
-from swarm_agent.cli.stacks.changes import print_backups, print_changes
+from swarm_agent.cli.stacks.changes import print_backups, print_changes, print_files, print_warnings
 from swarm_agent.cli.stacks.files import STACK_PATIENCE_S, load_project
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.terminal import confirm, is_terminal, plain
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.spec.project_files import is_writable_part
 
 
 class _StackReader:
@@ -66,6 +68,7 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
     print_changes(
         answer, would=True, show_values=arguments.show_values, known=project["Warnings"], brief=brief
     )
+    print_files(answer, is_verbose=arguments.verbose)
     print_backups(answer)
 
 
@@ -78,11 +81,15 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     # An older agent would ignore the option.
     if arguments.rollback_on_failure and call(path, "GET", "/info")["Swarm"].get("FeatureLevel", 1) < 8:
         raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
+    known = list(project["Warnings"])
+    if not arguments.yes and sys.stdin.isatty() and sys.stderr.isatty() and _has_writable_files(project):
+        asked = time.monotonic()
+        known += _confirm_files(path, project, arguments)
+        began += time.monotonic() - asked
     answer = call(path, "POST", to_stack_path(name, "deploy"), body, STACK_PATIENCE_S)
     brief = is_terminal() and not arguments.verbose
-    print_changes(
-        answer, would=False, show_values=arguments.show_values, known=project["Warnings"], brief=brief
-    )
+    print_changes(answer, would=False, show_values=arguments.show_values, known=known, brief=brief)
+    print_files(answer, is_verbose=arguments.verbose)
     if arguments.detach:
         return
     reader = _StackReader(path, name)
@@ -100,15 +107,42 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     reader.print_summary(began)
 
 
+def _has_writable_files(project: Json) -> bool:
+    containers = (one["TaskTemplate"]["ContainerSpec"] for one in project["Spec"].get("Services") or ())
+    targets = (
+        one.get("File", {}).get("Name", "") for each in containers for one in each.get("Configs") or ()
+    )
+    return any(map(is_writable_part, targets))
+
+
+def _confirm_files(path: str, project: Json, arguments: argparse.Namespace) -> list[str]:
+    """Ask before live files are replaced or deleted. Return the warnings that were printed."""
+    target = to_stack_path(project["Name"], "plan")
+    try:
+        planned = call(path, "POST", target, _body(project, arguments), STACK_PATIENCE_S)
+    except Failed as error:
+        if error.status != HTTPStatus.BAD_REQUEST:
+            raise
+        return []  # the deployment is refused too, unless the stack is only too large for a plan
+    if not planned.get("Files"):
+        return []
+    print_warnings(planned, project["Warnings"])
+    print_files(planned, is_verbose=arguments.verbose)
+    if not confirm("replace or delete these files? [y/N] "):
+        raise Failed("nothing was changed")
+    return list(planned["Warnings"])
+
+
 def rollback(path: str, arguments: argparse.Namespace) -> None:
     """Return all services of a stack to an earlier deployment at once.
 
-    Jobs do not run again, and volumes stay as they are.
+    Jobs do not run again. Volumes stay as they are, except for the project's files in writable mounts.
     """
     name, target = arguments.stack, to_stack_path(arguments.stack, "rollback")
     planned = call(path, "POST", target, {"To": arguments.to or 0, "DryRun": True}, STACK_PATIENCE_S)
     print(f"rollback of stack {name} to deployment {planned['To']}:")
     print_changes(planned, would=True, show_values=arguments.show_values, brief=is_terminal())
+    print_files(planned, is_verbose=arguments.verbose)
     reader = _StackReader(path, name)
     done = f"stack {name} is back at deployment {planned['To']}"
     if arguments.dry_run or not planned["Changes"]:

@@ -10,6 +10,7 @@
    If it is new, and another service mounts its parent from one node, it is created in that parent instead.
 
 Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
+``declared_data`` comes before rule 4, for a path whose volume exists.
 ``sent_files`` refuses a path whose deployed files the client lacks.
 ``left_data`` decides about a path for which Docker Compose has data elsewhere.
 With ``x-swarm-backup``, ``backed_up`` exempts some files from rule 3.
@@ -33,6 +34,7 @@ from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.project_files import (
+    DATA_KEY,
     MAX_BYTES,
     MAX_ENTRIES,
     ArchiveEntry,
@@ -42,9 +44,9 @@ from swarm_agent.objects.spec.specs import ServiceSpec
 
 FILE_NAME = re.compile(r"[^.].*\.(?!d$)[a-zA-Z][a-zA-Z0-9]*|[A-Z][a-z]+file|\.env|\.ht[a-z]+")
 _MAX_NAMES = 5
+_TOO_LARGE = f"takes the project's mounted files past {MAX_BYTES >> 20} MiB or {MAX_ENTRIES} entries"
 _REFUSALS = {
-    "too large": f"takes the project's mounted files past {MAX_BYTES >> 20} MiB or {MAX_ENTRIES} entries: "
-    "COPY it into the image, or use a named volume for data",
+    "too large": f"{_TOO_LARGE}: COPY it into the image, or use a named volume for data",
     "database file": "is a database, which is not sent as a writable file: keep it in a named volume, "
     "or add :ro to deploy this copy",
 }
@@ -106,6 +108,10 @@ class DeployedMounts:
         is_filled = path.volume in self._filled or (is_requested and path.volume in self.volumes)
         return path._replace(is_filled=is_filled and not path.suffix)
 
+    def is_filled(self, path: MountedPath) -> bool:
+        """Return whether a service has an archive for the path's volume."""
+        return path.volume in self._filled
+
     def list_replaced(self, path: MountedPath) -> list[str]:
         """Return the host paths that the services have where they are to mount this path."""
         return list(filter(None, (self._binds.get((use.service.name, use.target)) for use in path.uses)))
@@ -158,7 +164,7 @@ class MountResolver:
         self._cautions: list[Remark] = []
         self._parents: dict[str, str] = {}  # the sources of the paths that exactly one node has
         self._data: list[MountedPath] = []
-        self._seeded: list[MountedPath] = []
+        self._seeded: list[MountedPath] = []  # with new volumes
         self._notes: list[Remark] = []
         self._bound = {
             posixpath.normpath(mount.source or "")
@@ -174,10 +180,14 @@ class MountResolver:
             path.absolute: build_query(
                 path,
                 self._project,
-                is_data=path.is_writable and not path.is_seeded and path.volume in self._deployed.volumes,
+                is_data=self._has_volume(path) and (path.is_declared or not path.is_seeded),
             )
             for path in self._open
+            if not (path.is_declared and path.is_file)
         }
+
+    def _has_volume(self, path: MountedPath) -> bool:
+        return path.is_writable and path.volume in self._deployed.volumes
 
     def resolve(self, local: Mapping[str, LocalPath], left: Sequence[left_data.LeftData]) -> Project:
         """Return the project with its final mounts and the remarks about them. Raises BadProject."""
@@ -185,17 +195,10 @@ class MountResolver:
             own = [one for one in left if one.folder.relative == path.relative]
             self._check_left(path, own, local.get(path.absolute))
         for path in self._open:
-            found = local[path.absolute]
-            if found.kind == "error":
-                self._errors.append(path.remark(f"cannot be read: {found.error}"))
-            elif found.kind in _REFUSALS and not (path.is_file and found.kind == "database file"):
-                self._errors.append(path.remark(_REFUSALS[found.kind]))
-            elif refusal := self._describe_vanished(path, found):
-                self._errors.append(path.remark(refusal))
-            elif found.kind == "files":
-                self._ship(path, found)
-            elif not self._keep_on_nodes(path, is_data=True):
-                self._hold_data(path, found)
+            if path.is_declared and self._has_volume(path):
+                self._keep_declared(path)
+            else:
+                self._decide(path, local[path.absolute])
         if self._errors:
             raise BadProject(tuple(self._errors))
         self._warn_of_nesting()
@@ -203,6 +206,29 @@ class MountResolver:
         project = self._rewriter.finish()
         notes, warnings = (*project.notes, *sorted(self._notes)), (*project.warnings, *self._warnings)
         return replace(project, notes=notes, warnings=warnings, cautions=(*project.cautions, *self._cautions))
+
+    def _decide(self, path: MountedPath, found: LocalPath) -> None:
+        if found.kind == "error":
+            self._errors.append(path.remark(f"cannot be read: {found.error}"))
+        elif found.kind == "too large" and self._has_volume(path):
+            advice = f"if it holds live data, list it under {DATA_KEY}, so that it is no longer sent"
+            self._errors.append(path.remark(f"{_TOO_LARGE}: remove the large files, or, {advice}"))
+        elif found.kind in _REFUSALS and not (path.is_file and found.kind == "database file"):
+            self._errors.append(path.remark(_REFUSALS[found.kind]))
+        elif refusal := self._describe_vanished(path, found):
+            self._errors.append(path.remark(refusal))
+        elif found.kind == "files":
+            self._ship(path, found)
+        elif not self._keep_on_nodes(path, is_data=True):
+            self._hold_data(path, found)
+
+    def _keep_declared(self, path: MountedPath) -> None:
+        if self._deployed.is_filled(path) and (entries := self._sent.read_archive(path)):
+            self._rewriter.ship(path, entries, is_writable=True)
+        self._rewriter.use_volume(path)
+        self._notes.append(
+            path.remark(f"is data, so it is not sent, and volume {path.volume} stays as it is")
+        )
 
     def _describe_vanished(self, path: MountedPath, found: LocalPath) -> str:
         absence = (
@@ -274,11 +300,15 @@ class MountResolver:
     def _send(self, path: MountedPath, entries: Sequence[ArchiveEntry]) -> str:
         """Return the volume that receives the files; "" if they are read-only. Raises InvalidSpec."""
         seeded = writable.choose_seeded(path, is_folder=bool(entries) and entries[0].kind == "folder")
+        if seeded is None and path.is_declared:
+            raise InvalidSpec("a restricted stack cannot have a single file as data: mount a folder")
         self._rewriter.ship(path, entries, is_writable=seeded is not None)
         if seeded is not None:
             self._rewriter.use_volume(seeded)
-            self._seeded.append(seeded)
-            text = f"is copied into volume {seeded.volume}, which keeps what the service writes"
+            if not (path.is_declared or self._has_volume(seeded)):
+                self._seeded.append(seeded)
+            once = " once" if path.is_declared else ""
+            text = f"is copied{once} into volume {seeded.volume}, which keeps what the service writes"
             self._notes.append(path.remark(text))
             return seeded.volume
         if path.is_writable:
@@ -289,12 +319,16 @@ class MountResolver:
         return ""
 
     def _advise_read_only(self) -> None:
+        """Only for new volumes, because a read-only copy would hide what a service has written."""
         if not self._seeded:
             return
         first, *others = self._seeded
         subject = f"and {len(others)} more such mounts tie their" if others else "ties its"
         subject = "and one more such mount tie their" if len(others) == 1 else subject
-        advice = "add :ro where a service only reads, which frees it from that node and allows start-first"
+        advice = (
+            f"list a mount under {DATA_KEY} if it will hold live data, so that deployments leave it alone. "
+            "If nothing is ever written to it, add :ro, which frees it from that node and allows start-first"
+        )
         self._notes.append(first.remark(f"{subject} services to one node: {advice}"))
 
     def _list_former(self, path: MountedPath) -> list[str]:
@@ -370,7 +404,8 @@ class MountResolver:
             text = (
                 f"{files}, because it is volume {path.volume}. To copy them into it from now on, "
                 f"{sent_files.format_option('send-files', str(path))}: "
-                "its other files stay, and a copy is kept of each that is replaced"
+                "its other files stay, and a copy is kept of each that is replaced. "
+                f"If they are only local test data, list it under {DATA_KEY}"
             )
         else:
             self._notes += [path.remark(files)] if unsent else []

@@ -82,6 +82,7 @@ class MountedPath(NamedTuple):
     uses: list[PathUse]
     suffix: str = ""  # of its volume, if that also receives the client's files
     is_filled: bool = False  # its volume began as data, and receives the client's files under that name
+    is_declared: bool = False  # as data, so it receives the client's files only once
 
     def __str__(self) -> str:
         return self.relative if self.relative.split("/")[0] in (".", "..") else f"./{self.relative}"
@@ -125,10 +126,11 @@ class MountedPath(NamedTuple):
 def list_paths(project: Project, folder: str) -> list[MountedPath]:
     """Return the paths in the order of the files. ``folder``: that of the first Compose file."""
     found: dict[str, MountedPath] = {}
+    declared = {posixpath.normpath(posixpath.join(folder or "/", one)) for one in project.data_paths}
     for use in _list_uses(project):
         source = use.mount.source or ""
         path = MountedPath(project.name, source, posixpath.relpath(source, folder or "/"), [])
-        found.setdefault(source, path).uses.append(use)
+        found.setdefault(source, path._replace(is_declared=source in declared)).uses.append(use)
     return list(found.values())
 
 

@@ -10,6 +10,7 @@ and the client would send none. The exceptions:
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -55,6 +56,13 @@ class SentFiles:
         holders = sorted(name for name in found if name in users)
         return holders if holders and _holds_contents(found[holders[0]]) else []
 
+    def read_archive(self, path: MountedPath) -> list[ArchiveEntry]:
+        """Return the entries that a service has from a path; none if it has no valid archive."""
+        for _, parts in sorted(self._parts.get(path.config, {}).items()):
+            with contextlib.suppress(InvalidSpec):
+                return project_files.unpack([parts[number] for number in sorted(parts)])
+        return []
+
 
 def describe_absence(path: MountedPath, found: LocalPath) -> str:
     """Return why the client sends no contents; "" if it does, or if exception 2 applies."""
@@ -67,6 +75,8 @@ def describe_absence(path: MountedPath, found: LocalPath) -> str:
 
 def format_refusal(path: MountedPath, found: LocalPath, holders: str) -> str:
     remedy = "move the database away" if found.kind == "database" else "build or restore it"
+    if path.is_seeded and path.is_writable:
+        remedy += f", or list it under {project_files.DATA_KEY} if it holds live data"
     return (
         f"{describe_absence(path, found)}, but its contents are deployed in {holders}: {remedy}. "
         f"To deploy without them, remove the mount, or {format_option('allow-empty', str(path))}"

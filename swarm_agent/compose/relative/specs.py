@@ -40,6 +40,7 @@ class MountRewriter:
         self._required: defaultdict[str | None, list[str]] = defaultdict(list)
         self._created: defaultdict[str | None, list[str]] = defaultdict(list)
         self._choices: dict[str | None, str] = {}  # the values of the label PROJECT_FILES
+        self._declared: defaultdict[str | None, set[str]] = defaultdict(set)  # the volumes of DATA_LABEL
         self._with_data: set[str | None] = set()
 
     def bind(self, path: MountedPath, source: str, *, create: bool = False) -> None:
@@ -57,6 +58,8 @@ class MountRewriter:
             self._replace(use, replace(mount, volume_options=given))
             if path.is_writable and not defaults.is_global(use.service):  # global tasks never move
                 self._with_data.add(use.service.name)
+            if path.is_declared and path.is_seeded:
+                self._declared[use.service.name].add(path.volume)
 
     def ship(self, path: MountedPath, entries: Sequence[ArchiveEntry], *, is_writable: bool) -> None:
         """Raises InvalidSpec if the entries are no valid archive."""
@@ -107,6 +110,8 @@ class MountRewriter:
         labels = {f"{PREFIX}config.{one.config_name}": "track" for one in added} | service.labels
         if service.name in self._choices:
             labels[PROJECT_FILES] = self._choices[service.name]
+        if declared := self._declared[service.name]:
+            labels[project_files.DATA_LABEL] = ",".join(sorted(declared))
         if service.name in self._with_data:
             labels.setdefault(f"{PREFIX}volume-affinity", "require")
         if required := self._required[service.name]:

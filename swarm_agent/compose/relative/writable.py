@@ -5,6 +5,8 @@
    it was deployed with, then the recommended defaults, unless it is being switched to them.
 3. A path becomes a seeded volume if none of its services has several tasks, which it would tie to one node.
 4. A single file never does in a restricted stack, whose policy refuses such a mount.
+
+Rules 2 and 3 do not apply to a path that is declared as data.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ def choose_label(use: PathUse) -> str:
 
 def _is_wanted(path: MountedPath) -> bool:
     writers = [use for use in path.uses if not use.mount.read_only]
-    return bool(writers) and all(choose_label(use) == WRITABLE for use in writers)
+    return bool(writers) and (path.is_declared or all(choose_label(use) == WRITABLE for use in writers))
 
 
 def recognize_seeded(path: MountedPath, mounted: Container[str], existing: Container[str]) -> MountedPath:
@@ -52,7 +54,7 @@ def choose_seeded(path: MountedPath, *, is_folder: bool) -> MountedPath | None:
     seeded = path._replace(suffix=FOLDER_SUFFIX if is_folder else FILE_SUFFIX, is_filled=False)
     if path.suffix == seeded.suffix or (path.is_filled and is_folder):
         return path if path.is_writable else None
-    is_single = not any(
+    is_single = path.is_declared or not any(
         defaults.is_global(use.service) or defaults.replicas(use.service) > 1 for use in path.uses
     )
     return seeded if is_single and _is_wanted(path) and _is_allowed(seeded) else None

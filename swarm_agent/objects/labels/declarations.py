@@ -228,6 +228,10 @@ OPTIONS = {
     "devices": ServiceLabel("devices", LabelValue(host_paths.parse_devices, "`/dev/dri, /dev/sdb:/dev/x:r`"),
         _HOST_PATHS, LabelRefusal("a restricted stack gets no devices"), _PUBLIC,
         "Maps these devices, and places tasks on nodes that have them. A change replaces the tasks."),
+    "data-mounts": ServiceLabel("data_mounts", LabelValue(_text, "`shop_dir.uploads.Files`"),
+        LabelLevel(12, "a mount that is declared as data"), _FREE, _PUBLIC,
+        "Names the volumes that receive a project's files only once. A deployment sets it from "
+        "[`x-swarm-data`](../defaults.md#declare-a-mount-as-data)."),
     "project-files": ServiceLabel("project_files", one_of("writable", "read-only"), _LEVEL_11, _FREE, _PUBLIC,
         "Decides whether a deployment makes [relative mounts](../defaults.md#writable-files) without `:ro` "
         "writable."),

@@ -111,6 +111,7 @@ class Options(NamedTuple):
     backed_up_read_paths: tuple[str, ...] = ()
     devices: tuple[DeviceMapping, ...] = ()
     project_files: str = "read-only"
+    data_mounts: str = ""
     privileged: str = "false"
     pid: str = "private"
     volume: volume_options.VolumePolicy | None = None

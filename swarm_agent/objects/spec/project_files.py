@@ -156,6 +156,11 @@ def parse_part(target: str) -> tuple[int, str] | None:
     return (int(match[1]), match[3]) if match else None
 
 
+def is_writable_part(target: str) -> bool:
+    match = _PART.fullmatch(target)
+    return bool(match and match[2])
+
+
 def parse_user(user: str) -> tuple[int, int] | None:
     """Return the uid and gid of a numeric user, or None for a name."""
     match = _NUMERIC_USER.fullmatch(user)

@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.tmpfs_files import TmpfsFiles
-from swarm_agent.dispatcher.assignments import pieces
+from swarm_agent.dispatcher.assignments import assignment, pieces
 from swarm_agent.objects import features
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.spec.contents import content_ids
@@ -37,11 +37,13 @@ async def start(shop):
     """Return the task's file mounts and the folder of its volume, as they are at its start."""
     store, revision = shop.home.backend.store, get_revision(shop)
     task, engine = next(iter(store.tasks.all())), VolumeEngine(shop.folder.parent / "volume")
+    task = replace(task, revision_id=revision.id, service_labels=shop.service.spec.labels)  # as a new one
+    is_rollback = assignment(store, task).is_rollback
     contents = ContentStore("node", TmpfsFiles(shop.folder.parent / "node"))
     contents.take(pieces(store, content_ids(revision)))
     await contents.wipe(task.id)
     mounts = await contents.provide(task, revision)
-    await contents.prepare_start(task, revision, engine, "container")
+    await contents.prepare_start(task, revision, engine, "container", is_rollback=is_rollback)
     return mounts, engine.folder
 
 

@@ -222,6 +222,11 @@ class StackModule:
             "changed_variables": _stack.list_variables(answer["Changes"]),
             **more,
         }
+        if files := answer.get("Files"):
+            result["live_files"] = [{key.lower(): value for key, value in one.items()} for one in files]
+            result["diff"]["after"]["live files"] = [
+                "{Action} {Path} in {Volume} on {Node}".format(**one) for one in files
+            ]
         if not self.module.check_mode:
             changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
             change = answer.get("Change", "")

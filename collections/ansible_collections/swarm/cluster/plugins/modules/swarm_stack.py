@@ -19,6 +19,7 @@ description:
   - With O(project_dir), services with C(build:) are built on the controller, and their images are uploaded to the managers.
   - Files and folders that are mounted by a relative path travel with the deployment, read-only. A missing or empty folder becomes a volume.
     A path that exists on a node stays a bind mount, so use O(project_dir) for files that all nodes need.
+  - A writable mount that the Compose file lists under C(x-swarm-data) receives its files only once.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -42,7 +43,8 @@ options:
   state:
     description:
       - V(absent) removes the stack with its services, networks, secrets and configs. Volumes stay.
-      - V(rolled_back) returns its services to O(deployment). Jobs do not run again, and volumes stay as they are.
+      - V(rolled_back) returns its services to O(deployment). Jobs do not run again. Volumes stay as they are,
+        except that the files return which later deployments have replaced or deleted in a writable relative mount.
     type: str
     choices: [present, absent, rolled_back]
     default: present
@@ -257,6 +259,15 @@ files:
   elements: str
   sample: ["/srv/shop/compose.yaml", "/srv/shop/.env"]
   version_added: 0.8.0
+live_files:
+  description:
+    - The files of writable relative mounts that the change deletes, replaces or brings back, or would in check mode. They also cause warnings.
+    - The C(action) is V(deleted), V(replaced), V(restored), V(exchanged), or V(unchecked) if the node is unavailable or too old.
+  returned: when there are such files
+  type: list
+  elements: dict
+  sample: [{"action": "replaced", "path": "/data/db.json", "volume": "shop_dir.data.Files", "node": "node1"}]
+  version_added: 0.10.0
 reason:
   description: The manager's code for the cause.
   returned: when the deployment has failed or was superseded, with swarm-agent 0.8.0 or later

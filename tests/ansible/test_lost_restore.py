@@ -45,6 +45,11 @@ def list_restored(site):
     return [name for name in (CACHE, FILES) if "restore" in site.record(name).results]
 
 
+def read_advice(swarm):
+    findings = swarm.sim.run(swarm.cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
+    return " ".join(one["What"] for one in findings if one["Code"] == "VOLUME_UNAVAILABLE")
+
+
 def answer(monkeypatch, reply):
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     monkeypatch.setattr("builtins.input", lambda _question: reply())
@@ -69,6 +74,7 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
         assert code == 0
         assert f"warning: {FILES} is healthy on m1" in output
 
+    assert f"{host} is off, and run swarmctl stack restore shop --lost --force" in read_advice(swarm)
     code, output = swarmctl("restore", "--lost", "--force")
     assert (code, list_restored(site), "warning" in output) == (0, [CACHE], False)
     assert f"{CACHE}: the restore replaces the lost data on {host} with backup" in output
@@ -97,7 +103,8 @@ def test_lost_volume_does_not_take_a_healthy_one_of_its_group_along(swarm, deplo
     swarm.sim.run(site.until("the loss", lambda: site.record(CACHE).lost_at))
     code, output = swarmctl("restore", "--lost", "--force", "--partial")
     assert (code, list_restored(site)) == (2, [])
-    assert f"swarmctl volume restore {CACHE} --alone" in output
+    for text in (output, read_advice(swarm)):
+        assert f"swarmctl volume restore {CACHE} --alone" in text
 
 
 def test_giving_up_a_lost_cache_does_not_empty_the_restored_volume(swarm, deploy, swarmctl):

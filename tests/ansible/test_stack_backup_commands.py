@@ -9,7 +9,7 @@ from swarm_agent import cli
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.stacks import backups
 from swarm_agent.cli.volumes import backups as volume_backups
-from swarm_agent.cli.volumes import operations, replacement, restarts
+from swarm_agent.cli.volumes import operations, restarts
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.sim_host import ApiError
 from tests.sim.test_sim_stack_backups import EXPORTS, FILES, Site, service
@@ -47,7 +47,7 @@ def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
         run.stdout, stderr = capsys.readouterr()
         return code, run.stdout + stderr
 
-    for module in (backups, volume_backups, operations, replacement):
+    for module in (backups, volume_backups, operations):
         monkeypatch.setattr(module, "call", call)
     monkeypatch.setattr(operations, "time", SimpleNamespace(monotonic=swarm.sim.loop.time, sleep=swarm.sleep))
     monkeypatch.setattr(restarts, "wait_for_services", lambda *_: None)

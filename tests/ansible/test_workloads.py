@@ -224,6 +224,7 @@ def test_changed_secret_reaches_services_and_stacks(lists):
             {"services": [service(replica=2)]},
             "services[0] (web): unsupported option replica: did you mean replicas?",
         ),
+        ({"services": [service(create=True, zzz=1)]}, "unsupported option create; unsupported option zzz"),
         ({"services": [service(ports=["80:80"])]}, "unsupported option ports: did you mean publish?"),
         ({"services": [service(limits={"memroy": "1G"})]}, "unsupported option limits.memroy"),
         ({"services": [{"name": "web"}]}, "services[0] (web): image: is required"),

@@ -137,6 +137,8 @@ def test_stack_returns_from_one_line_and_one_command(shop, capsys):
     lab[2].kill_agent()
     until(lambda: not lab[1].get(f"/swarm-agent/volumes/{path}")["OwnerAvailable"], "the loss", 120)
     lab[1].swarm("node", "update", "--label-add", "shop=yes", lab.node_id(1))
+    planned = lab[1].run_ctl("stack", "restore", "shop", "--lost", "--force", "--dry-run")
+    assert planned.stderr.count("the restore replaces the lost data") == len(names), planned
     result = run_module(capsys, lab[1].socket, "swarm_volume_restore", stack="shop", force=True)
     assert sorted(result["volumes"]) == sorted(names), result
     assert "shop_cache" in lab[1].run_ctl("why", "shop_worker").stdout  # it has no backup, by choice

@@ -21,7 +21,7 @@ class _RestorePlan(NamedTuple):
     """A group of volumes that are restored together, with the backup of each."""
 
     node: str
-    backups: dict[str, Json | None]
+    backups: dict[str, Json]
 
 
 def _list_stores(path: str, stack: str) -> list[Json]:
@@ -30,6 +30,10 @@ def _list_stores(path: str, stack: str) -> list[Json]:
         _warn_of_uncovered(stores)
         raise Failed(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
     return stores
+
+
+def _read_present(path: str) -> PresentData:
+    return replacement.read_present_data(lambda target: call(path, "GET", target))
 
 
 def _list_covered(stores: Iterable[Json]) -> list[str]:
@@ -89,7 +93,7 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
 def restore(path: str, arguments: argparse.Namespace) -> None:
     """Check every volume, and then restore them all at once, so that old and new data meet only briefly."""
     stack, stores = arguments.stack, _list_stores(path, arguments.stack)
-    present = replacement.read_present_data(path)
+    present = _read_present(path)
     lost = [store for store in stores if _is_lost(present, store)]
     stores = lost if arguments.lost else [store for store in stores if not _is_left_alone(present, store)]
     names, uncovered = _list_covered(stores), _warn_of_uncovered(stores)
@@ -172,7 +176,7 @@ def _confirm_requests(
     names = [name for plan in plans.values() for name in plan.backups]
     was_asked = replacement.ask(arguments, present, names)
     if arguments.lost:
-        is_healthy = replacement.read_present_data(path).is_healthy
+        is_healthy = _read_present(path).is_healthy
         if back := ", ".join(filter(is_healthy, names)):
             raise Failed(f"nothing was restored: the data of {back} is available again")
     requests: dict[str, Json] = {}

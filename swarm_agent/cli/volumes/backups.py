@@ -160,7 +160,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "Force": arguments.force,
     } | ({"Alone": True} if arguments.alone else {})
     plan = call(path, "POST", f"{_build_target(arguments)}/restore", {**body, "DryRun": True})
-    present, names = replacement.read_present_data(path), plan["Volumes"]
+    present, names = replacement.read_present_data(lambda target: call(path, "GET", target)), plan["Volumes"]
     shown = {} if arguments.copy else {name: _find_backup(path, arguments, plan, name) for name in names}
     for name in names:
         source = (
@@ -175,17 +175,17 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         print_restored(finished, arguments.volume)
 
 
-def _find_backup(path: str, arguments: argparse.Namespace, plan: Json, name: str) -> Json | None:
-    """Return None if the list cannot be read: the restore's own node may reach the repository."""
+def _find_backup(path: str, arguments: argparse.Namespace, plan: Json, name: str) -> Json:
+    """Return nothing if the list cannot be read: the restore's own node may reach the repository."""
     source = quote((name == arguments.volume and arguments.backup_of) or name, safe="")
     query = urlencode(build_repository_query(arguments))
     try:
         listed = call(path, "GET", f"/swarm-agent/volumes/{source}/backups?{query}")
     except Failed:
-        return None
+        return {}
     wanted = plan.get("Backups", {}).get(name)  # released agents do not send it
     if not wanted and name != arguments.volume and arguments.backup:
-        return None
+        return {}
     return replacement.find_backup(listed, wanted or arguments.backup)
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from typing import NamedTuple
 
-from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.client import Failed
 from swarm_agent.cli.terminal import confirm, plain
 from swarm_agent.cli.volumes import lost_volumes
 from swarm_agent.objects.durations import duration_text
@@ -44,16 +44,16 @@ class PresentData(NamedTuple):
         return str(volume["Owner"]) or ", ".join(sorted({place["Node"] for place in places}))
 
 
-def read_present_data(path: str) -> PresentData:
-    volumes = {volume["Name"]: volume for volume in call(path, "GET", "/swarm-agent/volumes")}
-    return PresentData(volumes, lost_volumes.list_up(call(path, "GET", "/nodes")))
+def read_present_data(get: Callable[[str], list[Json]]) -> PresentData:
+    volumes = {volume["Name"]: volume for volume in get("/swarm-agent/volumes")}
+    return PresentData(volumes, lost_volumes.list_up(get("/nodes")))
 
 
-def find_backup(listed: list[Json], wanted: str | None) -> Json | None:
-    """Return the backup with this id, or else the one that a restore takes by default."""
+def find_backup(listed: list[Json], wanted: str | None) -> Json:
+    """Return the backup with this id, or else the one that a restore takes by default; empty if none."""
     if wanted and wanted != "latest":
-        return next((one for one in listed if one["ID"].startswith(wanted[:8])), None)
-    return next((one for one in listed if one.get("Latest")), None)
+        return next((one for one in listed if one["ID"].startswith(wanted[:8])), {})
+    return next((one for one in listed if one.get("Latest")), {})
 
 
 def describe_source(what: str, at: str | None) -> str:
@@ -68,12 +68,8 @@ def describe_source(what: str, at: str | None) -> str:
     return f"{what} of {at[:19]}Z, which is {age} old"
 
 
-def describe_backup(backup: Json | None) -> str:
-    return (
-        describe_source(f"backup {backup['ID']}", backup["At"])
-        if backup
-        else describe_source("a backup", None)
-    )
+def describe_backup(backup: Json) -> str:
+    return describe_source(f"backup {backup['ID']}" if "ID" in backup else "a backup", backup.get("At"))
 
 
 def print_replacement(present: PresentData, name: str, source: str) -> None:

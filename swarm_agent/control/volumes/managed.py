@@ -22,7 +22,7 @@ from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy, Volu
 from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.objects.spec.specs import Mount
+from swarm_agent.objects.spec.specs import STACK_LABEL, Mount
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, Task, VolumeClaim, VolumeCopy
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
@@ -463,7 +463,7 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
     if find_backup(view, volume.id):
         # The record of a restored swarm can be older than the repository.
         wish = "to continue from the last backup" if volume.last_backup else UNKNOWN_BACKUP
-        remedies.append(f"{wish}, {run} swarmctl volume restore {volume.id}{force}")
+        remedies.append(f"{wish}, {run} {_format_restore(view, volume, force, has_copies=bool(remedies))}")
     if text := "; ".join(remedies):
         if lost_node(view.nodes.get(volume.owner)):
             return text
@@ -472,6 +472,18 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
         return f"{text}; to start empty, run swarmctl volume use {volume.id} {volume.hostname} --allow-empty"
     node = "NODE" if lost_node(view.nodes.get(volume.owner)) else volume.hostname
     return f"to continue without its data, run swarmctl volume use {volume.id} {node} --allow-empty"
+
+
+def _format_restore(view: View, volume: ManagedVolume, force: str, *, has_copies: bool) -> str:
+    """A command that replaces only lost data. ``--lost`` would refuse a volume that may have a newer copy."""
+    command = f"swarmctl volume restore {volume.id}{force}"
+    group = filter(None, map(view.volumes.get, list_backup_group(view, volume.id)[1:]))
+    if healthy := ", ".join(other.id for other in group if other.epoch and not is_lost(view, other)):
+        return f"{command} --alone (without --alone, it also replaces the data of {healthy})"
+    stacks = (user.service.spec.labels.get(STACK_LABEL) for user in list_writers(view, volume.id))
+    if has_copies or not (stack := next(filter(None, stacks), "")):
+        return command
+    return f"swarmctl stack restore {stack} --lost{force} (or, for this volume: {command})"
 
 
 def _format_copy_restore(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:

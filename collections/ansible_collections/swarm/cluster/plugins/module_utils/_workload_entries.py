@@ -175,9 +175,10 @@ def _describe_error(error: Any, item: Json, spec: Json) -> str:
     if not isinstance(error, UnsupportedError):
         return str(error.msg)
     known = {*spec, *(alias for one in spec.values() for alias in one.get("aliases", ()))}
+    safe = spec.keys() - {"force", "prune", "recreate"}  # these can remove objects with their data
     problems = []
     for name in sorted(map(str, item.keys() - known)):
-        near = [_FROM_COMPOSE[name]] if _FROM_COMPOSE.get(name) in spec else get_close_matches(name, spec, 1)
+        near = [_FROM_COMPOSE[name]] if _FROM_COMPOSE.get(name) in spec else get_close_matches(name, safe, 1)
         problems.append(f"unsupported option {name}" + (f": did you mean {near[0]}?" if near else ""))
     return "; ".join(problems) or f"unsupported option {error.msg}"
 

@@ -4,12 +4,14 @@ import asyncio
 import contextlib
 import socket
 import subprocess
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.backup_methods.recipes import RECIPES
 from swarm_agent.objects.spec.specs import ContainerSpec
+from swarm_agent.volumes import backup_steps
 from swarm_agent.volumes.backup_files import BackupReader
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import ResticRepository
@@ -286,20 +288,24 @@ def test_server_with_options_finds_the_same_rows_after_a_restore(node, monkeypat
     command += ["--loose-mysqlx=OFF", f"--pid-file={node.root}/pid"]
     command += ["--innodb-ft-server-stopword-table=shop/words"]
     if product == "mysql":
-        node.declare_task(command, {"MYSQL_ALLOW_EMPTY_PASSWORD": "1"}, image)
+        variables = {"MYSQL_ALLOW_EMPTY_PASSWORD": "1"}
         call(image, "mysqld", *settings, "--initialize-insecure")
     else:
         command += ["--version=10.11.1-MariaDB-0+deb12u1 from Debian"]
         variables = {"MYSQL_RANDOM_ROOT_PASSWORD": "1", "MYSQL_USER": "app", "MYSQL_PASSWORD": "a"}
-        node.declare_task(command, variables, image)
         more = ("--auth-root-authentication-method=normal", "--skip-test-db", "--force")
         call(image, "mariadb-install-db", *settings, *more)
+    node.declare_task(command, variables | {"MYSQL_HOME": str(node.root)}, image)
     if not is_recorded:  # the first line of a dump of 0.9.0
         name = "mysql" if product == "mysql" else "mariadb-user"
         dump = RECIPES[name].dump.replace("printf '#%s", "printf -- '--%.0s")
         assert dump != RECIPES[name].dump
         monkeypatch.setitem(RECIPES, name, RECIPES[name]._replace(dump=dump))
-        node.step = replace(node.step, writer=ContainerSpec(args=tuple(command[1:])), container="task")
+        # One option is only in the running task's configuration.
+        (node.root / "my.cnf").write_text("[mysqld]\ninnodb_ft_min_token_size = 2\n")
+        writer = ContainerSpec(args=tuple(word for word in command[1:] if word != options[0]))
+        node.step = replace(node.step, writer=writer, container="task")
+        monkeypatch.setattr(backup_steps, "place_database", AsyncMock())  # it concerns only PostgreSQL
 
     def query(sql, *login, check=True):
         login = login or ("--user=app", "--password=a")

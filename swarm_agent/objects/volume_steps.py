@@ -154,5 +154,6 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     removed_keys: int | None = None  # level 10: how many keys ``rekey`` has removed, if it was asked to
     other_writer: VolumeBackup | None = None  # level 11: what a backup has found of another swarm
     inaccessible: bool = False  # ``lookup``: the repository exists, but rejects the password
+    unmounted: bool = False  # level 12, with ``inaccessible``: the cause is a directory that is not mounted
     outside: tuple[OutsideData, ...] | None = None  # None: no running task was inspected
     host_names: dict[str, str] = {}  # level 12, ``fetch``: as in the step; the key "" has an unknown writer

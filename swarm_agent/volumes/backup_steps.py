@@ -70,11 +70,13 @@ async def run(
     storage.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     runner = _Runner(step, step.backup, storage, progress)
     try:
-        return await _run_action(step, step.backup, runner, socket_path)
+        report = await _run_action(step, step.backup, runner, socket_path)
     except WrongPassword as error:
         raise VolumeError(
             f"{error}: store its password as a version of secret {step.backup.secret} (swarmctl secret set)"
         ) from None
+    await asyncio.to_thread(lookup.remember_directory, step.backup.repository, storage.folder)
+    return report
 
 
 async def _run_action(
@@ -100,6 +102,8 @@ async def _run_action(
     }
     try:
         async with asyncio.timeout(policy.timeout / SECOND):
+            if step.action == "back-up-state" or (step.action, step.operation) == ("check", "backup"):
+                await lookup.check_mounted(policy.repository)
             return await actions[step.action]()
     except TimeoutError:
         raise VolumeError(

@@ -149,6 +149,8 @@ class SimStorage:
                 return VolumeReport(id=step.id, backups=tuple(backup for backup, _ in backups[name]))
             case "check" | "inspect" if step.action == "inspect" or (step.inspects and step.container):
                 return VolumeReport(id=step.id, outside=self.world.outside.get(name, ()))
+            case "lookup" if self.world.is_unmounted and not step.final:
+                return VolumeReport(id=step.id, inaccessible=True, unmounted=True)
             case "lookup":
                 has_data = not step.final and name in self.host.engine.volumes and self.read(name)
                 found = () if has_data else tuple(backup for backup, _ in backups[name][-1:])
@@ -296,6 +298,7 @@ class SimVolumes:
 
     retries_installations = True
     rejects_password = False  # in a lookup
+    is_unmounted = False  # likewise: the backup directory
 
     def __init__(self, cluster):
         self.cluster = cluster

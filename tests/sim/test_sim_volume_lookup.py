@@ -281,3 +281,26 @@ def test_renamed_volume_gets_a_warning():
         assert "--backup-of" not in await world.explain()
 
     simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    "outcome", ["backups", pytest.param("none", marks=slow), pytest.param("", marks=slow)]
+)
+def test_task_waits_while_the_backup_directory_is_not_mounted(outcome):
+    async def scenario(world):
+        await start(world, *["data"] * (outcome == "backups"))
+        world.is_unmounted = True
+        await world.create(STOP)
+        await asyncio.sleep(45)
+        assert not world.owner
+        assert "is not mounted" in (await world.list_findings())["VOLUME_BACKUPS_UNMOUNTED"]
+        assert "is not mounted" in await world.explain()
+        world.is_unmounted = not outcome
+        if outcome == "backups":
+            await expect_wait(world)
+        elif outcome == "none":
+            await world.settle()
+        else:
+            await start_empty(world, world.record.hostname)
+
+    simulate(scenario)

@@ -227,6 +227,12 @@ CODES: Final[dict[str, Code]] = {
         "the repository may have backups of earlier data",
         "make the storage available, then: swarmctl volume backup {name}",
     ),
+    "VOLUME_BACKUPS_UNMOUNTED": Code(
+        CRITICAL,
+        "The backup directory of a new, empty volume is not mounted",
+        "its task waits, because the directory may have backups of earlier data",
+        "mount the directory on the node, or go on without the backups as the finding shows",
+    ),
     "VOLUME_BACKUP_FAILED": Code(
         WARNING,
         "The last backup of a volume failed",

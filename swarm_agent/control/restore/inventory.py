@@ -85,7 +85,7 @@ def _judge_volume(view: View, name: str) -> DataState | None:
     volume, own = view.volumes.get(name), list(view.volume_claims.by("volume", name))
     is_owned = volume is not None and volume.epoch and managed.is_pinned(view, volume)
     is_lost = lost_node(view.nodes.get(volume.owner)) if volume and is_owned else list_lost_claims(view, name)
-    if is_lost or (volume and lookups.get_state(volume) == "found"):
+    if is_lost or (volume and lookups.get_state(volume) in ("found", "unmounted")):
         return "restorable" if managed.find_backup(view, name) else "missing"
     result = volume and volume.results.get("restore")
     if volume and result and not result.error and result.target == volume.owner:

@@ -6,6 +6,8 @@ A new volume with backup labels gets its record before its first task. Its ``loo
     The repository has not been read yet. The task waits.
 ``found``
     It has backups, or rejects the password. The task waits for a restore or for ``swarmctl volume use``.
+``unmounted``
+    Its directory is not mounted (feature level 12). The task waits, and the lookup is repeated.
 ``none``
     It has none, or an operator chose to start empty.
 ``failed``
@@ -66,7 +68,7 @@ def accept(volume: ManagedVolume) -> ManagedVolume:
 
 
 def is_waiting(volume: ManagedVolume) -> bool:
-    return get_state(volume) in ("due", "found")
+    return get_state(volume) in ("due", "found", "unmounted")
 
 
 def has_placed_writer(view: View, name: str) -> bool:
@@ -144,6 +146,12 @@ def describe(volume: ManagedVolume) -> str:
             f'volume "{name}" starts empty, although its repository could not be checked for earlier backups '
             f"({lookup.error}): its first backup checks again, as does swarmctl volume backup {name}"
         )
+    start_empty = f"to start empty, run swarmctl volume use {name} {volume.hostname} --allow-empty"
+    if lookup.state == "unmounted":
+        return (
+            f'volume "{name}" is new and may have backups, but {lookup.error}: mount it on node '
+            f"{volume.hostname}, and the check is repeated within a minute; {start_empty}"
+        )
     repository = f"its repository {locate_repository(lookup.location, name)}"
     found = f"{repository} exists ({lookup.error})" if lookup.error else f"{repository} has backups"
     restore = f"to continue from the last backup, run swarmctl volume restore {name}"
@@ -152,16 +160,14 @@ def describe(volume: ManagedVolume) -> str:
             f'volume "{name}" started empty and is not backed up, because {found}: {restore}, which '
             f"replaces the present data; to keep the present data, run swarmctl volume accept {name}"
         )
-    return (
-        f'volume "{name}" is new and empty, but {found}: {restore}; '
-        f"to start empty, run swarmctl volume use {name} {volume.hostname} --allow-empty"
-    )
+    return f'volume "{name}" is new and empty, but {found}: {restore}; {start_empty}'
 
 
 def list_problems(volume: ManagedVolume) -> Iterator[tuple[str, str]]:
     """Finding codes and texts."""
     if text := describe(volume):
-        yield "VOLUME_BACKUPS_UNKNOWN" if get_state(volume) == "failed" else "VOLUME_HAS_BACKUPS", text
+        codes = {"failed": "VOLUME_BACKUPS_UNKNOWN", "unmounted": "VOLUME_BACKUPS_UNMOUNTED"}
+        yield codes.get(get_state(volume), "VOLUME_HAS_BACKUPS"), text
 
 
 def list_first_steps(view: View, members: list[ManagedVolume]) -> tuple[str, ...]:
@@ -179,6 +185,9 @@ def apply_report(
         return volume, ""
     if step == "backup":  # on a node of an earlier release
         return replace(volume, lookup=None), ""
+    if report.unmounted:  # below feature level 12, no retry is planned
+        error = f"backup directory {backup.repository} is not mounted, or has lost its repositories"
+        return set_state(volume, "unmounted" if volume.lookup.retry_at else "failed", error), ""
     if not report.backups and not report.inaccessible:
         return set_state(volume, "none"), ""
     error = f"it rejects the password in secret {backup.secret}" if report.inaccessible else ""

@@ -5,13 +5,17 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.transaction import Transaction
+from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import claims, lookups, managed, operations
 from swarm_agent.control.volumes.planning import ENABLE, VolumePlanner, check_secrets
+from swarm_agent.objects import features
 from swarm_agent.objects.errors import UserError
 from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.volume_records import BackupLookup, ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import has_copy, is_shared
+
+RETRY = 30 * SECOND  # while the backup directory is not mounted
 
 
 def create(tx: Transaction, planner: VolumePlanner, name: str, owner: str = "") -> None:
@@ -60,9 +64,20 @@ def reconcile(tx: Transaction, planner: VolumePlanner, volume: ManagedVolume) ->
     elif lost_node(tx.view.nodes.get(volume.owner)):
         if not volume.epoch and (owner := _choose_node(tx, planner, volume.id)):
             tx.put(replace(volume, owner=owner, hostname=managed.get_hostname(tx.view, owner)))
-    elif state == "due":
-        tx.put(_begin(tx, volume, backup))
+    else:
+        _look_up_if_due(tx, volume, lookup, backup)
     return True
+
+
+def _look_up_if_due(
+    tx: Transaction, volume: ManagedVolume, lookup: BackupLookup, backup: BackupPolicy
+) -> None:
+    if lookup.state == "unmounted" and tx.now < lookup.retry_at:
+        tx.wake(Key(KeyKind.MANAGED_VOLUME, volume.id), lookup.retry_at)
+    elif lookup.state != "found":
+        if tx.view.cluster is not None and tx.view.cluster.feature_level >= features.LEVEL_12:
+            volume = replace(volume, lookup=replace(lookup, retry_at=tx.now + RETRY))
+        tx.put(_begin(tx, volume, backup))
 
 
 def _begin(tx: Transaction, volume: ManagedVolume, backup: BackupPolicy) -> ManagedVolume:

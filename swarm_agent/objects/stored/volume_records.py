@@ -84,6 +84,7 @@ class BackupLookup(_Part, frozen=True, kw_only=True):
     location: str  # as in ``BackupPolicy``
     state: str = "due"  # see ``control.volumes.lookups``
     error: str = ""
+    retry_at: int = 0  # Level 12. When to repeat the last lookup, if it finds the directory unmounted.
 
 
 class OutsideData(_Part, frozen=True, kw_only=True):

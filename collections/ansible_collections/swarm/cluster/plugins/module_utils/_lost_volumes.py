@@ -18,8 +18,8 @@ def list_up(nodes: list[Json]) -> set[str]:
 
 
 def is_lost(volume: Json, up: set[str]) -> bool:
-    """Return whether the data is missing or on a lost node, or the volume is new and has backups."""
-    if volume.get("Lookup") == "found":
+    """Return whether the data is missing or on a lost node, or the volume is new and may have backups."""
+    if volume.get("Lookup") in ("found", "unmounted"):
         return True
     if volume["Epoch"]:
         return not volume["OwnerAvailable"]
@@ -28,7 +28,7 @@ def is_lost(volume: Json, up: set[str]) -> bool:
 
 def describe_newer_copy(volume: Json, up: set[str]) -> str:
     """Name a reachable copy of a lost volume that may be newer than its backup; "" if there is none."""
-    if volume.get("Lookup") == "found" or not volume["Epoch"]:
+    if volume.get("Lookup") in ("found", "unmounted") or not volume["Epoch"]:
         return ""
     kept = {copy["NodeID"] for copy in volume["Kept"] if copy["Name"] == volume["Name"]}
     others = [copy for copy in volume["Copies"] if copy["NodeID"] not in (volume["OwnerID"], *kept)]

@@ -24,6 +24,7 @@ COVERED = {
         "Free the engine's metrics port": "swarm_engine_due",
         "Configure daemon.json and registry certificates": "engine_settings, engine_certificates",
         "Turn on IP forwarding before the engine starts": "files",
+        "Apply the policy for forwarded packets": "files",
         "Reload the engine": "swarm_engine_due",
         "Install required packages": "commands, swarm_engine_due",
         "Show that the pinned release is not installed yet": "site.yml",

@@ -9,6 +9,8 @@ chains that would drop everything they do not know get our two rules. ``rules.ho
 - firewalld: ``swarm0`` joins the zone "trusted", as Docker's bridges join one of Docker's. firewalld may own its table, and then nobody else can
   write there.
 - any other nftables chain: right before the rule, or the policy, that drops the rest. A user's own rules before it take precedence.
+
+It also restores the table with which the role ``swarm_engine`` drops other forwarded packets, because a firewall's reload can remove it.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from __future__ import annotations
 import contextlib
 import io
 import json
+import logging
 import os
 import re
 import shutil
@@ -28,6 +31,10 @@ from swarm_agent.network.kernel.guards import TABLE as GUARD_TABLE
 from swarm_agent.network.kernel.nft import NftCrashError, NftError
 from swarm_agent.network.model.contract import HOST_LINK
 
+log = logging.getLogger(__name__)
+
+FORWARD_POLICY = Path("/etc/swarm-agent/forwarding.nft")
+_POLICY_TABLE: Final = "swarm_forwarding"
 _PROGRAMS: Final = ("iptables", "iptables-nft", "iptables-legacy")
 _IPV6_PROGRAMS: Final = ("ip6tables", "ip6tables-nft", "ip6tables-legacy")
 _COMMENT: Final = "swarm-agent"
@@ -67,6 +74,7 @@ def open_forwarding(nft: HostTables, *, ipv6: bool) -> list[Way]:
     )  # else iptables cannot work with what others wrote into its tables
     try:
         chains = _chains(nft)
+        _restore_policy(nft, chains)
         ways.append(_open_firewalld(nft, chains))
         for chain in _forward_chains(chains):
             if not (_of_iptables(chain) and read) and (ipv6 or chain["family"] != "ip6"):
@@ -74,6 +82,18 @@ def open_forwarding(nft: HostTables, *, ipv6: bool) -> list[Way]:
     except (NftError, NftCrashError, ValueError) as error:
         ways.append(Way("nftables", fault=f"cannot read the host's nftables rules: {error}"))
     return [way for way in ways if way is not None]
+
+
+def _restore_policy(nft: HostTables, chains: list[dict[str, Any]]) -> None:
+    if any(chain["table"] == _POLICY_TABLE for chain in chains):
+        return
+    try:
+        if FORWARD_POLICY.exists():
+            nft.run(FORWARD_POLICY.read_text())
+    except (OSError, ValueError, NftError, NftCrashError) as error:
+        log.warning(
+            "this host forwards packets for others, because %s did not load: %s", FORWARD_POLICY, error
+        )
 
 
 def close_forwarding(nft: HostTables) -> None:

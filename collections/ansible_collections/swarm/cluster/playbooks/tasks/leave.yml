@@ -50,6 +50,20 @@
   swarm.cluster.swarm_firewall:
     state: absent
 
+- name: Remove the rules for forwarded packets
+  swarm.cluster.swarm_files:
+    files:
+      - {path: /etc/swarm-agent/forwarding.nft, state: absent}
+  register: cluster_forwarding
+
+# Adding the table first lets its deletion succeed if it is absent.
+- name: Stop dropping forwarded packets
+  ansible.builtin.command:
+    argv: [nft, add table inet swarm_forwarding; delete table inet swarm_forwarding]
+  timeout: 60
+  changed_when: true
+  when: cluster_forwarding is changed  # noqa: no-handler
+
 - name: Remove the volume pool if it is empty
   swarm.cluster.swarm_volume_pool:
     state: absent

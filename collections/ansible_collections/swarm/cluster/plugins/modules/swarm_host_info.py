@@ -127,7 +127,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _programs, _python
-from ansible_collections.swarm.cluster.plugins.module_utils import _engine_flags, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _engine_flags, _forwarding, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 
 # Each command is tried in a temporary network namespace of its own.
@@ -486,6 +486,7 @@ def main():
         "ports": [one for one in listeners(params["tcp_ports"], params["udp_ports"]) if not one["own"]],
         "metrics": inspect_metrics(params["metrics_addr"], planned, units[ENGINE_UNIT]["process"]),
         "proxy": _haproxy.inspect(distribution, listeners(_haproxy.PORTS, [])) if "proxy" in params["checks"] else _haproxy.read_state(),
+        "unrouted": _forwarding.list_unrouted(),
         "ufw_closed": inspect_ufw(module),
         "missing_recommends": find_missing_recommends(distribution),
         "smoke_test": inspect_smoke_test(answering, units),

@@ -32,6 +32,10 @@ swarm_engine_packages_dir: ""
 # storage settings such as data-root. Other keys in the file are preserved.
 swarm_engine_settings: {}
 
+# With the engine's nftables backend, what happens to forwarded packets that are not for or from a container.
+# auto drops them if the host did not forward packets before this role turned that on.
+swarm_engine_forward_policy: auto
+
 # Certificate authorities of image registries: [{name: "registry.example.org:5000", ca: "path on the controller"}]
 swarm_engine_registries: []
 

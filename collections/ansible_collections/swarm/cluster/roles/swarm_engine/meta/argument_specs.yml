@@ -60,6 +60,14 @@ argument_specs:
           for storage settings such as data-root. Other keys in the file are preserved.
         type: dict
         default: {}
+      swarm_engine_forward_policy:
+        description: >-
+          With the engine's nftables backend, what happens to forwarded packets that are not for or from a
+          container. V(auto) drops them if the host did not forward packets before this role turned that on.
+        type: str
+        choices: [auto, drop, accept]
+        default: auto
+        version_added: 0.10.0
       swarm_engine_registries:
         description: Certificate authorities of image registries.
         type: list

@@ -23,8 +23,22 @@
 # Not for the iptables backend, which drops forwarded packets by default only if it has turned forwarding on itself.
 - name: Turn on IP forwarding before the engine starts
   swarm.cluster.swarm_files:
-    files: ["{{ swarm_engine_forwarding_file }}"]
+    # The rules come first: a drop-in without them marks a host that forwards for others.
+    files: ["{{ swarm_engine_dropping_file }}", "{{ swarm_engine_forwarding_file }}"]
+  register: swarm_engine_forwarded
   when: swarm_engine_has_backend
+
+# Adding the table first lets its deletion succeed if it is absent.
+- name: Apply the policy for forwarded packets
+  ansible.builtin.command:
+    argv: >-
+      {{ ['nft', '-f', swarm_engine_dropping_file.path] if swarm_engine_dropping
+         else ['nft', 'add table inet swarm_forwarding; delete table inet swarm_forwarding'] }}
+  timeout: 60
+  changed_when: true
+  when:
+    - swarm_engine_dropping_file.path in swarm_engine_forwarded.paths | default([])
+    - "'nft' not in ansible_facts.cluster_host.missing"
 
 # Before the packages, whose scripts may restart the engine.
 # This depends on the settings that the running engine has applied, not on what has changed in this run. So an interrupted run is continued.

@@ -107,12 +107,40 @@ swarm_engine_switching: >-
 swarm_engine_forwarding: >-
   {{ [] if swarm_engine_merged['firewall-backend'] | default('') != 'nftables' or swarm_engine_merged['ip-forward'] | default(true) is false
      else ['ipv4/ip_forward'] + (['ipv6/conf/all/forwarding'] if swarm_engine_merged.ipv6 | default(false) else []) }}
+# The address families in which packets are forwarded only for containers.
+swarm_engine_dropping: >-
+  {{ swarm_engine_forwarding | map('split', '/') | map('first')
+     | select('in', {'auto': ansible_facts.cluster_host.unrouted | default([]),
+                     'drop': ['ipv4', 'ipv6'], 'accept': []}[swarm_engine_forward_policy]) }}
+# The agent loads this again when a firewall has removed the table. The engine's bridges can have any name.
+swarm_engine_dropping_file:
+  path: /etc/swarm-agent/forwarding.nft
+  state: "{{ 'file' if swarm_engine_dropping else 'absent' }}"
+  content: |
+    table inet swarm_forwarding
+    delete table inet swarm_forwarding
+    table inet swarm_forwarding {
+      # Written by the role swarm.cluster.swarm_engine; see swarm_engine_forward_policy.
+      chain forward {
+        type filter hook forward priority 0; policy accept;
+        iifname "swarm0" accept
+        oifname "swarm0" accept
+        meta iifkind "bridge" accept
+        meta oifkind "bridge" accept
+    {% for family in swarm_engine_dropping %}
+        meta nfproto {{ family }} counter drop
+    {% endfor %}
+      }
+    }
 swarm_engine_forwarding_file:
   path: /etc/systemd/system/docker.service.d/swarm-agent.conf
   state: "{{ 'file' if swarm_engine_forwarding else 'absent' }}"
   content: |
     # Written by the role swarm.cluster.swarm_engine.
     [Service]
+    {% if swarm_engine_dropping %}
+    ExecStartPre=-/bin/sh -c 'nft -f {{ swarm_engine_dropping_file.path }}'
+    {% endif %}
     {% for setting in swarm_engine_forwarding %}
     ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/{{ setting }}'
     {% endfor %}

@@ -1,6 +1,5 @@
 """swarmctl and the modules refuse a file that the agent could never accept, without reading all of it."""
 
-import asyncio
 import io
 import os
 import tracemalloc
@@ -11,7 +10,7 @@ from swarm_agent.api.extensions.backup import MAX_ARCHIVE
 from swarm_agent.objects import limits
 from swarm_agent.objects.spec import contents
 from swarm_agent.system import bounded_read
-from tests.lib.ansible_modules import run_module
+from tests.ansible.in_process import Modules
 from tests.unit.api.backend_double import play
 from tests.unit.api.test_state_backup_commands import fail
 
@@ -70,7 +69,7 @@ def test_command_refuses_a_large_file(tmp_path, capsys, monkeypatch, command, er
 )
 def test_module_refuses_a_large_file(tmp_path, capsys, module, options):
     async def scenario(home):
-        result = await asyncio.to_thread(run_module, capsys, home.path, module, name="shop", **options)
+        result = await Modules(home, capsys).run(module, name="shop", **options)
         assert "it is larger than" in result["msg"]
 
     play(tmp_path, scenario)

@@ -35,6 +35,7 @@ from swarm_agent.objects.volumes import (
     resolve_mounts,
     resolve_path_mounts,
 )
+from swarm_agent.policy import lookup as policy_lookup
 from swarm_agent.store import View, slot_index_key
 
 UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
@@ -585,14 +586,20 @@ def list_backup_group(view: View, name: str) -> list[str]:
 
     That takes a stop or a snapshot. Other volumes are on their own, so one failure does not affect the rest.
     """
-    own = find_backup(view, name)
-    if own is None or own.consistency not in ("stop", "snapshot"):
+    own = find_backup_writer(view, name)
+    if own is None or own[1].consistency not in ("stop", "snapshot"):
         return [name] if own else []
-    key = attrgetter("consistency", "repository", "secret", "env_secret", "schedule", "timezone")
     group = [name]
     for member in group:  # it grows by the volumes of other writers
-        others = (
-            (other, find_backup(view, other)) for other in list_siblings(view, member) if other not in group
-        )
-        group += [other for other, backup in others if backup and key(backup) == key(own)]
+        others = {
+            one: find_backup_writer(view, one) for one in list_siblings(view, member) if one not in group
+        }
+        group += [one for one, found in others.items() if found and _is_joint(view, own, found)]
     return group
+
+
+def _is_joint(view: View, *backed_up: tuple[VolumeUser, BackupPolicy]) -> bool:
+    """Whether the settings are equal. A restricted stack's backup must not start that of another stack."""
+    key = attrgetter("consistency", "repository", "secret", "env_secret", "schedule", "timezone")
+    stacks = (policy_lookup.find_policy(view, user.service.spec.labels) for user, _ in backed_up)
+    return len({key(backup) for _, backup in backed_up}) == len({one and one.id for one in stacks}) == 1

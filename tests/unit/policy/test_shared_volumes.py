@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarm_agent.control.volumes import managed
 from swarm_agent.control.volumes.stores import other_stacks
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from tests.unit.api.backend_double import play, replace
@@ -115,5 +116,19 @@ def test_effect_from_an_earlier_release_stays_until_it_is_changed(run, monkeypat
         assert await stacks.allow("run") == ""
         assert not stacks.may_back_up("media")
         assert "would stop" in await stacks.apply("shop", {**STOP, "backup.schedule": "* * * * *"})
+
+    run(story)
+
+
+def test_backup_of_an_own_volume_does_not_include_that_of_another_stack(run):
+    async def story(stacks):
+        opt_out = {"swarm-agent.no-backup": "media"}
+        assert await stacks.apply("blog", STOP) == ""
+        assert await stacks.apply("shop", STOP, writes=("shop_data", "media"), own=opt_out) == ""
+        for name in ("shop_data", "media"):
+            assert managed.list_backup_group(stacks.store, name) == [name]
+        assert (stacks.may_back_up("shop_data"), stacks.may_back_up("media")) == (True, False)
+        assert await stacks.allow("shared-volumes") == ""
+        assert stacks.may_back_up("media")
 
     run(story)

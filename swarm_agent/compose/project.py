@@ -41,7 +41,7 @@ def _read_variables(
     defaults: dict[str, str] = {}
     for path in files:
         text = reading.text(path, place, required=required, keep_crlf=True)
-        found = parse_env_file(text or "", path, given, reading.warn_of_line, reading.input, defaults)
+        found = parse_env_file(text or "", path, given, reading.warn_of_variable, reading.input, defaults)
         defaults |= {name: value for name, value in found.items() if value is not None}
     return {**defaults, **given}
 

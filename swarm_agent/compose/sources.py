@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cached_property
 
 import msgspec
 
 from swarm_agent.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import SharedEnvFile
 from swarm_agent.compose.nodes import ComposeError, Place
+from swarm_agent.compose.used_variables import is_about_unused, list_used
 from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.text_files import decode_text
@@ -92,6 +94,15 @@ class Reading:
     def warn_of_line(self, place: Place, text: str) -> None:
         """About a file that has no fields."""
         self.warn(place, "", text)
+
+    def warn_of_variable(self, place: Place, text: str) -> None:
+        """Record a surprise in a file like .env. It is only a note if the variable is unused."""
+        remarks = self.notes if is_about_unused(text, self._used_variables) else self.warnings
+        remarks[Remark(place.file, place.line, "", text)] = None
+
+    @cached_property
+    def _used_variables(self) -> set[str]:
+        return list_used(filter(None, self.sources.contents.values()))
 
     def file(self, path: str, place: Place, *, required: bool = True) -> bytes | None:
         """The content of a file; None if there is none, or if it has to be asked for."""

@@ -1,5 +1,7 @@
 import pytest
 
+from swarm_agent.compose.sources import Sources
+from swarm_agent.compose.stack import read_stack
 from swarm_agent.compose.used_variables import is_about_unused, list_used
 
 
@@ -31,3 +33,14 @@ def test_other_mention_is_no_use(text):
 @pytest.mark.parametrize("warning", ["COMPOSE_PROFILES: odd", "the text after the quote is odd"])
 def test_warning_stays_if_its_variable_is_implicit_or_unknown(warning):
     assert not is_about_unused(warning, set())
+
+
+def test_agent_warns_only_of_used_variables():
+    contents = {
+        "/app/compose.yaml": b"services: {web: {image: web, environment: [USED]}}",
+        "/app/.env": b"USED= # none\nUNUSED= # none\n",
+    }
+    project = read_stack(
+        Sources(files=("/app/compose.yaml",), contents=contents, env_files=("/app/.env",)), "s"
+    )
+    assert [[one.line for one in remarks] for remarks in (project.warnings, project.notes)] == [[1], [2]]

@@ -19,6 +19,7 @@ from swarm_agent.control.diagnostics import (
     managed_volumes,
     names,
     routes,
+    second_servers,
     unsaved_data,
     volume_data,
     volumes,
@@ -132,6 +133,7 @@ def find_in_service(
     yield from volume_data.find_problems(view, service)
     yield from unsaved_data.find_problems(view, service, images)
     yield from volumes.find_ignored_options(view, service)
+    yield from second_servers.find_problems(view, service)
     yield from labels.find_in_service(service)
 
 

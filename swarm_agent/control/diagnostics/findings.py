@@ -318,6 +318,13 @@ CODES: Final[dict[str, Code]] = {
         "the option that it stands for is not in force",
         "set {label} on {place} instead",
     ),
+    "VOLUME_SECOND_SERVER": Code(
+        CRITICAL,
+        "Two tasks run a database server on the same files of a volume",
+        "each can overwrite the other's files, and stopping one can damage the database too",
+        "first make a dump with the database's own tool. Then give one of them its own volume, or scale "
+        "it down, and check the data",
+    ),
     "VOLUME_OPTIONS_DIFFER": Code(
         WARNING,
         "An existing volume ignores the service's driver or options",

@@ -1,0 +1,50 @@
+"""Finds database servers whose tasks run on the same files. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarm_agent.backup_methods.server_data import ServerData, list_server_data
+from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.tasks import at_work
+from swarm_agent.control.volumes import managed
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.records import Service
+from swarm_agent.objects.volumes import list_mounts
+from swarm_agent.recommended.successors import get_repository
+from swarm_agent.store import View
+
+
+def find_problems(view: View, service: Service) -> Iterator[Finding]:
+    """Each of the services gets the finding, because only a changed one may be examined again."""
+    if not _list_data(service):
+        return
+    for name in sorted({name for user in managed.list_slots(view, service) for name in user.written}):
+        for node_id, users in _group_by_files(view, name):
+            if len(users) > 1 and any(user.service.id == service.id for user in users):
+                host = managed.get_hostname(view, node_id)
+                names = " and ".join([user.name for user in users[:2]] + (["others"] if users[2:] else []))
+                text = f'{names} are database servers on the same files of volume "{name}" on {host}'
+                yield finding(
+                    "VOLUME_SECOND_SERVER", host, f"volume {name}", text, service=service.spec.name or ""
+                )
+
+
+def _list_data(service: Service) -> set[ServerData]:
+    template = service.spec.task_template
+    if defaults.is_job(service.spec) or not list_mounts(template):
+        return set()
+    return list_server_data(defaults.container(template))
+
+
+def _group_by_files(view: View, name: str) -> list[tuple[str, list[managed.VolumeUser]]]:
+    """Return the servers of a volume by node and directory. Unknown images must be the same program."""
+    groups: dict[tuple[str, object], list[managed.VolumeUser]] = {}
+    for user in managed.list_writers(view, name):
+        tasks = filter(at_work, managed.list_slot_tasks(view, [user]))
+        nodes = sorted({task.node_id for task in tasks if task.node_id})
+        for data in (one for one in _list_data(user.service) if one.source == user.mounts[name].source):
+            files = (data.product or get_repository(user.service.spec), data.path)
+            for node_id in nodes:
+                groups.setdefault((node_id, files), []).append(user)
+    return [(node_id, users) for (node_id, _), users in groups.items()]

@@ -181,6 +181,7 @@ LEVELS: dict[int, Level] = {
     LEVEL_12: Level(
         (
             "host names that stay with the data of a slot",
+            "the permission shared-volumes in stack policies",
             "new volumes that wait for an unmounted backup directory",
             "mounts that are declared as data, and plans and rollbacks of the files that services have written",
         ),

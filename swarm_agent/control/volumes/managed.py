@@ -5,7 +5,6 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from operator import attrgetter
 from typing import NamedTuple
 
 from swarm_agent.control import rehearsal
@@ -35,7 +34,6 @@ from swarm_agent.objects.volumes import (
     resolve_mounts,
     resolve_path_mounts,
 )
-from swarm_agent.policy import lookup as policy_lookup
 from swarm_agent.store import View, slot_index_key
 
 UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
@@ -594,12 +592,5 @@ def list_backup_group(view: View, name: str) -> list[str]:
         others = {
             one: find_backup_writer(view, one) for one in list_siblings(view, member) if one not in group
         }
-        group += [one for one, found in others.items() if found and _is_joint(view, own, found)]
+        group += [one for one, found in others.items() if found and sharing.is_joint(view, own, found)]
     return group
-
-
-def _is_joint(view: View, *backed_up: tuple[VolumeUser, BackupPolicy]) -> bool:
-    """Whether the settings are equal. A restricted stack's backup must not start that of another stack."""
-    key = attrgetter("consistency", "repository", "secret", "env_secret", "schedule", "timezone")
-    stacks = (policy_lookup.find_policy(view, user.service.spec.labels) for user, _ in backed_up)
-    return len({key(backup) for _, backup in backed_up}) == len({one and one.id for one in stacks}) == 1

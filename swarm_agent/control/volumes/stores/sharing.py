@@ -11,6 +11,7 @@ nor backed up, if the first of these rules finds more than one node:
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from swarm_agent.control.names import meant
@@ -19,12 +20,13 @@ from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects import features
 from swarm_agent.objects.labels.backup_scope import is_path_volume
-from swarm_agent.objects.labels.volume_options import PREFIX
+from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.records import Service, Task, VolumeClaim
 from swarm_agent.objects.volumes import has_copy, needs_several_nodes
+from swarm_agent.policy.lookup import find_policy
 from swarm_agent.store import View
 
 if TYPE_CHECKING:
@@ -64,6 +66,13 @@ def has_several(writers: Sequence[VolumeUser]) -> bool:
         defaults.mode(user.service.spec) != "replicated" or starts_first(user.service.spec)
         for user in writers
     )
+
+
+def is_joint(view: View, *backed_up: tuple[VolumeUser, BackupPolicy]) -> bool:
+    """Return whether volumes can have one backup: they have equal settings, and the same stack policy."""
+    key = attrgetter("consistency", "repository", "secret", "env_secret", "schedule", "timezone")
+    stacks = (find_policy(view, user.service.spec.labels) for user, _ in backed_up)
+    return len({key(backup) for _, backup in backed_up}) == len({one and one.id for one in stacks}) == 1
 
 
 def starts_first(spec: ServiceSpec) -> bool:

@@ -186,13 +186,13 @@ def test_other_unset_variables_stay_warnings(run, monkeypatch):
         )
         await change({"URL": "${PW}@db", "MODE": "${PW:-a}", "A": ""})
         shop.write(".env", "PW=hush")
-        await change({"PW": "$PW"})
+        await change({"PW": "${PW}"})
         shop.write(".env", "")
         assert (await read_as_released_client(shop))[0] == 200
-        assert "variable PW is not set" in await change({"PW": "$PW"})
+        assert "variable PW is not set" in await change({"PW": "${PW}"})
         (shop.folder / ".env").unlink()
         for value in ("hush", ""):
             monkeypatch.setenv("PW", value)
-            await change({"PW": "$PW"})
+            await change({"PW": "${PW}"})
 
     run(story)

@@ -24,7 +24,7 @@ from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.gotemplate import TemplateBudget, TemplateError, expand
 from swarm_agent.objects.labels import host_paths
 from swarm_agent.objects.labels.options import PID, PREFIX, PRIVILEGED, SOCKET_LABEL
-from swarm_agent.objects.spec import defaults, specs, templates
+from swarm_agent.objects.spec import defaults, project_files, specs, templates
 from swarm_agent.objects.stored.records import Node, Service, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import classify_mount
@@ -41,6 +41,7 @@ KEPT_LABELS = (
     host_paths.DEVICES,
     PRIVILEGED,
     PID,
+    project_files.DATA_LABEL,
 )
 """Other labels describe the service's own tasks, and proxies would route to a task that has them."""
 

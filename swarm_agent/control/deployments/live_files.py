@@ -65,7 +65,11 @@ class LiveFileCheck:
         is_rollback: bool,
     ) -> None:
         self._stack, self._is_rollback = stack, is_rollback
-        self._changes = list(_list_changes(store, stack, draft, changed, is_rollback=is_rollback))
+        services = history.list_services(store, stack)
+        self._mounted = {
+            name for one in services for name in project_files.list_data_volumes(one.spec.task_template)
+        }
+        self._changes = list(_list_changes(store, services, draft, changed, is_rollback=is_rollback))
         self._obstacles = {
             node.id: _find_obstacle(store, node) for one in self._changes for node in one.nodes
         }
@@ -92,27 +96,35 @@ class LiveFileCheck:
                     preview.fates if preview and not error else _guess_fates(change),
                     error,
                 )
-        fates = {one["Action"] for one in found.files}
-        found.warnings.extend(_advise(self._stack, fates, is_rollback=self._is_rollback))
+        found.warnings.extend(self._advise(found.files))
         return found
 
-
-def _advise(stack: str, fates: set[str], *, is_rollback: bool) -> Iterator[str]:
-    if fates - {"unchecked", "restored"}:
-        command = "another rollback" if is_rollback else f"swarmctl stack rollback {stack}"
-        yield f"what is replaced or deleted is kept in the volume's {REPLACED}, and {command} brings it back"
-    if fates and not is_rollback:
-        yield (
-            f"if a mount holds live data, list its source under {DATA_KEY} in the Compose file, so that "
-            "deployments leave it alone. If this change has been deployed, roll it back first"
-        )
+    def _advise(self, files: Sequence[Json]) -> Iterator[str]:
+        """A rollback cannot return to a volume that the stack does not mount yet, as after ``stack rm``."""
+        is_reversible = all(one["Volume"] in self._mounted for one in files)
+        command = "another rollback" if self._is_rollback else f"swarmctl stack rollback {self._stack}"
+        if {one["Action"] for one in files} - {"unchecked", "restored"}:
+            way = f"{command} brings it back" if is_reversible else "you can copy it from there"
+            yield f"what is replaced or deleted is kept in the volume's {REPLACED}, and {way}"
+        if files and not self._is_rollback:
+            first = ". If this change has been deployed, roll it back first" if is_reversible else ""
+            yield (
+                f"if a mount holds live data, list its source under {DATA_KEY} in the Compose file, "
+                f"so that deployments leave it alone{first}"
+            )
 
 
 def _list_changes(
-    store: View, stack: str, draft: View, changed: Iterable[tuple[Service, Revision]], *, is_rollback: bool
+    store: View,
+    services: Sequence[Service],
+    draft: View,
+    changed: Iterable[tuple[Service, Revision]],
+    *,
+    is_rollback: bool,
 ) -> Iterator[_VolumeChange]:
     wanted: dict[str, VolumeArchive] = {}
-    services = history.list_services(store, stack)
+    # A volume that has been data may differ from its archive, as after a restore.
+    former_data = {name for one in services for name in project_files.list_declared_data(one.spec.labels)}
     deployed = archives.list_deployed(store, services)
     for service, revision in changed:
         own = archives.list_archives(revision)
@@ -123,7 +135,8 @@ def _list_changes(
         wanted |= {volume: one for volume, one in own.items() if volume not in data}
     for volume, archive in sorted(wanted.items()):
         old = deployed.get(volume)
-        if (old and old.version == archive.version) or not (nodes := _list_holders(store, services, volume)):
+        is_same = old is not None and old.version == archive.version and volume not in former_data
+        if is_same or not (nodes := _list_holders(store, services, volume)):
             continue
         target = SeedTarget(
             digests=archive.read_digests(draft), version=archive.version, is_rollback=is_rollback

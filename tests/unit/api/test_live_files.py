@@ -186,6 +186,18 @@ def test_data_is_left_alone_after_the_stack_was_removed(run):
     run(story)
 
 
+def test_rollback_is_not_advised_after_the_stack_was_removed(run):
+    async def story(shop):
+        await go_live(shop)
+        await shop.run("rm", "shop")
+        node = next(iter(shop.home.backend.store.nodes.all()))
+        shop.home.backend.put(replace(node, description=replace(node.description, volumes=(VOLUME,))))
+        output = await shop.ctl("plan", "shop")
+        assert ("/data/db.json" in output, "roll it" in output or "stack rollback" in output) == (True, False)
+
+    run(story)
+
+
 def test_single_file_is_data_with_any_defaults_and_replicas(run):
     async def story(shop):
         shop.put("db.json", b"test1")

@@ -60,7 +60,7 @@ NOT_DERIVED = {
         engine_install engine_upgrade engine_packages_dir engine_max_clock_skew allowed_variables force_init
         begin_without_all keep_settings""",
     "its default changes nothing": """agent_python agent_open_ports agent_advertise_addr engine_repository
-        node_availability node_labels agent_front_door_port""",
+        node_availability node_labels agent_front_door_port engine_forward_policy""",
     "has a result of its own": "agent_api_certificates engine_registries advertise_addr data_path_addr",
 }
 

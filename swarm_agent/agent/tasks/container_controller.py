@@ -85,7 +85,6 @@ class ContainerController:
         self.report_unhealthy: Callable[[bool], None] = lambda _is_unhealthy: None  # within its start timeout
         self._image = spec.image or ""
         self._donor = donor
-        self._is_rollback = is_rollback
         self._news = asyncio.Event()
         self._started = task.status.state >= TaskState.STARTING  # a process may exist
         self._lease = shared.lease if revision.singleton else None
@@ -93,7 +92,9 @@ class ContainerController:
         self._verdict = HealthVerdict(shared.health.is_runtime_suspect)
         routed = revision.http_port and task.node_address
         self._route = RoutePort(shared.port_access, task, dict(revision.listeners)) if routed else None
-        self._setup = ContainerSetup(shared, task, revision, logins, volumes, self._report_detail)
+        self._setup = ContainerSetup(
+            shared, task, revision, logins, volumes, self._report_detail, is_rollback=is_rollback
+        )
         watch = ExitWatch(shared.containers, shared.health, decisive=_is_exit_code_decisive(task, revision))
         self._adapter = ContainerAdapter(
             shared.containers, container_name(task), self.container, watch, spec.stop_signal or ""
@@ -181,7 +182,7 @@ class ContainerController:
             if self._step is not None:
                 await self._run_step(self._step)
             async with self._shared.slots:
-                await self._setup.start(self._adapter, is_rollback=self._is_rollback)
+                await self._setup.start(self._adapter)
             if self.task.node_address:
                 await self._network.finish()
         if self._step is not None:

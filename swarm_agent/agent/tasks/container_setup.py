@@ -76,7 +76,10 @@ class ContainerSetup:
         logins: Mapping[str, tuple[str, ...]],
         volumes: tuple[str, ...],
         report_detail: ReportDetail,
+        *,
+        is_rollback: bool,
     ) -> None:
+        self._is_rollback = is_rollback
         self._shared = shared
         self._engine = shared.engine
         self._task = task
@@ -209,7 +212,7 @@ class ContainerSetup:
             if "discarded" in warning:
                 self._set_detail(warning, f"warning: {warning.rstrip('.')}")
 
-    async def start(self, container: ContainerAdapter, *, is_rollback: bool) -> None:
+    async def start(self, container: ContainerAdapter) -> None:
         """Start an inspected container, under the lease if the task needs one."""
         shared, task, container_id = self._shared, self._task, container.state.id
         revision = shared.contents.expanded(task, self._revision)
@@ -217,7 +220,7 @@ class ContainerSetup:
             await shared.network.write_hosts(attach_request(task, revision), container_id)
         # A reboot since the container's creation has removed its secrets and configs.
         await shared.contents.prepare_start(
-            task, revision, self._engine, container.name, is_rollback=is_rollback
+            task, revision, self._engine, container.name, is_rollback=self._is_rollback
         )
         await shared.task_socket.prepare(task, revision)
         if self._lease is not None:

@@ -444,13 +444,13 @@ class MountResolver:
                         inner, f"is separate from the volume of {outer}: mount it wherever it is needed"
                     )
         for inner in self._data:
-            outer = next((one for one in self._list_outer(inner) if one not in self._data), None)
-            if outer is not None:
+            parent = next((one for one in self._list_outer(inner) if one not in self._data), None)
+            if parent is not None:
                 text = (
-                    f"is volume {inner.volume}, so the services that mount {outer} do not see its files: "
+                    f"is volume {inner.volume}, so the services that mount {parent} do not see its files: "
                     f"mount {inner} wherever they are needed"
                 )
-                is_incidental = set(outer.relative.split("/")) <= {".", ".."}  # the whole project
+                is_incidental = set(parent.relative.split("/")) <= {".", ".."}  # the whole project
                 (self._notes if is_incidental else self._cautions).append(inner.remark(text))
 
     def _warn(self, path: MountedPath, text: str) -> None:

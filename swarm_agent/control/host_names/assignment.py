@@ -75,7 +75,7 @@ def _writes_beside(view: View, service: Service, task: Task, old: Task) -> bool:
 
 def _take_over(tx: Transaction, service: Service, slot: NamedSlot, data: Sequence[str]) -> str:
     """Move a left name to this slot, so that no second service takes it too."""
-    left = [
+    left: list[SlotHostName] = [
         record
         for one in data
         for record in tx.view.tables[SlotHostName].by("place", (one, slot.slot, slot.node))

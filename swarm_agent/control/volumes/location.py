@@ -11,7 +11,7 @@ Besides operations and ``swarmctl volume use``, only these events change the own
 from __future__ import annotations
 
 from swarm_agent.control.volumes import claims, managed
-from swarm_agent.objects.stored.records import VolumeClaim
+from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy
 from swarm_agent.store import View
@@ -43,3 +43,18 @@ def find_successor(view: View, volume: ManagedVolume) -> str:
         return node_id if volume.replicated and emptied else ""
     running = any(task.ready and task.node_id == node_id for task in claims.list_tasks(view, claim))
     return node_id if running or claim.pending or not managed.is_pinned(view, volume) else ""
+
+
+def describe_namesake(view: View, name: str, node: Node) -> str:
+    """Why a volume cannot move to a node that has one of its name, which may hold the task's earlier data."""
+    host = node.description.hostname
+    left = (copy for claim in view.volume_claims.by("volume", name) for copy in claim.previous)
+    if any(not copy.deleted and (copy.node_id == node.id or copy.hostname == host) for copy in left):
+        return (
+            f"node {host} has earlier data of volume {name}, which the present copy lacks: "
+            f"to return to that data, run swarmctl volume use {name} {host}; otherwise choose another node"
+        )
+    return (
+        f"node {host} already has an unrelated volume named {name}: choose another node, or check that "
+        "nobody needs that volume's data, and delete it there with docker volume rm"
+    )

@@ -20,10 +20,10 @@ from swarm_agent.control.volumes import (
     arrival,
     backups,
     claims,
+    location,
     lookups,
     managed,
     operations,
-    selection,
     state_backups,
     verification,
 )
@@ -152,7 +152,7 @@ class VolumePlanner:
             self._check_target(member, target, _get_tool(member))
             existing = self._classify_existing(member, target)
             if existing == "fail" and has_copy(target, member.id):
-                raise FailedPrecondition(selection.describe_namesake(self._view, member.id, target))
+                raise FailedPrecondition(location.describe_namesake(self._view, member.id, target))
             changed.append(self._begin(member, existing=existing, **fields))
         return changed
 

@@ -13,7 +13,7 @@ from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy
-from swarm_agent.store import Store, View
+from swarm_agent.store import Store
 
 
 def select_claims(store: Store, volume: str, service: str = "", slot: int | None = None) -> list[VolumeClaim]:
@@ -108,21 +108,6 @@ def _check_siblings_keep_data(
                 f"{claim.service} also writes to volume {other.volume}, which would start empty on "
                 f"{node.description.hostname}: choose {holder.description.hostname}, which has its data"
             )
-
-
-def describe_namesake(view: View, name: str, node: Node) -> str:
-    """Why a volume cannot move to a node that has one of its name, which may hold the task's earlier data."""
-    host = node.description.hostname
-    left = (copy for claim in view.volume_claims.by("volume", name) for copy in claim.previous)
-    if any(not copy.deleted and (copy.node_id == node.id or copy.hostname == host) for copy in left):
-        return (
-            f"node {host} has earlier data of volume {name}, which the present copy lacks: "
-            f"to return to that data, run swarmctl volume use {name} {host}; otherwise choose another node"
-        )
-    return (
-        f"node {host} already has an unrelated volume named {name}: choose another node, or check that "
-        "nobody needs that volume's data, and delete it there with docker volume rm"
-    )
 
 
 def _list_siblings(store: Store, claim: VolumeClaim) -> list[VolumeClaim]:

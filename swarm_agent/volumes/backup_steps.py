@@ -28,7 +28,16 @@ from swarm_agent.objects.labels.volume_options import LIVE_CONSISTENCIES, PREFIX
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.waiting import defer_cancellation, supervise
-from swarm_agent.volumes import files, lookup, processes, repair, retention, state_steps, verification
+from swarm_agent.volumes import (
+    files,
+    host_names,
+    lookup,
+    processes,
+    repair,
+    retention,
+    state_steps,
+    verification,
+)
 from swarm_agent.volumes.live import databases
 from swarm_agent.volumes.live.source import open_view
 from swarm_agent.volumes.postgres.placement import pad_archive, place_database
@@ -194,6 +203,7 @@ class _Runner:
         async with self._open_source(root) as (source, size, method):
             tags = {
                 **retention.build_tags(self._step),
+                **host_names.build_tags(self._step.host_names),
                 "group": self._step.operation_id,
                 "consistency": self._policy.consistency,
                 "size": str(size),
@@ -404,7 +414,8 @@ class _Runner:
             if self._step.writer is not None:
                 engine, images = self._storage.engine, self._storage.images
                 await place_database(self._step, target, engine, images, is_dump=is_dump)
-        return VolumeReport(id=self._step.id, backups=(backup,))
+            names = await asyncio.to_thread(host_names.read_names, snapshot.tags, target)
+        return VolumeReport(id=self._step.id, backups=(backup,), host_names=names)
 
     @property
     def _loader(self) -> str:

@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from swarm_agent.backup_methods.server_data import is_database_path
 from swarm_agent.backup_methods import servers
+from swarm_agent.backup_methods.server_data import is_database_path
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches

@@ -20,21 +20,8 @@ GROUPS = {
 }
 ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 DEPRECATED = {"story": "history"}
-# A guess must not lead to these commands and options, which can replace or delete data.
+# A guess must not lead to these commands, which can replace or delete data.
 LOSSY_COMMANDS = frozenset(("restore", "rm", "prune", "failover", "volume use", "volume accept"))
-LOSSY_OPTIONS = frozenset(
-    (
-        "--accept-loss",
-        "--accept-size",
-        "--allow-empty",
-        "--force",
-        "--new-repository",
-        "--partial",
-        "--prune",
-        "--remove-old",
-        "--yes",
-    )
-)
 _HINTS = {"restart": "To restart a service on new containers, run 'docker service update --force SERVICE'. "}
 EXAMPLES = {
     "": ("stack deploy -c compose.yaml shop", "why shop_web", "--context production doctor"),
@@ -119,12 +106,6 @@ class CommandParser(argparse.ArgumentParser):
 
     def _is_lossy(self, name: str) -> bool:
         return not LOSSY_COMMANDS.isdisjoint((name, f"{self.prog.partition(' ')[2]} {name}"))
-
-    def _get_option_tuples(self, option_string: str) -> Any:
-        """On a terminal, ``--all`` does not stand for ``--allow-empty``. Scripts keep their abbreviations."""
-        found = super()._get_option_tuples(option_string)
-        is_lossy = option_string.startswith("--") and len(found) == 1 and found[0][1] in LOSSY_OPTIONS
-        return [] if is_lossy and sys.stdin and sys.stdin.isatty() else found
 
     def _format_groups(self) -> str:
         (commands,) = (action for action in self._actions if isinstance(action, argparse._SubParsersAction))

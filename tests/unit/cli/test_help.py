@@ -153,17 +153,6 @@ def test_commands_that_replace_or_delete_are_never_suggested():
             assert parser.prog.split()[-1] in LOSSY_COMMANDS, parser.prog
 
 
-@pytest.mark.parametrize(
-    "typed", ["volume use db node2 --all", "stack restore --f", "volume backup db --accept"]
-)
-def test_option_that_can_lose_data_is_abbreviated_only_in_scripts(typed, monkeypatch):
-    assert arguments_parser().parse_args(typed.split())
-    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
-    assert arguments_parser().parse_args(["stack", "restore", "--dry", "--force", "-y"]).dry_run
-    with pytest.raises(SystemExit, match="2"):
-        arguments_parser().parse_args(typed.split())
-
-
 def test_help_has_no_colour_and_lists_commands_once(monkeypatch):
     monkeypatch.setenv("PYTHON_COLORS", "1")
     parser = arguments_parser()

@@ -224,7 +224,6 @@ def test_changed_secret_reaches_services_and_stacks(lists):
             {"services": [service(replica=2)]},
             "services[0] (web): unsupported option replica: did you mean replicas?",
         ),
-        ({"services": [service(create=True, zzz=1)]}, "unsupported option create; unsupported option zzz"),
         ({"services": [service(ports=["80:80"])]}, "unsupported option ports: did you mean publish?"),
         ({"services": [service(limits={"memroy": "1G"})]}, "unsupported option limits.memroy"),
         ({"services": [{"name": "web"}]}, "services[0] (web): image: is required"),
@@ -262,6 +261,11 @@ def test_bad_entry_is_refused_before_anything_changes(lists, bad, problem):
     message = lists.refuse(secrets=[{"name": "key", "data": "other-password"}], **bad)
     assert problem in message
     assert PASSWORD not in message
+
+
+def test_no_guess_leads_to_an_option_that_removes_a_service(lists):
+    message = lists.refuse(services=[service(create=True)])
+    assert ("unsupported option create" in message, "recreate" in message) == (True, False)
 
 
 def test_failed_service_is_named_and_nothing_is_pruned(lists):

@@ -55,11 +55,13 @@ result=$(psql -Xqw -o /dev/null -d replication=true \
 # PostgreSQL 13 and 14 end the archive within a block, which BusyBox rejects. The padding could hide a
 # truncation, so the last file is checked: since PostgreSQL 13, that is the manifest.
 _LOAD_POSTGRESQL = r"""
-{ cat; head -c 511 /dev/zero; } | tar -xf -
+pad() { [ "$1" = 0 ] || { printf '\0\0\0\0\0\0\0\0'; pad $(($1 - 8)); }; }
+{ cat; pad 512; } | tar -xf -
 [ -s global/pg_control ] || fail "the dump is truncated: it has no global/pg_control"
 case $(cat PG_VERSION) in 9.* | 1[012]) exit ;; esac
-grep -qs '^"Manifest-Checksum": "[0-9a-f]*"}$' backup_manifest ||
-    fail "the dump is truncated: it has no complete backup_manifest"
+case $(cat backup_manifest) in *'"Manifest-Checksum": "'*'"}') ;; *)
+    fail "the dump is truncated: it has no complete backup_manifest" ;;
+esac
 """
 
 # These settings of MySQL and MariaDB shape the loaded files, so the temporary server needs them too.
@@ -170,7 +172,7 @@ _TEMPORARY_SERVER = r"""
 client=$(pick mariadb mysql)
 IFS=$(printf '\t') read -r recorded version lower_case page_size
 options=$(printf '%s\n' "$("$server" --print-defaults || :)" "$@" "${recorded#?}" | tr ' ,' '\n\n' |
-    grep -E "$pattern" | sed 's/^--\(loose.\)\{0,1\}/--loose-/')
+    sed -nE "\\#$pattern#s/^--(loose.)?/--loose-/p")
 work=$(mktemp -d)
 trap '[ $? = 0 ] || grep -s ERROR "$work/log" >&2' EXIT
 set -- --no-defaults "--datadir=$PWD" "--lower-case-table-names=$lower_case" "--innodb-page-size=$page_size"
@@ -259,8 +261,7 @@ unescape() {
 }
 configured() {
     [ -f "$RECIPE_CONFIG" ] || return 0
-    text=$(grep -i "^[[:space:]]*$1[[:space:]]" "$RECIPE_CONFIG" | tail -n 1 |
-        sed 's/^[[:space:]]*[^[:space:]]*[[:space:]]*//; s/[[:space:]]*$//')
+    text=$(sed -n "s/[[:space:]]*\$//; s/^[[:space:]]*$1[[:space:]]\{1,\}//Ip" "$RECIPE_CONFIG" | tail -n 1)
     inner=${text#?}
     case $text in
     \"*\") unescape "${inner%?}" ;;

@@ -68,6 +68,8 @@ def test_unquoted_value_is_accepted_with_a_warning(tmp_path, capsys, monkeypatch
         ("registry_auth: {username: jo, password: 0123}", "registry_auth.password: put the value"),
         ("user: '33:33'", ""),
         ("user: 1000:1000", ""),
+        ("user: 1000", ""),
+        ("user: 1000:0", "user: put the value in quotes"),
         ("args: ['--queues=mail,pdf', 80]", ""),
         ("stop_grace_period: 0.5", ""),
         *((f"configs: [{{config_name: a, mode: 0{mode}}}]", "") for mode in (400, 440, 644, 770, 777, 1777)),

@@ -30,6 +30,7 @@ _EXAMPLES = {
 }
 _BASE = 60  # of YAML's numbers with a colon
 _USUAL_LOW_PORTS = (21, 22, 25, 53)
+_USUAL_USERS = (range(1100), range(65532, 65535))
 
 
 def remove_short_forms(given: Json, spec: Mapping[str, Json]) -> tuple[Json, list[str]]:
@@ -83,7 +84,11 @@ def _warn_about_option(name: str, value: Any, path: str) -> None:
 
 
 def warn_about_user(value: Any, path: str) -> None:
-    if _is_integer(value) and value >= _BASE:
+    """A usual id, such as 1000, is far more likely than the ``16:40`` that gives the same number."""
+    if not _is_integer(value) or value < _BASE:
+        return
+    user, group = divmod(value, _BASE)
+    if user == group or not any(value in usual for usual in _USUAL_USERS):
         warn_about_value(path, "put the value in quotes: YAML reads it as a number, so 33:33 becomes 2013")
 
 

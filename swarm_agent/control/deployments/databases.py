@@ -9,14 +9,13 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from swarm_agent.backup_methods import servers
 from swarm_agent.backup_methods.server_data import is_database_path
+from swarm_agent.control.host_names import slots
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.objects.volumes import classify_mount, list_mounts
-from swarm_agent.recommended.choice import is_recommended
 from swarm_agent.store import View
 
 _LABEL: Final = f"{PREFIX}volume-affinity"
@@ -55,9 +54,8 @@ def _is_renamed_broker(spec: ServiceSpec) -> bool:
     orders = (config.order for config in (spec.update_config, spec.rollback_config) if config)
     if "start-first" not in orders or container.hostname or options(spec.labels).singleton:
         return False
-    server = servers.recognize(container, None) if is_recommended(spec) else None
     has_data = any(not mount.read_only for mount in container.mounts or ())
-    return server is not None and server.product == "rabbitmq" and has_data
+    return has_data and slots.needs_name(spec) and slots.is_broker(spec)
 
 
 def _has_database(spec: ServiceSpec) -> bool:

@@ -14,7 +14,6 @@ from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.records import Cluster, Service
-from swarm_agent.recommended.choice import is_recommended
 from swarm_agent.store import Change
 
 MAX_UNUSED: Final = 1000  # their data may be on a host path, on shared storage or on an absent host
@@ -35,7 +34,7 @@ class HostNameController(PerServiceController):
     def _is_concerned(self, service: Service | None) -> bool:
         if service is None or not slots.is_stored(self.store):
             return False
-        return is_recommended(service.spec) or self.store.tables[SlotHostName].has(
+        return slots.needs_name(service.spec) or self.store.tables[SlotHostName].has(
             "service", service.spec.name
         )
 
@@ -59,7 +58,7 @@ class HostNameController(PerServiceController):
             return self.everything() if new and old.feature_level != new.feature_level else ()
         if new is None:
             return self._list_cleanup()
-        return self._list_keys(new) if is_recommended(old.spec) != is_recommended(new.spec) else ()
+        return self._list_keys(new) if slots.needs_name(old.spec) != slots.needs_name(new.spec) else ()
 
     @property
     def heeds_tasks(self) -> bool:

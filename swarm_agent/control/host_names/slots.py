@@ -8,12 +8,13 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.backup_methods import servers
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects import features, registries, volumes
 from swarm_agent.objects.labels import backup_scope
-from swarm_agent.objects.labels.options import DEFAULTS
+from swarm_agent.objects.labels.options import DEFAULTS, options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import TaskTemplate
+from swarm_agent.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.objects.stored.host_name_records import HOST_NAME, SlotHostName
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.recommended.choice import RECOMMENDED, is_recommended
@@ -22,6 +23,7 @@ from swarm_agent.store import View
 TASK_LABEL: Final = "swarm-agent-task.host-name"
 """Has the name in a task's ``service_labels``, which every release stores and offers to templates."""
 MAX_FORMER: Final = 16
+_BROKER_DATA: Final = "/var/lib/rabbitmq"
 
 
 class NamedSlot(NamedTuple):
@@ -72,11 +74,26 @@ def list_records(view: View, slot: NamedSlot, data: Sequence[str]) -> list[SlotH
     return list(filter(None, (view.tables[SlotHostName].get(slot.make_id(one)) for one in data)))
 
 
+def needs_name(spec: ServiceSpec) -> bool:
+    """Return whether slots with data begin to keep their names.
+
+    With Docker's defaults, only RabbitMQ with volume labels does: a backup or move would otherwise empty it.
+    """
+    return is_recommended(spec) or (options(spec.labels).volume is not None and is_broker(spec))
+
+
+def is_broker(spec: ServiceSpec) -> bool:
+    container = defaults.container(spec.task_template)
+    if server := servers.recognize(container, None):
+        return server.product == "rabbitmq"
+    return any(volumes.is_within(mount.target, _BROKER_DATA) for mount in container.mounts or ())
+
+
 def keeps_name(service: Service, tasks: Sequence[Task], records: Sequence[SlotHostName]) -> bool:
     """Return whether a slot with data keeps its name. Once it does, the defaults no longer matter."""
     if defaults.is_job(service.spec) or service.one_off is not None:
         return False
-    return is_recommended(service.spec) or bool(records) or any(map(get_assigned, tasks))
+    return needs_name(service.spec) or bool(records) or any(map(get_assigned, tasks))
 
 
 def get_assigned(task: Task) -> str:

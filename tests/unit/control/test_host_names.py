@@ -92,6 +92,20 @@ def test_each_replica_keeps_its_own_name(source):
     assert swarm.deploy(mounts=[source], replicas=3) == names
 
 
+@pytest.mark.parametrize(
+    ("image", "target", "is_kept"),
+    [("rabbitmq:4", "/data", True), ("own:1", "/var/lib/rabbitmq", True), ("postgres:15", "/data", False)],
+)
+def test_backed_up_broker_keeps_its_name_with_dockers_defaults(image, target, is_kept):
+    swarm = Swarm()
+    fields = {"container": {"Image": image}, "mounts": [{**mount(), "Target": target}]}
+    names = swarm.deploy(labels={}, **fields)
+    backup = {"swarm-agent.volume.backup.repository": "/srv/b", "swarm-agent.volume.backup.secret": "key"}
+    assert swarm.deploy(labels=backup, **fields) == names
+    assert [record.name for record in swarm.records] == (names if is_kept else [])
+    assert (swarm.crash() == names) == is_kept
+
+
 def test_derived_name_never_changes():
     assert Swarm().deploy() == ["a4b67a18ad64"]
 

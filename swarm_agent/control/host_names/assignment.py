@@ -79,7 +79,7 @@ def _take_over(tx: Transaction, service: Service, slot: NamedSlot, data: Sequenc
         record
         for one in data
         for record in tx.view.tables[SlotHostName].by("place", (one, slot.slot, slot.node))
-        if record.image in ("", slots.get_repository(service)) and _is_left(tx.view, record)
+        if record.image in ("", slots.get_repository(service)) and slots.is_left(tx.view, record)
     ]
     if not left:
         return ""
@@ -89,17 +89,6 @@ def _take_over(tx: Transaction, service: Service, slot: NamedSlot, data: Sequenc
         moved = slots.make_record(tx.view, slot, record.data, name, tx.now)
         tx.put(replace(moved, since=record.since, former=record.former))
     return name
-
-
-def _is_left(view: View, record: SlotHostName) -> bool:
-    """Return whether the record's service is gone, or neither has nor will have a task with this data."""
-    service = next(view.services.by("name", record.service.lower()), None)
-    if service is None:
-        return True
-    if record.data in slots.list_data(view, claims.sketch_task(service, record.slot)):
-        return False
-    tasks = filter(at_work, view.tasks.by("service", service.id))
-    return not any(record.data in slots.list_data(view, task) for task in tasks)
 
 
 def _find_previous(view: View, tasks: Sequence[Task]) -> str:

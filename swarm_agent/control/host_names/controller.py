@@ -13,7 +13,7 @@ from swarm_agent.control.tasks import shifted
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.host_name_records import SlotHostName
-from swarm_agent.objects.stored.records import Cluster, Service
+from swarm_agent.objects.stored.records import Cluster, Node, Service
 from swarm_agent.store import Change
 
 MAX_UNUSED: Final = 1000  # their data may be on a host path, on shared storage or on an absent host
@@ -24,7 +24,7 @@ class HostNameController(PerServiceController):
     """Reconciles the records of one slot."""
 
     kind = KeyKind.HOST_NAME
-    watches = (Cluster, Service)
+    watches = (Cluster, Node, Service)
     early = True  # before the tasks that it reads are reaped
 
     def everything(self) -> Iterable[Wanted]:
@@ -58,7 +58,11 @@ class HostNameController(PerServiceController):
             return self.everything() if new and old.feature_level != new.feature_level else ()
         if new is None:
             return self._list_cleanup()
-        return self._list_keys(new) if slots.needs_name(old.spec) != slots.needs_name(new.spec) else ()
+        if isinstance(old, Node) or old.spec is new.spec:
+            return ()
+        keys = self._list_keys(new) if slots.needs_name(old.spec) != slots.needs_name(new.spec) else []
+        before, after = (defaults.container(one.spec.task_template).mounts for one in (old, new))
+        return keys if before == after else keys + self._list_cleanup()
 
     @property
     def heeds_tasks(self) -> bool:
@@ -100,16 +104,19 @@ class HostNameController(PerServiceController):
                 p.put(replace(record, since=max(record.since, last.created_at)))
 
 
+def _has_volume(tx: Transaction, record: SlotHostName) -> bool:
+    return record.data in tx.usage.volumes or tx.view.volumes.get(record.data) is not None
+
+
 def _delete_unused(tx: Transaction) -> None:
     view = tx.view
     view.group(f"{_UNUSED.kind}/")
     tx.charge(len(view.tables[SlotHostName]))
+    hosts = {"", *(node.description.hostname or node.id for node in view.nodes.all())}
     unused = [
         record
         for record in view.tables[SlotHostName].all()
-        if not any(view.services.by("name", record.service.lower()))
-        and record.data not in tx.usage.volumes
-        and view.volumes.get(record.data) is None
+        if record.node not in hosts or (not _has_volume(tx, record) and slots.is_left(view, record))
     ]
     for record in sorted(unused, key=lambda record: (-record.since, record.id))[MAX_UNUSED:]:
         if tx.full:

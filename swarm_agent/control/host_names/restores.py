@@ -7,6 +7,8 @@ A slot's name comes from the first of these that has one. Without any, the slot 
    renamed service, and the name that a node has found among the files of a backup without entries.
 3. The slot's task that ran when the data was saved.
 4. The slot's name at that time.
+
+For a backup, 3 and 4 apply only if the slot writes no other data, which needs the present name.
 """
 
 from __future__ import annotations
@@ -102,9 +104,16 @@ def _list_past(
         return {}
     found = {}
     for slot, user in writers.items():
+        if not copy and _has_other_data(view, user, name):
+            continue
         for record in slots.list_records(view, slot, [name]):
             found[slot] = _find_running(view, user, operation, saved_at) or _find_former(record, saved_at)
     return {slot: one for slot, one in found.items() if one}
+
+
+def _has_other_data(view: View, user: VolumeUser, name: str) -> bool:
+    data = slots.list_data(view, claims.sketch_task(user.service, user.slot))
+    return not {name, managed.find_host_path(view, name)}.issuperset(data)
 
 
 def _find_running(view: View, user: VolumeUser, operation: VolumeOperation, at: int) -> str:

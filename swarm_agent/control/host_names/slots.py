@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.backup_methods import servers
+from swarm_agent.control.tasks import at_work
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects import features, registries, volumes
 from swarm_agent.objects.labels import backup_scope
@@ -133,6 +134,17 @@ def _has_written(view: View, earlier: Task, task: Task) -> bool:
     if revision is None or earlier.service_labels.get(DEFAULTS) == RECOMMENDED:
         return False
     return claims.find_donor(view, revision.template, [earlier]) is not None
+
+
+def is_left(view: View, record: SlotHostName) -> bool:
+    """Return whether the record's service is gone, or neither has nor will have a task with this data."""
+    service = next(view.services.by("name", record.service.lower()), None)
+    if service is None:
+        return True
+    if record.data in list_data(view, claims.sketch_task(service, record.slot)):
+        return False
+    tasks = filter(at_work, view.tasks.by("service", service.id))
+    return not any(record.data in list_data(view, task) for task in tasks)
 
 
 def get_repository(service: Service) -> str:

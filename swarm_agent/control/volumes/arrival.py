@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from swarm_agent.control.tasks import lost_node
+from collections import Counter
+
+from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.volumes import managed
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
@@ -25,9 +27,19 @@ def _list_attempts(view: View, volume: ManagedVolume, operation: VolumeOperation
 
 
 def has_arrived(view: View, volume: ManagedVolume) -> bool:
-    """Whether the task is running and healthy, or is no longer wanted."""
-    wanted = any(defaults.replicas(user.service.spec) for user in managed.list_writers(view, volume.id))
-    return not wanted or any(task.ready for task in list_writer_tasks(view, volume))
+    """Whether the writers' tasks are running and healthy, or are no longer wanted."""
+    writers = managed.list_writers(view, volume.id)
+    if not any(defaults.replicas(user.service.spec) for user in writers):
+        return True
+    has_one = any(task.ready for task in list_writer_tasks(view, volume))
+    return has_one and not any(_is_starting(view, user) for user in writers)
+
+
+def _is_starting(view: View, user: managed.VolumeUser) -> bool:
+    """A task that has just failed counts too, because its replacement may not exist yet."""
+    wanted = filter(live, managed.list_slot_tasks(view, [user]))
+    tasks = [task for task in wanted if task.status.state != TaskState.COMPLETE]
+    return bool(tasks) and not defaults.is_job(user.service.spec) and not any(task.ready for task in tasks)
 
 
 def find_failure(view: View, volume: ManagedVolume, operation: VolumeOperation) -> str:
@@ -35,7 +47,8 @@ def find_failure(view: View, volume: ManagedVolume, operation: VolumeOperation) 
     attempts = _list_attempts(view, volume, operation)
     rejected = [task for task in attempts if task.status.state == TaskState.REJECTED]
     failed = [task for task in attempts if task.status.state == TaskState.FAILED]
-    if not rejected and len(failed) < MAX_FAILURES:
+    counts = Counter((task.service_id, task.slot) for task in failed)
+    if not rejected and max(counts.values(), default=0) < MAX_FAILURES:
         return ""
     status = (rejected or failed)[-1].status
     return status.err or status.message or "the task failed"

@@ -11,7 +11,7 @@ from swarm_agent.control.revisions import revision_of
 from swarm_agent.control.volumes import admission, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects import features
-from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import InvalidSpec, UserError
 from swarm_agent.objects.spec.normalise import normalise
 from swarm_agent.objects.spec.specs import ServiceSpec
@@ -368,3 +368,23 @@ def test_task_without_its_copy_gets_advice_that_works(swarm, lose, advice, node)
     assert any(text.endswith(advice.format("swarmctl volume use data")) for text in texts), texts
     swarm.use(node, allow_empty="--allow-empty" in advice)
     assert swarm.hosts() == [node]
+
+
+def test_move_fails_if_one_of_its_writers_cannot_start():
+    swarm = share_volume(REQUIRE)
+    worker = swarm.find("worker").id
+    swarm.outcome = lambda task: TaskState.FAILED if task.service_id == worker else TaskState.RUNNING
+    swarm.move("n2")
+    swarm.advance(120)
+    assert (swarm.hosts(), swarm.volume.owner, swarm.volume.operation) == (["n2"], "n2", None)
+    assert "failed" in swarm.volume.results["move"].error
+
+
+@pytest.mark.parametrize("state", [TaskState.COMPLETE, TaskState.FAILED])
+def test_move_does_not_wait_for_a_writer_that_has_ended(state):
+    swarm = share_volume(REQUIRE)
+    swarm.deploy("migrate", labels=REQUIRE, RestartPolicy={"Condition": "none"})
+    swarm.fail(swarm.tasks(swarm.find("migrate").id)[0], state)
+    swarm.move("n2")
+    swarm.advance(10)
+    assert (swarm.hosts(), swarm.volume.operation, swarm.volume.results["move"].error) == (["n2"], None, "")

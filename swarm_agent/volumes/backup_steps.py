@@ -84,7 +84,7 @@ async def run(
         raise VolumeError(
             f"{error}: store its password as a version of secret {step.backup.secret} (swarmctl secret set)"
         ) from None
-    await asyncio.to_thread(lookup.remember_directory, step.backup.repository, storage.folder)
+    await lookup.remember_directory(step.backup.repository, storage.folder)
     return report
 
 

@@ -54,13 +54,18 @@ async def check_mounted(base: str) -> None:
         )
 
 
-def remember_directory(base: str, folder: Path) -> None:
-    """Record that a backup directory has repositories, if it has."""
+async def remember_directory(base: str, folder: Path) -> None:
+    """Record that a backup directory has repositories, if it has. After a failure, the next step tries."""
+    with contextlib.suppress(OSError):  # also the timeout
+        async with asyncio.timeout(TIMEOUT_S):
+            await asyncio.to_thread(_write_marker, base, folder)
+
+
+def _write_marker(base: str, folder: Path) -> None:
     marker = _locate_marker(base, folder)
     if base.startswith("/") and not marker.exists() and _has_repositories(base):
-        with contextlib.suppress(OSError):  # the step has succeeded, and the next one tries again
-            marker.parent.mkdir(mode=0o700, exist_ok=True)
-            marker.touch()
+        marker.parent.mkdir(mode=0o700, exist_ok=True)
+        marker.touch()
 
 
 def _is_unmounted(base: str, folder: Path) -> bool:

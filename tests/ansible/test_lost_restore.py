@@ -180,3 +180,18 @@ def test_restore_of_a_kept_copy_asks_and_a_new_volume_does_not(swarm, deploy, sw
     code, output = swarmctl("restore", "--backup-of", FILES, command="volume", name="trial")
     assert code == 0
     assert "trial: the restore fills a new volume with backup" in output
+
+
+def test_restore_names_an_unmounted_backup_directory(swarm, swarmctl, tmp_path):
+    async def start():
+        site = Site(swarm.cluster, tmp_path)
+        site.is_unmounted = True
+        await site.start(1)
+        await site.deploy({"db": service("files:/u", replicas=0)})
+        return site
+
+    site = swarm.sim.run(start())
+    swarm.sleep(10)
+    code, output = swarmctl("restore", "--lost")
+    assert code == 2
+    assert f"the backup directory is not mounted on {site.record().hostname}" in output

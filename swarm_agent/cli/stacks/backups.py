@@ -207,6 +207,8 @@ def _plan_restores(
             plans[name] = plan
         except Failed as error:
             errors[name] = f"{name}: {error}".replace("pass --force", "pass --lost --force")
+            if present.volumes.get(name, {}).get("Lookup") == "unmounted":
+                errors[name] += f"; the backup directory is not mounted on {present.locate(name)}"
     return plans, errors
 
 

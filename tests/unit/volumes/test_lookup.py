@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+import threading
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -10,7 +11,7 @@ import pytest
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.system import mounts
-from swarm_agent.volumes import backup_steps
+from swarm_agent.volumes import backup_steps, lookup
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import RepositoryMissing, ResticRepository
 
@@ -88,3 +89,17 @@ def test_directory_that_has_lost_its_repositories_is_reported(node):
     shutil.rmtree(node.base / "other")
     assert node.is_unmounted()
     node.run("check", "backup")  # the user has chosen to start empty
+
+
+def test_hanging_directory_does_not_block_a_finished_step(node, monkeypatch):
+    async def run_while_hanging():
+        try:
+            await lookup.remember_directory(str(node.base), node.folder)
+            assert not returned.is_set()
+        finally:
+            returned.set()
+
+    returned = threading.Event()
+    monkeypatch.setattr(lookup, "TIMEOUT_S", 0.01)
+    monkeypatch.setattr(lookup, "_has_repositories", lambda _base: returned.wait())
+    asyncio.run(run_while_hanging())

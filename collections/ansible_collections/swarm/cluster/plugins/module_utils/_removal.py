@@ -24,11 +24,13 @@ def is_owned(volume: Json, node_id: str) -> bool:
     return bool(volume.get("OwnerID") == node_id and volume["OnDrain"] and volume["Epoch"])
 
 
-def list_waiting_claims(volume: Json, node_id: str, services: list[Json]) -> list[Json]:
-    """Return the claims whose next task would wait for the node, even if none is wanted now."""
+def list_waiting_claims(volume: Json, node_id: str, specs: dict[str, Json]) -> list[Json]:
+    """Return the claims whose next task would wait for the node, even if none is wanted now.
+
+    ``specs``: those of all services, by name.
+    """
     if volume.get("OnDrain"):  # the owner decides
         return []
-    specs = {service["Spec"]["Name"]: service["Spec"] for service in services}
     return [
         claim
         for claim in volume["Claims"]

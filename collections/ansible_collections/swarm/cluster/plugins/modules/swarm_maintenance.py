@@ -205,12 +205,12 @@ class MaintenanceModule:
         """The volumes on the node that tasks would wait for."""
         if self.level < _maintenance.VOLUME_TRACKING_LEVEL:
             return []
-        services = self.client.get("/services")
+        specs = {service["Spec"]["Name"]: service["Spec"] for service in self.client.get("/services")}
         return [
             volume
             for volume in self.client.get("/swarm-agent/volumes")
             if _removal.is_owned(volume, self.node_id)
-            or _removal.list_waiting_claims(volume, self.node_id, services)
+            or _removal.list_waiting_claims(volume, self.node_id, specs)
         ]
 
     def refuse_removal(self, volumes: list[Json]) -> None:

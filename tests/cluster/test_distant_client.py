@@ -279,7 +279,10 @@ def test_heartbeat_detects_silence_on_a_restricted_host(laptop, sshd, manager, k
     assert_nothing_is_left(laptop)
 
 
-def test_hung_agent_is_no_lost_connection(laptop, manager, monkeypatch):
+@pytest.mark.parametrize("is_forced", [False, True], ids=["shell", "forced command"])
+def test_hung_agent_is_no_lost_connection(laptop, sshd, manager, monkeypatch, is_forced):
+    if is_forced:
+        sshd.configure(f"ForceCommand exec {sshd.dial}")
     monkeypatch.setenv("PATH", laptop.environment["PATH"])
     monkeypatch.setattr("swarm_agent.cli.links.link.HEARTBEAT_S", 0.2)
     monkeypatch.setattr("swarm_agent.cli.links.link.SILENCE_S", 4)
@@ -287,6 +290,21 @@ def test_hung_agent_is_no_lost_connection(laptop, manager, monkeypatch):
     try:
         with pytest.raises(client.AgentUnavailable, match="Is it running"):
             client.call(f"ssh://{HOST}", "GET", "/nodes", patience_s=8)
+    finally:
+        client.close_links()
+    assert laptop.link.logins == 1
+
+
+def test_heartbeats_give_their_session_to_a_request(laptop, sshd, manager, monkeypatch):
+    """A further login would ask for a second factor again."""
+    monkeypatch.setenv("PATH", laptop.environment["PATH"])
+    monkeypatch.setattr("swarm_agent.cli.links.link.HEARTBEAT_S", 0.2)
+    sshd.configure(f"MaxSessions 2\nForceCommand exec {sshd.dial}")
+    try:
+        with contextlib.closing(client.ApiConnection(f"ssh://{HOST}")) as stream:
+            stream.connect()
+            wait_until(lambda: manager.count("/swarm") > 1)
+            assert client.call(f"ssh://{HOST}", "GET", "/nodes")
     finally:
         client.close_links()
     assert laptop.link.logins == 1

@@ -180,14 +180,16 @@ class AgentLink:
             remaining = self.received_at + HEARTBEAT_S - time.monotonic()
         return True
 
-    def _wait_for_silence(self, dial: Callable[[], LinkChannel], is_needed: Callable[[], bool]) -> bool:
+    def _wait_for_silence(
+        self, dial: Callable[[], LinkChannel], is_needed: Callable[[], bool], timeout_s: float
+    ) -> bool:
         """Send heartbeats over a channel of their own, and return whether one has timed out."""
         while self._wait_until_quiet() and is_needed():
             try:
                 with dial() as channel:
-                    channel.ping(SILENCE_S)
+                    channel.ping(timeout_s)
                     while self._wait_until_quiet():
-                        channel.ping(SILENCE_S)
+                        channel.ping(timeout_s)
             except TimeoutError:
                 return True
             except OSError:  # an error is no silence: the other channels get their own
@@ -208,7 +210,7 @@ class ContextLink(AgentLink):
         return self._start_channel(command, remote_socket, subprocess.DEVNULL if self.is_down else None)
 
     def _monitor(self) -> None:
-        while self._wait_for_silence(lambda: self._dial(""), lambda: True):
+        while self._wait_for_silence(lambda: self._dial(""), lambda: True, SILENCE_S):
             if self.has_worked:
                 self.is_down = True
                 self._cut()

@@ -8,7 +8,7 @@ The master is the first of these:
 
 Heartbeats through the master detect a dead connection, unless the user's keep-alives do so in time.
 
-A channel that exceeds sshd's MaxSessions also gets a login of its own.
+A channel that exceeds sshd's MaxSessions takes the heartbeats' session, or else gets a login of its own.
 
 If the host rejects the first connection, a firewall may be limiting logins, and each further attempt would
 prolong that. The link therefore waits for the limit's whole window, and then tries once more.
@@ -20,6 +20,7 @@ import contextlib
 import itertools
 import os
 import re
+import socket
 import subprocess
 import sys
 import tempfile
@@ -30,7 +31,7 @@ from collections.abc import Iterator
 from contextvars import ContextVar
 from pathlib import Path
 
-from swarm_agent.cli.links import ssh_options
+from swarm_agent.cli.links import link, ssh_options
 from swarm_agent.cli.links.link import AgentLink, LinkChannel, LinkError, LinkLost, LinkRefused
 
 # "ufw limit ssh" refuses the sixth connection within 30 s, and counts a refused one twice.
@@ -39,12 +40,14 @@ _MAX_LOGINS = 4  # leaves one for the user
 FAILED_LOGIN_INTERVAL_S = 16.0
 _SESSION_TIMEOUT_S = 30.0
 _NO_SESSION = "Session open refused by peer"
+_NEW_SESSION = "master session id"  # printed by ssh -v once sshd has opened it
+_RELEASE_TIMEOUT_S = 5.0
 # Without the ProxyCommand, each session that loses its master would log in at once by itself.
 _SESSION_OPTIONS = ("-o", "ControlMaster=no", "-o", "PermitLocalCommand=no", "-o", "ProxyCommand=false")
-# Responds to each heartbeat of three lines, so that a busy agent is not taken for a dead connection.
-# An identity's forced command passes them to the agent instead.
+# Responds to each heartbeat of three lines. An identity's forced command passes them to the agent instead.
 _RESPONDER = "sh -c 'while read a && read b && read c; do echo HTTP/1.1 204 OK; echo; done'"
 _POLL_S = 0.005
+_PROBE_POLL_S = 0.1
 _LOCAL_TIMEOUT_S = 60.0  # "Match exec" may run any program
 _SSH_FAILED = 255  # any other exit code is the remote command's
 _NOT_FOUND = 127
@@ -85,6 +88,7 @@ class SshLink(AgentLink):
         self._settings: ssh_options.SshSettings | None = None
         self._may_share = True  # whether the user's master may be used
         self._monitored_path = ""  # the control socket that gets heartbeats
+        self._heartbeats: LinkChannel | None = None
         self._master: subprocess.Popen[bytes] | None = None
         self._numbers = itertools.count()
         self._control_path = ""
@@ -137,6 +141,8 @@ class SshLink(AgentLink):
             except OSError as err:
                 channel.close()
                 if _NO_SESSION in _read_log(channel.log):
+                    if self._release_heartbeats():
+                        continue
                     return self._dial_separately(remote_socket, self._settings)
                 if is_retry or not isinstance(err, LinkError) or isinstance(err, LinkRefused):
                     raise
@@ -298,16 +304,45 @@ class SshLink(AgentLink):
         def is_current() -> bool:
             return self._may_share if master is None else master is self._master and master.poll() is None
 
+        def dial() -> LinkChannel:
+            self._heartbeats = channel = self._start_session(options, "", _RESPONDER)
+            return channel
+
+        def give_up() -> None:
+            self._may_share, self._master = False, None
+            self._cut()
+            if master is not None:
+                self._processes.end(master)
+
         def monitor() -> None:
-            if self._wait_for_silence(lambda: self._start_session(options, "", _RESPONDER), is_current):
-                with self._logging_in:
-                    if is_current():
-                        self._may_share, self._master = False, None
-                        self._cut()
-                        if master is not None:
-                            self._processes.end(master)
+            timeout_s = link.SILENCE_S / 2  # for the heartbeat, and then for sshd itself
+            while self._wait_for_silence(dial, is_current, timeout_s):
+                if self._is_silent(options, timeout_s):
+                    with self._logging_in:
+                        if is_current():
+                            give_up()
+                    return
 
         threading.Thread(target=monitor, daemon=True).start()
+
+    def _is_silent(self, options: list[str], timeout_s: float) -> bool:
+        """Return whether sshd neither opens nor refuses a session. A heartbeat may wait for a busy agent."""
+        deadline = time.monotonic() + timeout_s
+        with contextlib.suppress(OSError), self._start_session(["-v", *options], "", _RESPONDER) as channel:
+            while channel.process.poll() is None and _NEW_SESSION not in _read_log(channel.log):
+                if self._closed.wait(_PROBE_POLL_S) or time.monotonic() > deadline:
+                    return True
+        return False
+
+    def _release_heartbeats(self) -> bool:
+        """End the heartbeats' session, and return whether there was one. Refusals of sshd then replace it."""
+        channel, self._heartbeats = self._heartbeats, None
+        if channel is None or not channel.has_responded or channel.process.poll() is not None:
+            return False
+        with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+            channel.shutdown(socket.SHUT_WR)
+            channel.process.wait(_RELEASE_TIMEOUT_S)
+        return True
 
 
 def _read_log(path: str) -> str:

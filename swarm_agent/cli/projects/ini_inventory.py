@@ -53,11 +53,15 @@ class IniInventory:
                 except ValueError as err:
                     raise Failed(f"{name}:{number}: {err}, so this is not an INI inventory") from None
 
+    def list_descendants(self, group: str) -> list[str]:
+        """Return a group, and then its child groups at any depth."""
+        return _list_reachable([group], self._children)
+
     def list_hosts(self, group: str) -> list[str]:
         """Return a group's own hosts, and then those of its descendants."""
         if group == "all":
             return list(self.host_variables)
-        groups = _list_reachable([group], self._children)
+        groups = self.list_descendants(group)
         return list(dict.fromkeys(host for one in groups for host in self._hosts.get(one, ())))
 
     def list_groups(self, host: str) -> list[str]:

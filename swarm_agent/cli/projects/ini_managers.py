@@ -90,13 +90,12 @@ def _is_template(value: InventoryValue) -> bool:
 
 
 def _build_url(inventory: IniInventory, managers: str, host: str) -> str:
-    """A template in another group than ``all`` and ``managers`` is left to the user's SSH configuration."""
+    """Other groups than ``all`` and the managers' own leave the login to the user's SSH configuration."""
+    counted = {"all", *inventory.list_descendants(managers)}
+    groups = (inventory.group_variables[group] for group in inventory.list_groups(host) if group in counted)
     variables = {
-        key: value
-        for group in inventory.list_groups(host)
-        for key, value in inventory.group_variables[group].items()
-        if group in ("all", managers) or not _is_template(value)
-    } | inventory.host_variables[host]
+        key: value for layer in (*groups, inventory.host_variables[host]) for key, value in layer.items()
+    }
     address, place = variables.get("ansible_host", InventoryValue(host, inventory.host_places[host]))
     address = f"[{address}]" if ":" in address else address
     url = parse_address(address, f"{place}: the address of a manager")

@@ -24,6 +24,8 @@ z[:1] ansible_user="'quoted'"
 [bracketed]:2201
 [managers:children]
 east  # comment
+first
+west
 [east]
 e ansible_host=192.0.2.1
 tied
@@ -36,9 +38,7 @@ ansible_host=first.test
 ansible_group_priority=5
 [west:vars]
 ansible_host=west.test
-[swarm:children]
-managers
-[swarm:vars]
+[managers:vars]
 ansible_user=jo@corp.example
 [east:vars]
 ansible_user = "deep" # comment
@@ -100,8 +100,9 @@ def test_template_that_needs_jinja_causes_a_warning(capsys):
     assert "warning: inventory/group_vars/all.yml:2: swarmctl cannot evaluate" in capsys.readouterr().err
 
 
-def test_template_in_another_group_is_ignored():
-    assert read("[managers]\na\n[web]\na\n[web:vars]\nansible_user={{ admin }}") == ("ssh://a",)
+@pytest.mark.parametrize("other", ["[web]\na", "[web:children]\nmanagers"])
+def test_other_group_does_not_change_the_login(other):
+    assert read(f"[managers]\na\n{other}\n[web:vars]\nansible_user=ansible") == ("ssh://a",)
 
 
 @pytest.mark.parametrize(

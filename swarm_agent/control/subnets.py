@@ -74,8 +74,8 @@ def free(
     If the hosts' routes leave none (a VPN may route all of 10.0.0.0/8), avoid only the subnets in which hosts have addresses. If these leave none
     either (a very large LAN), avoid only the block around each host's address: an overlay that works only between tasks is better than none.
 
-    In each case, prefer a block outside the /16 around each host's address. That is probably a cloud network, whose other subnets have no route of
-    their own.
+    The /16 around a host's address is probably a cloud network, whose other subnets have no route of their own. If the first free block is there,
+    prefer the last one that is not: the next blocks, such as 10.1.0.0/24, are those that users state for their own networks.
 
     Raises:
         Exhausted: there is no free block.
@@ -87,9 +87,10 @@ def free(
     addresses = {address for host in hosts for address in host.addresses}
     nearby = set(filter(None, map(_widen, addresses)))
     for avoided in (used, connected, addresses):
-        found = _free([*ours, *avoided, *nearby], pools, size) or _free([*ours, *avoided], pools, size)
-        if found is not None:
-            return found
+        first = _free([*ours, *avoided], pools, size)
+        if first is not None:
+            is_nearby = any(first.overlaps(ipaddress.IPv4Network(one)) for one in nearby)
+            return (is_nearby and _free([*ours, *avoided, *nearby], pools, size, from_end=True)) or first
     raise Exhausted("no free subnet in the default address pools")
 
 
@@ -101,21 +102,28 @@ def _widen(address: str) -> str:
         return ""
 
 
-def _free(taken: list[str], pools: tuple[str, ...], size: int) -> ipaddress.IPv4Network | None:
-    spans = sorted((first, last) for version, first, last in map(parse_span, taken) if version == 4)
+def _free(
+    taken: list[str], pools: tuple[str, ...], size: int, *, from_end: bool = False
+) -> ipaddress.IPv4Network | None:
+    mask = (
+        0xFFFFFFFF if from_end else 0
+    )  # inverting all addresses reverses their order, and keeps blocks aligned
+    spans = sorted(
+        sorted((first ^ mask, last ^ mask)) for version, first, last in map(parse_span, taken) if version == 4
+    )
     length = 1 << (32 - size)
     for text in pools:
         pool = ipaddress.IPv4Network(text)
         if pool.prefixlen > size:
             continue
-        at, end = int(pool.network_address), int(pool.broadcast_address)
+        at, end = sorted((int(pool.network_address) ^ mask, int(pool.broadcast_address) ^ mask))
         for first, last in spans:
             if first >= at + length:
                 break
             if last >= at:
                 at = last + 1 + -(last + 1) % length
         if at <= end:
-            return ipaddress.IPv4Network((at, size))
+            return ipaddress.IPv4Network((at ^ mask, size), strict=False)
     return None
 
 

@@ -73,7 +73,7 @@ def test_clients_of_that_lan_reach_published_ports(lab: Lab) -> None:
     (config,) = lab[1].get("/networks/first")["IPAM"]["Config"]
     chosen = ipaddress.IPv4Network(config["Subnet"])
     assert not chosen.overlaps(LAN)
-    assert chosen.subnet_of(ipaddress.IPv4Network("10.1.0.0/16")), "past the /16 around the hosts"
+    assert not chosen.overlaps(ipaddress.IPv4Network("10.0.0.0/16")), "outside the /16 around the hosts"
     for number in (1, 2):
 
         def answered(number: int = number) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from swarm_agent.backup_methods.server_data import ServerData, list_server_data
@@ -13,6 +14,8 @@ from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.recommended.successors import get_repository
 from swarm_agent.store import View
+
+_VARIABLE = re.compile(r"\{\{|[$`]")  # a directory with one can differ for each task
 
 
 def find_problems(view: View, service: Service) -> Iterator[Finding]:
@@ -34,7 +37,8 @@ def _list_data(service: Service) -> set[ServerData]:
     template = service.spec.task_template
     if defaults.is_job(service.spec) or not list_mounts(template):
         return set()
-    return list_server_data(defaults.container(template))
+    found = list_server_data(defaults.container(template))
+    return {data for data in found if not _VARIABLE.search(str(data.path))}
 
 
 def _group_by_files(view: View, name: str) -> list[tuple[str, list[managed.VolumeUser]]]:

@@ -58,6 +58,8 @@ def test_second_server_is_reported(specs, names):
         declare("other", args=("archive.sh",)),
         declare("other", "wal-archiver:1"),
         declare("other", env=(f"PGDATA={PGDATA}/second",)),
+        declare("other", source="own", env=(f"PGDATA={PGDATA}/{{{{.Task.Slot}}}}",), replicas=2),
+        declare("other", "redis", command=("sh", "-c", "redis-server --dir $D"), target="/data", replicas=2),
         declare("other", source="data_{{.Task.Slot}}", replicas=2),
     ],
 )

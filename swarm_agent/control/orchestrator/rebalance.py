@@ -323,10 +323,8 @@ def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> lis
     for task in rows:
         if task.id not in leaving and task.node_id:
             crowds.add(task.node_id, 1)
-        elif task.id in leaving and not is_limited_per_node(
-            service
-        ):  # else another task could take its place
-            p.discount(task)
+        elif task.id in leaving and not is_limited_per_node(service):
+            p.discount(task)  # under a limit, a pending task could start beside it
         if (
             task.id not in leaving
             and not task.replaces

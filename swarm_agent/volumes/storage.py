@@ -17,7 +17,9 @@ import msgspec
 from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.images import Images
+from swarm_agent.agent.tasks.seeded_folders import mark_restored
 from swarm_agent.agent.volume_support import STAGING_PREFIX, is_pool_mounted, locate_journal
+from swarm_agent.objects.spec.project_files import DATA_INFIX
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.system.durable_files import read_written, write_atomically
 from swarm_agent.system.state_writer import StateWriter
@@ -208,6 +210,8 @@ class VolumeStorage:
             await self._discard_staging(step.volume)  # it may be what fills the disk
             raise
         if complete:
+            if step.operation == "restore" and DATA_INFIX in step.volume:
+                await asyncio.to_thread(mark_restored, path, step.volume)
             await files.sync(path)
             await self._record(step.volume, staged=step.operation_id)
 

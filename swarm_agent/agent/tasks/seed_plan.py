@@ -9,6 +9,9 @@ The first rule that applies to a path decides:
 5. What stayed by rule 4 also stays when a rollback returns its path to the project.
 6. The project's entry is written. Whatever the service has put in its place is kept.
 
+No plan has named what the first start after a restore does, so that start replaces and deletes nothing that
+would have to be kept, and brings nothing back.
+
 A kept file is dropped once ``KEPT_CHANGES`` later changes have kept files, unless a rollback needs it.
 """
 
@@ -26,6 +29,7 @@ from swarm_agent.objects.spec.project_files import NO_ARCHIVE, compute_digest
 
 KEPT_CHANGES = 20  # as many as the history of a stack lists
 UNWRITTEN = "unwritten"  # in place of a digest, until the project's entry is in the volume
+RESTORED = "restored"  # in place of a version, from a restore until the next start
 FOLDER, EMPTY = compute_digest("folder", b""), compute_digest("file", b"")
 
 
@@ -73,6 +77,14 @@ def plan_steps(state: VolumeState, target: SeedTarget, *, is_data: bool = False)
         return [SeedStep(path, writes=True, if_missing=True) for path in sorted(paths)]
     if target.version == NO_ARCHIVE:
         target = replace(target, digests=dict(state.written))
+    if state.version != RESTORED:
+        return _plan_change(state, target)
+    steps = _plan_change(state, replace(target, is_rollback=False))
+    staying = {one.path for one in steps if one.keeps}
+    return [one for one in steps if staying.isdisjoint((one.path, *_list_parents(one.path)))]
+
+
+def _plan_change(state: VolumeState, target: SeedTarget) -> list[SeedStep]:
     returning = _choose_returning(state, target) if target.is_rollback else {}
     steps: dict[str, SeedStep] = {}
     for path in sorted({*state.written, *target.digests, *returning}):
@@ -84,7 +96,7 @@ def plan_steps(state: VolumeState, target: SeedTarget, *, is_data: bool = False)
     for step in [one for one in steps.values() if one.writes or one.returns]:
         for parent in _list_parents(step.path):
             if parent not in steps and state.read(parent) not in ("", FOLDER):
-                steps[parent] = SeedStep(parent, keeps=True, writes=True, fate="replaced")
+                steps[parent] = SeedStep(parent, keeps=True, writes=parent in target.digests, fate="replaced")
     return [steps[path] for path in sorted(steps)]
 
 

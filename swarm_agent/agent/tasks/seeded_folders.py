@@ -24,11 +24,13 @@ from typing import NamedTuple
 import msgspec
 
 from swarm_agent.agent.tasks import seed_plan
-from swarm_agent.agent.tasks.seed_plan import EMPTY, UNWRITTEN, KeptFile, SeedStep, VolumeState
+from swarm_agent.agent.tasks.seed_plan import EMPTY, RESTORED, UNWRITTEN, KeptFile, SeedStep, VolumeState
 from swarm_agent.objects.data_surveys import FileFate, SeedTarget
 from swarm_agent.objects.errors import UNDECODABLE
 from swarm_agent.objects.spec.project_files import (
     FILE_NAME,
+    FILE_SUFFIX,
+    FOLDER_SUFFIX,
     MAX_BYTES,
     MAX_ENTRIES,
     NO_ARCHIVE,
@@ -98,6 +100,13 @@ def preview_changes(folder: Path, target: SeedTarget) -> dict[str, FileFate]:
     return {one.path: one.fate for one in steps if one.fate}
 
 
+def mark_restored(folder: Path, volume: str) -> None:
+    """Protect restored files from the next start, if the volume receives a project's. Raises OSError."""
+    with _open(os.open(folder, os.O_RDONLY | os.O_DIRECTORY)) as root:
+        if (record := _read_record(root)) or volume.endswith((FOLDER_SUFFIX, FILE_SUFFIX)):
+            _write_record(root, record | {RECORD: (RESTORED, 0)})
+
+
 def ensure_file(folder: Path) -> None:
     """Replace anything but a regular file with an empty one, because the engine would follow a link."""
     with _open(os.open(folder, os.O_RDONLY | os.O_DIRECTORY)) as root:
@@ -132,8 +141,8 @@ def _apply(root: int, seed: VolumeSeed) -> None:
     steps = seed_plan.plan_steps(state, target, is_data=seed.is_data)
     if not (seed.is_data and before):
         _begin(root, state, target, steps, after)
-    elif steps:
-        after = before | {one.path: after[one.path] for one in steps}
+    elif steps or state.version == RESTORED:
+        after = before | {path: after[path] for path in (RECORD, *(one.path for one in steps))}
     else:
         return
     for step in steps:
@@ -148,8 +157,19 @@ def _apply(root: int, seed: VolumeSeed) -> None:
     _write_record(root, after)
 
 
+def _is_opened(root: int, path: str) -> bool:
+    """Return whether a folder exists with an owner or mode that lets a service other than root write."""
+    if _look_up(root, path) != seed_plan.FOLDER:
+        return False
+    with _enter(root, path) as folder:
+        status = os.fstat(folder)
+    return status.st_uid != os.geteuid() or bool(status.st_mode & stat.S_IWOTH)
+
+
 def _write_step(root: int, step: SeedStep, entry: ArchiveEntry, state: VolumeState) -> None:
     digest = compute_digest(entry.kind, entry.data)
+    if entry.kind == "folder" and _is_opened(root, step.path):
+        return
     if step.if_missing:
         if _is_taken(root, entry):
             return
@@ -178,6 +198,7 @@ def _begin(
 
 def _move_files(root: int, index: _Index) -> None:
     """Complete the first phase from any point, and drop the expired files."""
+    record = _read_record(root)
     with _enter_kept(root) as kept:
         for move in index.moves:
             if move.back and not _exists(kept, move.back):
@@ -187,7 +208,7 @@ def _move_files(root: int, index: _Index) -> None:
                 with _enter(root, posixpath.dirname(move.path)) as parent:
                     _set_aside(root, parent, name, move.aside)
             if move.back:
-                _bring_back(root, kept, move)
+                _bring_back(root, kept, move, record.get(move.path, ("", 0))[0])
         _write_record(root, index.record)
         for expired in seed_plan.list_expired(_list_present(root, index)):
             if stat.S_ISDIR(os.lstat(expired.name, dir_fd=kept).st_mode):
@@ -197,14 +218,16 @@ def _move_files(root: int, index: _Index) -> None:
     _write_index(root, _Index(_list_present(root, index)))
 
 
-def _bring_back(root: int, kept: int, move: _Move) -> None:
-    """A rename cannot replace a folder with a file or the reverse, so such an entry moves aside first."""
+def _bring_back(root: int, kept: int, move: _Move, written: str) -> None:
+    """Replace only the project's own file, because a task may have written since the move was noted.
+
+    A rename cannot replace a folder with a file or the reverse, so such an entry moves aside too.
+    """
     name = posixpath.basename(move.path)
     with _enter(root, posixpath.dirname(move.path), create=True) as parent:
-        if _exists(parent, name) and any(
-            stat.S_ISDIR(os.lstat(one, dir_fd=folder).st_mode)
-            for one, folder in ((name, parent), (move.back, kept))
-        ):
+        found = _read_digest(parent, name)
+        has_folder = seed_plan.FOLDER in (found, _read_digest(kept, move.back))
+        if found and (has_folder or found not in (EMPTY, written)):
             _set_aside(root, parent, name, _choose_name(name))
         os.rename(move.back, name, src_dir_fd=kept, dst_dir_fd=parent)
         os.fsync(parent)

@@ -8,7 +8,13 @@ import shutil
 import pytest
 
 from swarm_agent.agent.tasks.seed_plan import KEPT_CHANGES
-from swarm_agent.agent.tasks.seeded_folders import INDEX, VolumeSeed, preview_changes, seed_folder
+from swarm_agent.agent.tasks.seeded_folders import (
+    INDEX,
+    VolumeSeed,
+    mark_restored,
+    preview_changes,
+    seed_folder,
+)
 from swarm_agent.objects.data_surveys import SeedTarget
 from swarm_agent.objects.spec.project_files import NO_ARCHIVE, RECORD, REPLACED, ArchiveEntry, list_digests
 
@@ -318,3 +324,57 @@ def test_data_is_seeded_only_once(volume, monkeypatch):
     seed(volume, NEW, ["modules"], version="c.2", is_data=True)
     assert read(volume) == {"db": "restored", "code": "1", "up/photo": "photo"}
     assert (volume / "modules").is_dir()
+
+
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_start_after_a_restore_keeps_the_restored_files(volume, is_rollback):
+    start_live(volume)
+    mark_restored(volume, "shop_dir.data")
+    files = {**NEW, "log": None, "log/new": "2", "more": "2"}
+    assert preview(volume, files, version="c.2") == {}
+    for _ in range(2):
+        seed(volume, files, version="c.2", is_rollback=is_rollback)
+        assert read(volume) == {**LIVE, "code": "2", "more": "2"}
+    assert preview(volume, {**files, "db": "test3"}, version="c.3") == {"db": "replaced"}
+
+
+@pytest.mark.parametrize("is_data", [False, True])
+def test_restored_files_without_a_record_are_kept_until_the_project_changes(volume, is_data):
+    write(volume, db="live")
+    mark_restored(volume, "shop_dir.data.Files")
+    seed(volume, {"db": "test1", "code": "1"}, version="c.1", is_data=is_data)
+    assert read(volume) == {"db": "live", "code": "1"}
+    assert preview(volume, {"db": "test2", "code": "1"}, version="c.2") == {"db": "replaced"}
+
+
+def test_restored_data_folder_gets_no_record(volume):
+    mark_restored(volume, "shop_dir.data")
+    assert list(volume.iterdir()) == []
+
+
+def test_folders_of_the_service_stay_writable_when_the_project_adds_them(volume):
+    (volume / "up").mkdir()
+    for folder in (volume, volume / "up"):
+        folder.chmod(0o777)
+    seed(volume, OLD)
+    assert [(volume / name).stat().st_mode & 0o777 for name in ("", "up")] == [0o777, 0o777]
+
+
+def test_file_that_is_written_during_an_interrupted_rollback_is_kept(volume, monkeypatch):
+    start_live(volume)
+    seed(volume, NEW, version="c.2")
+    assert interrupt(monkeypatch, 1, lambda: roll_back(volume, OLD, "c.1"))
+    write(volume, db="meanwhile")
+    roll_back(volume, OLD, "c.1")
+    assert (read(volume), "meanwhile" in list_replaced(volume)) == (LIVE, True)
+
+
+def test_rollback_brings_back_a_file_whose_folder_has_become_a_link(volume):
+    seed(volume, {"a": "1"}, version="c.1")
+    (volume / "sub").mkdir()
+    write(volume, **{"sub/own": "live"})
+    seed(volume, {"a": "1", "sub": None, "sub/own": "2"}, version="c.2")
+    shutil.rmtree(volume / "sub")
+    (volume / "sub").symlink_to("elsewhere")
+    roll_back(volume, {"a": "1"}, "c.1")
+    assert read(volume) == {"a": "1", "sub/own": "live"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 import shutil
 from types import SimpleNamespace
 
@@ -12,10 +13,12 @@ from msgspec.structs import replace
 
 from swarm_agent.agent import volume_support
 from swarm_agent.agent.engine.engine_client import EngineError
+from swarm_agent.agent.tasks.seeded_folders import VolumeSeed, seed_folder
 from swarm_agent.agent.volume_steps import StepRunner
 from swarm_agent.agent.volume_support import STAGING_PREFIX
 from swarm_agent.config import AgentConfig
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import btrfs, executor, files, rsync, storage
 from swarm_agent.volumes.processes import VolumeError
@@ -140,7 +143,7 @@ class Node:
 
     async def stage(self, step, text):
         store = self.executor._storage
-        async with store.lock("data"), store.stage(step, empty=True) as path:
+        async with store.lock(step.volume), store.stage(step, empty=True) as path:
             (path / "rows").write_text(text)
 
     async def fill(self, replicated):
@@ -374,3 +377,17 @@ def test_unexpected_data_is_not_replaced(tmp_path, monkeypatch, changes, error):
         assert node.read() == "today"
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(("operation", "expected"), [("restore", "live"), ("move", "local")])
+def test_project_files_do_not_replace_restored_ones(tmp_path, monkeypatch, operation, expected):
+    async def story():
+        node, name = Node(tmp_path, monkeypatch), "shop_dir.data.Files"
+        step = replace(RESTORE, volume=name, operation=operation)
+        await node.stage(step, "live")
+        await node.execute(step)
+        entry = ArchiveEntry("rows", "file", 0o644, b"local", os.geteuid(), os.getegid())
+        seed_folder(node.locate(name), VolumeSeed(name, [entry], (), "c.2"))
+        assert node.read(name) == expected
+
+    asyncio.run(story())

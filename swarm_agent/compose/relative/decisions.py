@@ -32,13 +32,15 @@ from swarm_agent.compose.relative.specs import MountRewriter
 from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec import contents, defaults
 from swarm_agent.objects.spec.project_files import (
     DATA_KEY,
     MAX_BYTES,
     MAX_ENTRIES,
     ArchiveEntry,
+    list_data_volumes,
     list_writable_archives,
+    parse_part,
 )
 from swarm_agent.objects.spec.specs import ServiceSpec
 
@@ -88,9 +90,11 @@ class DeployedMounts:
         self.abandoned = abandoned
         self.written = written
         self._configs: set[str] = set()
+        self._targets: dict[str | None, dict[str, str]] = {}  # by service
         self._binds: dict[tuple[str | None, str], str] = {}
         for service in services:
             self._filled.update(list_writable_archives(service.task_template).values())
+            self._targets[service.name] = _list_targets(service)
             for config in defaults.container(service.task_template).configs or ():
                 self._configs.add(re.sub(r"\.[0-9]+of[0-9]+$", "", config.config_name or ""))
             for mount in list_mounts(service):
@@ -115,6 +119,15 @@ class DeployedMounts:
     def list_replaced(self, path: MountedPath) -> list[str]:
         """Return the host paths that the services have where they are to mount this path."""
         return list(filter(None, (self._binds.get((use.service.name, use.target)) for use in path.uses)))
+
+    def find_covered(self, path: MountedPath) -> str:
+        """Return the writable volume of the project that a new mount of this path would partly hide."""
+        for use in path.uses:
+            targets = self._targets.get(use.service.name, {})
+            nearest = max((one for one in targets if f"{use.target}/".startswith(f"{one}/")), default="")
+            if nearest != use.target and targets.get(nearest) and nearest in _list_targets(use.service):
+                return targets[nearest]
+        return ""
 
     def find_bind(self, path: MountedPath) -> str:
         """Return the host path that stands for this path, perhaps from another checkout; "" if none does."""
@@ -194,6 +207,7 @@ class MountResolver:
         for path in self._paths:
             own = [one for one in left if one.folder.relative == path.relative]
             self._check_left(path, own, local.get(path.absolute))
+            self._warn_of_covering(path)
         for path in self._open:
             if path.is_declared and self._has_volume(path):
                 self._keep_declared(path)
@@ -213,6 +227,9 @@ class MountResolver:
         elif found.kind == "too large" and self._has_volume(path):
             advice = f"if it holds live data, list it under {DATA_KEY}, so that it is no longer sent"
             self._errors.append(path.remark(f"{_TOO_LARGE}: remove the large files, or, {advice}"))
+        elif found.kind == "database file" and (volume := self._deployed.find_covered(path)):
+            text = f"is a database, and would hide the service's own in volume {volume}: remove this mount"
+            self._errors.append(path.remark(text))
         elif found.kind in _REFUSALS and not (path.is_file and found.kind == "database file"):
             self._errors.append(path.remark(_REFUSALS[found.kind]))
         elif refusal := self._describe_vanished(path, found):
@@ -284,8 +301,7 @@ class MountResolver:
             self._errors.append(path.remark(f"cannot be deployed: {error}"))
             return
         if found.omitted:
-            names = _join([f"{name} ({reason})" for name, reason in found.omitted.items()])
-            self._warn(path, f"is sent without {names}: to send such a file, mount it by its own name")
+            self._warn(path, _describe_omitted(found.omitted, volume))
         links = {one.path: one.data.decode(errors="replace") for one in found.entries if one.kind == "link"}
         if outside := [name for name, destination in links.items() if _leads_outside(name, destination)]:
             self._notes.append(path.remark(f"has links to files that are not sent with it: {_join(outside)}"))
@@ -431,6 +447,14 @@ class MountResolver:
             self._warn(path, f"starts empty, but a removed service used {_join(former)}: {advice}")
         self._warn_of_replaced(path)
 
+    def _warn_of_covering(self, path: MountedPath) -> None:
+        if volume := self._deployed.find_covered(path):
+            text = (
+                f"is a new mount inside volume {volume}, and hides what the service has written there: "
+                "if that is live data, remove this mount"
+            )
+            self._cautions.append(path.remark(text))
+
     def _warn_of_replaced(self, path: MountedPath) -> None:
         for source in dict.fromkeys(self._deployed.list_replaced(path)):
             self._warn(path, f"replaces the host path {source}: if that has data, mount it by that path")
@@ -455,6 +479,26 @@ class MountResolver:
 
     def _warn(self, path: MountedPath, text: str) -> None:
         self._warnings.append(path.remark(text))
+
+
+def _list_targets(service: ServiceSpec) -> dict[str, str]:
+    """Return the targets of a service's mounts and files, each with its writable volume of the project."""
+    template = service.task_template
+    files = (one.path for one in contents.targets(defaults.container(template)))
+    found = {part[1] if (part := parse_part(one)) else one: "" for one in files}
+    data = list_data_volumes(template)
+    for mount in list_mounts(service):
+        found[posixpath.normpath(mount.target or "")] = (mount.source or "") if mount.source in data else ""
+    return found
+
+
+def _describe_omitted(omitted: Mapping[str, str], volume: str) -> str:
+    """``volume``: the one that receives the files, if any. A local database must not hide the one in it."""
+    names = _join([f"{name} ({reason})" for name, reason in omitted.items()])
+    advice = "to send such a file, mount it by its own name"
+    if volume and not {"database", "unreadable"}.isdisjoint(omitted.values()):
+        advice = f"the service keeps its own data in volume {volume}, so do not mount a local copy over it"
+    return f"is sent without {names}: {advice}"
 
 
 def _looks_like_file(path: MountedPath) -> bool:

@@ -34,13 +34,20 @@ def read(volume):
     return {one.name: one.read_text() for one in volume.iterdir() if not one.name.startswith(".")}
 
 
-async def go_live(shop, top="", count=1):
-    """Deploy ./data, let the service write to it, and change the checkout. Return the volume's folder."""
+async def start_and_survey(shop):
+    """Start the task, and let the leader's queries reach its volume. Return the volume's folder."""
 
     async def survey(query):
         seeds = await preview_seeds(VolumeEngine(volume), query.seeds, TmpfsFiles())
         return {node: DataReport(seeds=seeds) for node in query.nodes}
 
+    volume = (await start(shop))[1]
+    shop.home.backend.survey_data = survey
+    return volume
+
+
+async def go_live(shop, top="", count=1):
+    """Deploy ./data, let the service write to it, and change the checkout. Return the volume's folder."""
     await set_label(shop)
     set_nodes(shop, feature_level=features.latest())
     shop.put("data/db.json", b"test1")
@@ -48,8 +55,7 @@ async def go_live(shop, top="", count=1):
         shop.put(f"data/{number:02}.jpg", b"photo")
     declare(shop, top)
     await shop.deploy()
-    volume = (await start(shop))[1]
-    shop.home.backend.survey_data = survey
+    volume = await start_and_survey(shop)
     (volume / "db.json").write_text("live")
     shutil.rmtree(shop.folder / "data")
     shop.put("data/db.json", b"test2")
@@ -226,5 +232,54 @@ def test_invalid_declaration_is_rejected(run, top, mount, text):
         output = await shop.ctl("plan", "shop")
         assert text in output
         assert output.endswith("exit 2")
+
+    run(story)
+
+
+def test_files_that_are_sent_to_a_data_folder_are_checked_and_rolled_back(run):
+    async def story(shop):
+        set_nodes(shop, feature_level=features.latest())
+        declare(shop)
+        await shop.deploy()
+        volume = await start_and_survey(shop)
+        (volume / "db.json").write_text("live")
+        shop.put("data/db.json", b"test1")
+        output = "\n".join(await shop.deploy("--send-files", "./data"))
+        assert "replaces files that the service has written, in volume shop_dir.data on" in output
+        await start(shop)
+        assert read(volume) == {"db.json": "test1"}
+        assert "brings back the files" in await shop.run("rollback", "shop", "-d")
+        await start(shop)
+        assert read(volume) == {"db.json": "live"}
+
+    run(story)
+
+
+def test_inventory_names_the_files_in_check_mode_and_in_its_diff(run, capsys):
+    async def story(shop):
+        await go_live(shop)
+        stack = {"name": "shop", "compose": [str(shop.folder / "compose.yaml")], "resolve_image": "never"}
+        result = await Modules(shop.home, capsys).run(
+            "swarm_workloads", check=True, owner="inventory", stacks=[{**stack, "adopt": True}]
+        )
+        assert "/data/db.json" in str(result["warnings"])
+        assert f"replaced /data/db.json in {VOLUME}" in str(result["diff"])
+
+    run(story)
+
+
+def test_no_advice_leads_to_a_mount_that_hides_a_live_database(run):
+    async def story(shop):
+        await set_label(shop)
+        shop.put("app/main.py")
+        shop.put("app/app.sqlite3")
+        output = await shop.mount("./app:/app")
+        assert ("is sent without app.sqlite3" in output, "own name" in output) == (True, False)
+        mounts = ["./app:/app", "./app/app.sqlite3:/app/app.sqlite3"]
+        output = await shop.mount(*mounts)
+        assert ("remove this mount" in output, "add :ro" in output) == (True, False)
+        mounts[1] += ":ro"
+        assert "is a new mount inside volume shop_dir.app.Files" in await shop.mount(*mounts)
+        assert "new mount" not in await shop.mount(*mounts)
 
     run(story)

@@ -25,7 +25,9 @@ def test_incomplete_project_is_refused_until_it_is_allowed(swarm, tmp_path, modu
     (tmp_path / "compose.yaml").write_text(WEB)
     (tmp_path / "dist").mkdir()
     (tmp_path / "dist/index.html").write_text("page")
-    assert not deploy(secret_variables={"PW": "hush"}).get("failed")
+    (tmp_path / ".env").write_text("PW=hush")
+    assert not deploy(env_files=[str(tmp_path / ".env")]).get("failed")
+    (tmp_path / ".env").unlink()
     shutil.rmtree(tmp_path / "dist")
     assert "would lose the deployed values of PW" in deploy()["msg"]
     assert "allow_empty: [./dist]" in deploy(allow_empty=[".env"])["msg"]

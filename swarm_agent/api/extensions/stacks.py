@@ -125,7 +125,9 @@ async def read(backend: Reader, request: Request) -> Response:
         if "only" in request.query:
             return json_response({"Defaults": await asyncio.to_thread(read_defaults, sources, given.name)})
         project = await _read_project(backend, sources, given)
-        await asyncio.to_thread(_refuse_blanked, sources, project, given, request.query.get("env_file", ""))
+        env_file = request.query.get("env_file", "")
+        if not _is_without_env_file(backend, project.name):
+            await asyncio.to_thread(_refuse_blanked, sources, project, given, env_file)
     except FilesNeeded as needed:
         return json_response({"Needed": needed.paths})
     if not _is_admin(request):  # anchors can multiply a small file
@@ -169,6 +171,8 @@ async def read(backend: Reader, request: Request) -> Response:
         }
         if backend.store.feature_level >= features.LEVEL_10:
             spec = msgspec.structs.replace(spec, origins=validation.list_origins(project))
+        if backend.store.feature_level >= features.LEVEL_12:
+            spec = msgspec.structs.replace(spec, env_file=_classify_env_file(given, env_file))
     labelled = stack_labels.fill_labels(spec).services
     advice = list_volume_notes(project.name, labelled, project.fields, warned)
     auth = {service.name: _login(_image(service), given.registries) for service in spec.services}
@@ -190,6 +194,20 @@ async def read(backend: Reader, request: Request) -> Response:
 def _locate(given: ComposeRequest, paths: Iterable[str]) -> frozenset[str]:
     folder = posixpath.dirname(given.files[0])
     return frozenset(posixpath.normpath(posixpath.join(folder, path)) for path in paths)
+
+
+def _classify_env_file(given: ComposeRequest, reported: str) -> str | None:
+    """Return ``StackSpec.env_file``. A .env that a service or an included project has read counts too."""
+    found = (posixpath.basename(path) for path, content in given.contents.items() if content is not None)
+    if given.env_files or reported == "read" or blanked_variables.ENV_FILE in found:
+        return "read"
+    return "missing" if reported else None
+
+
+def _is_without_env_file(backend: Reader, name: str) -> bool:
+    """Return whether a stack is known to get its variables from elsewhere, so that no .env can be missing."""
+    stack = backend.store.stacks.get(name) if readiness.is_managing(backend) else None
+    return stack is not None and stack.spec.env_file == "missing"
 
 
 def _refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> None:
@@ -363,6 +381,8 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
                 501, f"stack {name} has more than {most}, which needs feature level 10: upgrade all managers"
             )
         command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, origins=None))
+    if backend.store.feature_level < features.LEVEL_12:
+        command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, env_file=None))
     if command.spec.backup and backend.store.feature_level < features.LEVEL_11:  # the leader might ignore it
         raise HttpError(501, "x-swarm-backup needs feature level 11: upgrade all managers")
     if command.rollback_on_failure:

@@ -4,10 +4,13 @@ import base64
 import json
 import shutil
 
+import msgspec
 import pytest
 
 from swarm_agent.cli.stacks.project_files import read_mounts
+from swarm_agent.objects import features
 from tests.unit.api import test_relative_mounts
+from tests.unit.api.backend_double import replace
 from tests.unit.api.test_stack_defaults import set_label
 from tests.unit.api.test_writable_mounts import start
 
@@ -194,5 +197,40 @@ def test_other_unset_variables_stay_warnings(run, monkeypatch):
         for value in ("hush", ""):
             monkeypatch.setenv("PW", value)
             await change({"PW": "${PW}"})
+
+    run(story)
+
+
+def test_project_that_never_had_an_env_file_is_not_refused(run, monkeypatch):
+    async def story(shop):
+        optional = "env_file: [{path: .env, required: false}]"
+        monkeypatch.setenv("PW", "hush")
+        await shop.mount(more=optional + ", environment: {PW: '$PW', OLD: a}")
+        assert "exit" not in await shop.mount(more=optional + ", environment: {PW: '${PW}'}")
+        monkeypatch.delenv("PW")
+        output = await deploy(shop)
+        assert ("variable PW is not set" in output, "shop_web updated" in output) == (True, True)
+
+    run(story)
+
+
+@pytest.mark.parametrize("case", ["env file earlier", "released client", "level 11"])
+def test_stack_that_may_have_an_env_file_stays_protected(run, monkeypatch, case):
+    async def story(shop):
+        backend, more = shop.home.backend, "environment: {PW: '$PW'}"
+        if case == "level 11":
+            backend.put(replace(backend.store.cluster, feature_level=features.LEVEL_11))
+        elif case == "env file earlier":
+            shop.write(".env", "PW=hush")
+            await shop.mount(more=more)
+            (shop.folder / ".env").unlink()
+        monkeypatch.setenv("PW", "hush")
+        await shop.mount(more=more)
+        if case == "released client":
+            spec = replace(backend.store.stacks.get("shop").spec, env_file=None, networks=())
+            body = {"Spec": msgspec.to_builtins(spec)}
+            assert (await shop.home.ask("POST", "/swarm-agent/stacks/shop/deploy", body))[0] == 200
+        monkeypatch.delenv("PW")
+        assert BLANKED in await deploy(shop)
 
     run(story)

@@ -113,6 +113,10 @@ def test_effect_from_an_earlier_release_stays_until_it_is_changed(run, monkeypat
             patch.setattr(other_stacks, "check_service", lambda *_: None)
             assert await stacks.apply("blog", **READER) == await stacks.apply("shop", STOP) == ""
         assert await stacks.apply("blog", **READER) == await stacks.apply("shop", STOP) == ""
+        assert await stacks.apply("shop", STOP, more={"Mode": {"Replicated": {"Replicas": 0}}}) == ""
+        service = await stacks.home.get("/services/shop_web")
+        target = f"/services/shop_web/update?version={service['Version']['Index']}&rollback=previous"
+        assert await stacks.post(target, service["Spec"]) == ""
         assert await stacks.allow("run") == ""
         assert not stacks.may_back_up("media")
         assert "would stop" in await stacks.apply("shop", {**STOP, "backup.schedule": "* * * * *"})

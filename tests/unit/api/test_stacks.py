@@ -352,7 +352,7 @@ def test_strict_refuses_what_a_swarm_does_not_do(shop: Run) -> None:
         told = "\n".join(await s.deploy("--strict"))
         assert "warning: compose.yaml:4: services.web.pid: has no effect on a swarm" in told
         assert "nothing was changed" in told
-        s.write("compose.yaml", SHOP)
+        s.write("compose.yaml", SHOP.replace("  web:\n", "  web:\n    labels: {key: '${PASSWORD}'}\n"))
         s.write(".env", "A=1\nPASSWORD=pa$word\n")
         told = "\n".join(await s.deploy("--strict"))
         assert "warning: .env:2: PASSWORD: a variable in the value is not set" in told

@@ -22,7 +22,7 @@ ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 DEPRECATED = {"story": "history"}
 # A guess must not lead to these commands, which can replace or delete data.
 LOSSY_COMMANDS = frozenset(("restore", "rm", "prune", "failover", "volume use", "volume accept"))
-_HINTS = {"restart": "To restart a service on new containers, run 'docker service update --force SERVICE'. "}
+_HINTS = {"restart": "To restart a service, run 'docker service update --force STACK_SERVICE' on a manager. "}
 EXAMPLES = {
     "": ("stack deploy -c compose.yaml shop", "why shop_web", "--context production doctor"),
     "init": ("--letsencrypt root@server.example.com", "admin@192.0.2.11:2222", "--workers 1 root@a root@b"),

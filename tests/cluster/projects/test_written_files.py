@@ -28,7 +28,7 @@ class Shop:
         assert done.returncode == code
         return done.stderr
 
-    def deploy(self, *options, script="exec sleep 9999", data=(), code=0):
+    def deploy(self, *options, script="exec sleep 9999", data=(), code=0, backup=None):
         web = {
             "image": "images.test/web:1",
             "command": ["/bin/sh", "-c", script],
@@ -38,6 +38,7 @@ class Shop:
             "deploy": {"restart_policy": {"delay": "1s"}},
         }
         project = {"x-swarm-defaults": "recommended", "x-swarm-data": data, "services": {"web": web}}
+        project |= {"x-swarm-backup": backup} if backup else {}
         (file := self.folder / "compose.yaml").write_text(json.dumps(project))
         return self.run("deploy", "-c", str(file), "--resolve-image=never", "--strict", *options, code=code)
 
@@ -79,3 +80,29 @@ def test_live_files_return_with_a_rollback_and_stay_as_data(tmp_path):
         shop.check_out("test3")
         shop.deploy(data=["./data", "./acme.json"])
         assert shop.container == container
+
+
+def test_restored_files_outlast_the_changes_since_their_backup(tmp_path):
+    with swarm_lab(tmp_path, (1,), volumes=True) as lab:
+        lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address)
+        lab[1].docker("import", str(build_shell(tmp_path)), "images.test/web:1")
+        lab[1].swarm("secret", "create", "password", "-", input="hunter2\n")
+        (tmp_path / "repository").mkdir()
+        target = {"repository": str(tmp_path / "repository"), "secret": "password", "schedule": "@yearly"}
+        labels = {f"swarm-agent.backup-target.offsite.{key}": value for key, value in target.items()}
+        swarm = lab[1].get("/swarm")
+        update = f"/swarm/update?version={swarm['Version']['Index']}"
+        assert lab[1].call_api("POST", update, swarm["Spec"] | {"Labels": labels})[0] == 200
+        shop = Shop(lab, tmp_path / "checkout")
+        shop.check_out("test1")
+        (shop.folder / "data/photo").write_text("photo\n")
+        shop.deploy(backup="offsite")
+        shop.execute("echo live > /data/db.json; echo keys > /acme.json")
+        shop.run("backup")
+
+        shop.check_out("test2")
+        (shop.folder / "data/photo").unlink()
+        shop.deploy(backup="offsite")
+        assert shop.execute(READ) == ["test2", "test2"]
+        shop.run("restore", "--force")
+        assert shop.execute(READ) == ["live", "photo", "keys"]

@@ -144,11 +144,18 @@ def test_plan_covers_nested_paths_and_names_the_rest(play):  # noqa: F811
 def test_stack_restore_takes_read_only_paths_only_if_they_are_lost(monkeypatch, is_available, restored):
     stores = [
         {"Name": name, "Volume": name, "Method": method, "Problem": problem, "ReadOnly": name != "data"}
+        | {"Excluded": False}
         for name, method, problem in (("data", LIVE, ""), ("templates", LIVE, ""), ("site.conf", "", "none"))
     ]
-    response, started = {"Backups": stores, "Epoch": 1, "OwnerAvailable": is_available}, []
-    monkeypatch.setattr(backups, "call", lambda *_: response)
-    monkeypatch.setattr(backups, "_plan_restores", lambda _path, names, _body: (dict.fromkeys(names), {}))
-    monkeypatch.setattr(backups, "_run_restores", lambda _path, names, _body: started.extend(names) or names)
-    backups.restore("", Namespace(stack="shop", force=False, partial=False, dry_run=False))
+    volumes = {one["Name"]: {"Epoch": 1, "OwnerAvailable": is_available} for one in stores[:2]}
+    started = []
+
+    def plan_restores(_path, _arguments, _present, names):
+        started.extend(names)
+        return {}, {}
+
+    monkeypatch.setattr(backups, "call", lambda *_: {"Backups": stores})
+    monkeypatch.setattr(backups, "_read_present", lambda _path: backups.PresentData(volumes, set()))
+    monkeypatch.setattr(backups, "_plan_restores", plan_restores)
+    backups.restore("", Namespace(stack="shop", force=False, partial=False, lost=False, dry_run=True))
     assert started == restored

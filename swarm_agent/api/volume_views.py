@@ -15,7 +15,7 @@ from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.host_names.slots import has_own_name
 from swarm_agent.control.restore import migrations
-from swarm_agent.control.volumes import claims, lookups, managed, verification
+from swarm_agent.control.volumes import advice, claims, lookups, managed, verification
 from swarm_agent.control.volumes.stores import coverage
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.image_facts import ImageFacts
@@ -192,6 +192,16 @@ class UndoneMigrationView(ApiAnswer, frozen=True, kw_only=True):
     message: str
 
 
+class NewerCopyView(ApiAnswer, frozen=True, kw_only=True):
+    """``Message`` names the copy, the known ages, and the command that continues from the copy.
+
+    ``BackupAdvice``: how to restore the backup instead.
+    """
+
+    message: str
+    backup_advice: str
+
+
 class LiveVolumes(msgspec.Struct, frozen=True):
     """What only the leader knows."""
 
@@ -203,6 +213,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     """``Owner`` is empty unless the volume is managed. ``OnDrain`` is empty unless labels manage it.
 
     ``Lookup``: of a new volume's earlier backups: due, found, none, failed, or late (found after its start).
+    ``NewerCopy``: only of a lost volume; null unless a reachable copy may be newer than its last backup.
     """
 
     name: str
@@ -226,6 +237,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     results: tuple[VolumeOperationView, ...] = ()
     undone_migrations: tuple[UndoneMigrationView, ...] = ()
     host_names: tuple[HostNameView, ...] = ()
+    newer_copy: Maybe[NewerCopyView | None] = msgspec.UNSET
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
@@ -294,6 +306,13 @@ def _show_standby(store: Store, volume: ManagedVolume, standby: VolumeStandby, n
     )
 
 
+def _show_newer_copy(store: Store, volume: ManagedVolume) -> NewerCopyView | None:
+    message = advice.describe_newer_copy(store, volume)
+    if not message:
+        return None
+    return NewerCopyView(message=message, backup_advice=advice.format_backup_restore(store, volume))
+
+
 def _add_record(
     store: Store, view: SwarmVolumeView, volume: ManagedVolume, live: LiveVolumes, now: int
 ) -> SwarmVolumeView:
@@ -301,6 +320,8 @@ def _add_record(
     if reading := volume.verification:
         progress = live.progress.get(verification.make_step_id(reading))
         view = replace(view, verification=_show_operation(store, reading, progress))
+    if managed.has_level_7(store) and managed.is_lost(store, volume):  # no copy is restorable below it
+        view = replace(view, newer_copy=_show_newer_copy(store, volume))
     return replace(
         view,
         copies=[replace(c, state="current") if c.node_id == volume.owner else c for c in view.copies],

@@ -105,6 +105,16 @@ def test_host_is_removed_only_after_the_advised_moves(site, tmp_path, services, 
         assert len(moved) > len(rows) > 0  # a task continues to write
 
 
+def test_removal_warns_of_diverged_copies(site, tmp_path):
+    site.start({"db": DB}, tmp_path)
+    site.follow(site.refuse())
+    assert not site.step("check_movable").get("warnings")
+    for node in ("w1", "w2"):
+        site.sim.run(site.cluster.api("POST", "/swarm-agent/volumes/shop_data/use", {"Node": node}))
+        site.sleep(20)
+    assert "the current ones may lack: shop_data." in site.step("check_movable")["warnings"][0]
+
+
 def test_obstacle_to_a_move_is_named(site, tmp_path):
     site.start({"db": DB | {"deploy": {"placement": {"constraints": ["node.hostname==w1"]}}}}, tmp_path)
     assert "Volume shop_data cannot move yet: shop_db.1 cannot run on w2" in site.refuse()

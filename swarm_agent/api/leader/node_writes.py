@@ -65,7 +65,7 @@ async def remove(backend: Leader, command: RemoveNode) -> Response:
             raise FailedPrecondition(
                 f"node {node.description.hostname} has the only current copy of volume "
                 f"{', '.join(volume.id for volume in owned)}: move, fail over or restore it first with "
-                "swarmctl volume or swarmctl stack restore --lost, or pass --force to give up the data"
+                "swarmctl volume or swarmctl stack restore STACK --lost, or pass --force to give up the data"
             )
         return _removal(backend, node)
 

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.stacks.paths import add_stack_argument, to_stack_path
-from swarm_agent.cli.volumes import backups, lost_volumes, operations, replacement, restarts
+from swarm_agent.cli.volumes import backups, operations, replacement, restarts
 from swarm_agent.cli.volumes.replacement import PresentData
 from swarm_agent.objects.json_types import Json
 
@@ -109,7 +109,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         lines = (
             _advise_lost(stack, present, names, errors, uncovered)
             if is_mixed
-            else _advise_partial(plans, errors, uncovered)
+            else _advise_partial(arguments, plans, errors, uncovered)
         )
         raise Failed("\n".join(("nothing was restored:", *lines)))
     for text in errors.values():
@@ -131,7 +131,10 @@ def _warn_of_waiting(present: PresentData, lost: Iterable[Json]) -> None:
 
 
 def _advise_partial(
-    plans: dict[str, _RestorePlan], errors: dict[str, str], uncovered: list[str]
+    arguments: argparse.Namespace,
+    plans: dict[str, _RestorePlan],
+    errors: dict[str, str],
+    uncovered: list[str],
 ) -> list[str]:
     lines = list(errors.values())
     if uncovered:
@@ -139,7 +142,12 @@ def _advise_partial(
         lines.append(f"the restore leaves out {', '.join(uncovered)}{advice}")
     if errors and plans:
         others = ", ".join(name for plan in plans.values() for name in plan.backups)
-        lines.append(f"To restore the other volumes, pass --partial. That replaces the data of {others}.")
+        advice = "pass --partial"
+        if arguments.lost:
+            advice = (
+                f"run swarmctl stack restore {arguments.stack} --lost{' --force' * arguments.force} --partial"
+            )
+        lines.append(f"To restore the other volumes, {advice}. That replaces the data of {others}.")
     return lines
 
 
@@ -162,8 +170,9 @@ def _print_plans(
     for plan in plans.values():
         for name, backup in plan.backups.items():
             replacement.print_replacement(present, name, replacement.describe_backup(backup))
+    names = [name for plan in plans.values() for name in plan.backups]
+    replacement.warn_of_newer(present, names)
     if warns:
-        names = (name for plan in plans.values() for name in plan.backups)
         replacement.warn_of_healthy(present, names, "; --lost restores only what is lost")
     for plan in plans.values() if arguments.dry_run else ():
         print(f"{', '.join(plan.backups)}: restore to {plan.node} would start")
@@ -229,9 +238,10 @@ def _build_target(name: str) -> str:
 
 
 def _check_no_newer_copy(present: PresentData, name: str) -> None:
-    volume = present.volumes.get(name)
-    if volume and (newer := lost_volumes.describe_newer_copy(volume, present.up)):
-        raise Failed(f"{newer}, or restore the backup with swarmctl volume restore {name}")
+    if newer := present.describe_newer_copy(name):
+        advice = present.volumes[name].get("NewerCopy", {}).get("BackupAdvice")  # released agents send none
+        advice = advice or f"make sure that its host is off, and run swarmctl volume restore {name} --force"
+        raise Failed(f"{newer}; to continue from the last backup, {advice}")
 
 
 def _check_companions(present: PresentData, name: str, plan: _RestorePlan) -> None:
@@ -240,8 +250,8 @@ def _check_companions(present: PresentData, name: str, plan: _RestorePlan) -> No
             f"it is backed up together with {healthy}, which is not lost: swarmctl volume restore {name} "
             "--alone restores only the lost volume, and without --alone it replaces both"
         )
-    for other in plan.backups:
-        _check_no_newer_copy(present, other)
+    for other in filter(present.describe_newer_copy, plan.backups):
+        raise Failed(f"it is backed up together with {other}, which may have a newer copy")
 
 
 def _explain_no_default(name: str, listed: list[Json]) -> str:

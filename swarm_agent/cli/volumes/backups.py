@@ -13,7 +13,7 @@ from urllib.parse import quote, urlencode
 
 from swarm_agent.cli import backups as state
 from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
-from swarm_agent.cli.terminal import print_table
+from swarm_agent.cli.terminal import is_terminal, print_table
 from swarm_agent.cli.volumes import replacement
 from swarm_agent.cli.volumes.operations import FinishedOperation, add_operation_arguments, run_operation
 from swarm_agent.objects.json_types import Json
@@ -36,8 +36,7 @@ def back_up_volume(path: str, arguments: argparse.Namespace) -> list[str]:
     body |= {"AcceptSize": True} if arguments.accept_size else {}
     if finished := run_operation(path, arguments, "backup", body):
         volume = finished.volumes[arguments.volume]
-        backup = volume["LastBackup"]
-        print(f"stored as {backup['ID']} ({format_bytes(backup['Size'])})")
+        _print_stored(finished, arguments.volume)
         for line in _describe_deleted(finished.results):
             print(line)
         for warning in volume["Warnings"]:  # such as data beside the volume, which no backup has
@@ -46,6 +45,14 @@ def back_up_volume(path: str, arguments: argparse.Namespace) -> list[str]:
         for member in finished.volumes.values():
             _warn_of_shrinking(member)
     return list(finished.results) if finished else []
+
+
+def _print_stored(finished: FinishedOperation, volume: str) -> None:
+    """Scripts read the one line without a name, so only a terminal gets a line for each volume."""
+    is_named = is_terminal()
+    for name in finished.results if is_named else (volume,):
+        backup, prefix = finished.volumes[name]["LastBackup"], f"{name}: " if is_named else ""
+        print(f"{prefix}stored as {backup['ID']} ({format_bytes(backup['Size'])})")
 
 
 def verify(path: str, arguments: argparse.Namespace) -> None:
@@ -164,9 +171,13 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
     shown = {} if arguments.copy else {name: _find_backup(path, arguments, plan, name) for name in names}
     for name in names:
         source = (
-            _describe_copy(present, arguments) if arguments.copy else replacement.describe_backup(shown[name])
+            _describe_copy(present, arguments, plan)
+            if arguments.copy
+            else replacement.describe_backup(shown[name])
         )
         replacement.print_replacement(present, name, source)
+    if not arguments.copy:
+        replacement.warn_of_newer(present, names)
     if arguments.force or any(map(present.is_lost, names)):
         replacement.warn_of_healthy(present, names)
     if replacement.ask(arguments, present, names) and (backup := shown.get(arguments.volume)):
@@ -189,9 +200,14 @@ def _find_backup(path: str, arguments: argparse.Namespace, plan: Json, name: str
     return replacement.find_backup(listed, wanted or arguments.backup)
 
 
-def _describe_copy(present: replacement.PresentData, arguments: argparse.Namespace) -> str:
+def _describe_copy(present: replacement.PresentData, arguments: argparse.Namespace, plan: Json) -> str:
     kept = present.volumes[arguments.volume]["Kept"]
-    times = (copy["SnapshotAt"] or copy.get("KeptAt") for copy in kept if copy["ID"] == arguments.copy)
+    kept = [
+        c
+        for c in kept
+        if c["ID"] == arguments.copy and c["Node"] == plan["Node"] and c["NodeID"] in present.up
+    ]
+    times = (copy["SnapshotAt"] or copy.get("KeptAt") for copy in kept)
     at = next(times, None)
     if at is None and arguments.copy.isdecimal():  # a standby's snapshot, whose number is its time
         at = datetime.fromtimestamp(int(arguments.copy) // 10**9, UTC).isoformat()

@@ -38,6 +38,10 @@ class PresentData(NamedTuple):
     def is_healthy(self, name: str) -> bool:
         return self.has_data(name) and not self.is_lost(name)
 
+    def describe_newer_copy(self, name: str) -> str:
+        volume = self.volumes.get(name)
+        return lost_volumes.describe_newer_copy(volume, self.up) if volume else ""
+
     def locate(self, name: str) -> str:
         volume = self.volumes[name]
         places = volume["Claims"] or volume["Copies"]
@@ -85,6 +89,13 @@ def warn_of_healthy(present: PresentData, names: Iterable[str], advice: str = ""
     for name in filter(present.is_healthy, names):
         text = f"{name} is healthy on {present.locate(name)}, and the restore undoes its later writes{advice}"
         print(f"warning: {plain(text)}", file=sys.stderr)
+
+
+def warn_of_newer(present: PresentData, names: Iterable[str]) -> None:
+    for name in names:
+        if newer := present.describe_newer_copy(name):
+            text = f"{name}: the restore takes the backup, although {newer}"
+            print(f"warning: {plain(text)}", file=sys.stderr)
 
 
 def ask(arguments: argparse.Namespace, present: PresentData, names: Iterable[str]) -> bool:

@@ -297,7 +297,12 @@ def _managers(nodes: list[Node]) -> Iterator[Finding]:
         what = f"{len(up)} of {len(managers)} managers are available"
         degree = 1 + len(managers) - len(up)
         hosts = [name(node) for node in managers if not node.is_working_manager]
-        yield finding("NO_SPARE_MANAGER", "", "managers", what, degree=degree, hosts=hosts, repair=repair)
+        has_worker = any(node.role == "worker" and node.status.state == NodeState.READY for node in nodes)
+        how = "docker node promote NODE" if has_worker else "join another host as a manager"
+        how += " (with Ansible, put the host into the group managers, and run site.yml)"
+        yield finding(
+            "NO_SPARE_MANAGER", "", "managers", what, degree=degree, hosts=hosts, repair=repair, how=how
+        )
 
 
 def _states(view: View, nodes: list[Node], examined: Mapping[str, Examination]) -> Iterator[Finding]:

@@ -219,7 +219,7 @@ CODES: Final[dict[str, Code]] = {
         "A new, empty volume has backups in its repository",
         "its task waits, or its backups fail, so that empty data does not take the place of the backups",
         "restore it with swarmctl volume restore {name}, or go on without the backups as the finding shows; "
-        "swarmctl stack restore --lost restores all volumes that a stack's tasks wait for",
+        "swarmctl stack restore STACK --lost restores all volumes that a stack's tasks wait for",
     ),
     "VOLUME_BACKUPS_UNKNOWN": Code(
         WARNING,

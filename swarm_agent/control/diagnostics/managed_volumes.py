@@ -11,6 +11,7 @@ from swarm_agent.control import rehearsal
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
+    advice,
     backup_schedule,
     backups,
     first_backups,
@@ -136,7 +137,7 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
         if managed.is_pinned(view, volume):
             yield (
                 "VOLUME_UNAVAILABLE",
-                f"{managed.format_location(view, volume)}: {managed.format_recovery(view, volume)}",
+                f"{managed.format_location(view, volume)}: {advice.format_recovery(view, volume)}",
             )
         return
     if (

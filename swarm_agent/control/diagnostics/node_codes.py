@@ -36,8 +36,9 @@ NODE_CODES: Final[dict[str, Code]] = {
         "The node is down; its tasks are rescheduled, or wait for their data",
         "its tasks are rescheduled on other nodes, if they have capacity; a task with a volume there may "
         "wait for the node, or start elsewhere without its data (swarmctl why SERVICE shows which)",
-        "on {node}: systemctl status docker swarm-agent; if the host is permanently lost, recover its "
-        "volumes (from backups: swarmctl stack restore --lost), and then: {demote}docker node rm {reference}",
+        "on {node}: systemctl status docker swarm-agent; if the host is permanently lost, switch it "
+        "off, recover its volumes (from backups: swarmctl stack restore STACK --lost --force), and then: "
+        "{demote}docker node rm {reference}",
     ),
     "NODE_SILENT": Code(
         WARNING,
@@ -179,7 +180,7 @@ NODE_CODES: Final[dict[str, Code]] = {
         WARNING,
         "One more manager failure would lose the quorum",
         "one more manager failure loses quorum; running tasks are not affected",
-        "{repair}add a manager: docker node promote NODE. Use an odd number of managers",
+        "{repair}add a manager: {how}. Use an odd number of managers",
     ),
     "MANAGERS_DIFFER": Code(
         CRITICAL,

@@ -35,7 +35,7 @@ from swarm_agent.control.scheduler.rejections import refusal_of, texts
 from swarm_agent.control.scheduler.shared_volumes import awaits_paths, choose_common_node, list_backed_up
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
-from swarm_agent.control.volumes import claims, location, lookups, managed
+from swarm_agent.control.volumes import advice, claims, location, lookups, managed
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
@@ -192,7 +192,7 @@ def _describe_unavailable(view: View, service: Service, task: Task, volume: Mana
         return f'volume "{name}" is switching to the copy on {managed.get_hostname(view, node_id)}'
     missing = managed.is_missing(view, volume) and not managed.may_start_empty(view, volume)
     if missing or lost_node(view.nodes.get(volume.owner)):
-        return f"{managed.format_location(view, volume)}: {managed.format_recovery(view, volume)}"
+        return f"{managed.format_location(view, volume)}: {advice.format_recovery(view, volume)}"
     others = managed.list_tasks(view, volume) if _writes(view, service, task, name) else []
     if others and not managed.is_exclusive(view, name):
         others = [other for other in others if _is_predecessor(view, other, task)]
@@ -247,7 +247,7 @@ def _find_split(view: View, task: Task, volumes: list[ManagedVolume]) -> str:
     if len(set(places.values())) == 1:
         return ""
     where = ", ".join(f'"{name}" on {managed.get_hostname(view, id_)}' for name, id_ in places.items())
-    return f"its volumes are on different nodes ({where}): see swarmctl volume move"
+    return f"its volumes are on different nodes ({where}): {advice.format_reunion(view, places)}"
 
 
 def _choose_claimed(

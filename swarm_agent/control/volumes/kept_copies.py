@@ -13,9 +13,12 @@ def match_copies(
     view: View, volume: ManagedVolume, wanted: str, node_id: str, *, alone: bool
 ) -> dict[str, KeptCopy]:
     """A copy for each volume of the task, all on one node and from one instant. Raises UserError."""
-    found = {
-        c.node_id: c for c in managed.list_restorable(volume) if c.id == wanted and node_id in ("", c.node_id)
-    }
+    kept, unrecorded = (
+        {c.node_id: c for c in copies if c.id == wanted and node_id in ("", c.node_id)}
+        for copies in (managed.list_restorable(volume), managed.list_unrecorded(view, volume))
+    )
+    # Any volume of this name may be unrecorded, so the user has to name its node.
+    found = kept or (unrecorded if node_id else {})
     if not found:
         where = f" on {managed.get_hostname(view, node_id)}" if node_id else ""
         raise NotFound(f"volume {volume.id} has no kept copy {wanted!r}{where}: see swarmctl volume ls")
@@ -26,7 +29,7 @@ def match_copies(
     matched = {volume.id: copy}
     for name in () if alone else managed.list_siblings(view, volume.id):
         other = view.volumes.get(name)
-        partner = managed.find_partner(volume, copy, other) if other else None
+        partner = managed.find_partner(view, volume, copy, other) if other else None
         if partner is None:
             host = managed.get_hostname(view, copy.node_id)
             raise FailedPrecondition(

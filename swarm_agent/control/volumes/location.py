@@ -10,6 +10,9 @@ Besides operations and ``swarmctl volume use``, only these events change the own
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
@@ -45,6 +48,19 @@ def find_successor(view: View, volume: ManagedVolume) -> str:
     return node_id if running or claim.pending or not managed.is_pinned(view, volume) else ""
 
 
+def list_holders(view: View, names: Iterable[str]) -> list[Node]:
+    """The reachable nodes that have, or are restoring, these volumes."""
+    ids = []
+    for name in names:
+        if (volume := view.volumes.get(name)) and not managed.is_unplaced(view, volume):
+            ids.append(volume.operation.target if volume.operation else volume.owner)
+        else:
+            ids += [
+                c.current.node_id for c in view.volume_claims.by("volume", name) if claims.is_active(view, c)
+            ]
+    return [node for node in map(view.nodes.get, ids) if node and not lost_node(node)]
+
+
 def describe_namesake(view: View, name: str, node: Node) -> str:
     """Why a volume cannot move to a node that has one of its name, which may hold the task's earlier data."""
     host = node.description.hostname
@@ -54,7 +70,9 @@ def describe_namesake(view: View, name: str, node: Node) -> str:
             f"node {host} has earlier data of volume {name}, which the present copy lacks: "
             f"to return to that data, run swarmctl volume use {name} {host}; otherwise choose another node"
         )
+    has_moved = (volume := view.volumes.get(name)) is not None and volume.epoch > 1
+    doubt = ", or an earlier copy of which there is no record" if has_moved else ""
     return (
-        f"node {host} already has an unrelated volume named {name}: choose another node, or check that "
-        "nobody needs that volume's data, and delete it there with docker volume rm"
+        f"node {host} already has an unrelated volume named {name}{doubt}: choose another node, or "
+        "check that nobody needs that volume's data, and delete it there with docker volume rm"
     )

@@ -4,24 +4,21 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Iterable
-from datetime import UTC, datetime
 from typing import NamedTuple
 
-from swarm_agent.control import rehearsal
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import at_work, lost_node, stopped
 from swarm_agent.control.volumes import backups, claims
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.control.volumes.stores.slots import list_candidates, list_slot_numbers
 from swarm_agent.objects import features
-from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import backup_scope
 from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy, VolumePolicy
 from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.objects.spec.specs import STACK_LABEL, Mount
+from swarm_agent.objects.spec.specs import Mount
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, Task, VolumeClaim, VolumeCopy
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
@@ -35,8 +32,6 @@ from swarm_agent.objects.volumes import (
     resolve_path_mounts,
 )
 from swarm_agent.store import View, slot_index_key
-
-UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
 
 
 class VolumeUser(NamedTuple):
@@ -97,6 +92,24 @@ def list_connected(view: View, name: str) -> list[str]:
         others = (other for other in list_siblings(view, member) if other not in found)
         found += [other for other in others if not sharing.find_split(view, other, list_writers(view, other))]
     return found[1:]
+
+
+def list_neighbours(view: View, name: str) -> list[str]:
+    """Like ``list_connected``, but also through tasks that read a pinned volume. The nearest come first."""
+    found, seen = [name], {name}
+    for member in found:
+        users = (user for user in list_users(view, member) if not defaults.is_global(user.service.spec))
+        bound = (_list_bound(view, user) for user in users)
+        others = sorted({other for names in bound if member in names for other in names} - seen)
+        seen.update(others)
+        found += [other for other in others if not sharing.find_split(view, other, list_writers(view, other))]
+    return found[1:]
+
+
+def _list_bound(view: View, user: VolumeUser) -> list[str]:
+    """The volumes that decide where a slot runs."""
+    records = filter(None, map(view.volumes.get, user.mounts))
+    return [*user.written, *(volume.id for volume in records if is_pinned(view, volume))]
 
 
 def list_unit(view: View, volume: ManagedVolume) -> list[ManagedVolume]:
@@ -359,33 +372,26 @@ def list_restorable(volume: ManagedVolume) -> list[KeptCopy]:
     return [*(copy for copy in volume.copies if copy.id), *snapshots]
 
 
-def find_partner(volume: ManagedVolume, copy: KeptCopy, other: ManagedVolume) -> KeptCopy | None:
+def list_unrecorded(view: View, volume: ManagedVolume) -> list[KeptCopy]:
+    """The volumes of this name on other reachable nodes that the record lacks. Their age is unknown.
+
+    The record drops a kept copy with its node, but the host brings it along when it joins again.
+    """
+    known = {volume.owner, *(copy.node_id for copy in volume.copies if copy.name == volume.id)}
+    holders = (node for node in view.nodes.all() if volume.id in node.description.volumes)
+    others = sorted(node.id for node in holders if node.id not in known and not lost_node(node))
+    return [KeptCopy(node_id=node_id, name=volume.id, reason="diverged") for node_id in others]
+
+
+def find_partner(view: View, volume: ManagedVolume, copy: KeptCopy, other: ManagedVolume) -> KeptCopy | None:
     """The copy of another volume that was kept together with this one."""
     if copy.snapshot:
         wanted = copy.id
     else:
         wanted = other.id if copy.name == volume.id else other.id[:200] + copy.name[len(volume.id[:200]) :]
-    return next((c for c in list_restorable(other) if (c.node_id, c.id) == (copy.node_id, wanted)), None)
-
-
-def find_kept_snapshot(view: View, volume: ManagedVolume) -> KeptCopy | None:
-    """The newest kept snapshot that a reachable node has of all the task's volumes."""
-    kept = [copy for copy in volume.copies if copy.snapshot and not lost_node(view.nodes.get(copy.node_id))]
-    unit = list_unit(view, volume) if kept and has_level_7(view) else []
-    whole = (copy for copy in kept if unit and all(find_partner(volume, copy, other) for other in unit))
-    return max(whole, key=lambda copy: copy.snapshot, default=None)
-
-
-def find_kept_volume(view: View, volume: ManagedVolume, since: int) -> KeptCopy | None:
-    """The newest copy of all the task's volumes that a reachable former owner has kept after ``since``."""
-    kept = [
-        copy
-        for copy in volume.copies
-        if copy.name and copy.at > since and not lost_node(view.nodes.get(copy.node_id))
-    ]
-    unit = list_unit(view, volume) if kept and has_level_7(view) else []
-    whole = (copy for copy in kept if unit and all(find_partner(volume, copy, other) for other in unit))
-    return max(whole, key=lambda copy: copy.at, default=None)
+    is_recorded = copy in list_restorable(volume)
+    copies = list_restorable(other) if is_recorded else list_unrecorded(view, other)
+    return next((c for c in copies if (c.node_id, c.id) == (copy.node_id, wanted)), None)
 
 
 def list_promotable(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
@@ -420,82 +426,6 @@ def format_location(view: View, volume: ManagedVolume) -> str:
         return f'volume "{volume.id}" is missing on node {volume.hostname}'
     state = "no longer in the swarm" if node is None else state_of(node)
     return f'volume "{volume.id}" is on node {volume.hostname}' + (f", which is {state}" if state else "")
-
-
-def format_recovery(view: View, volume: ManagedVolume) -> str:
-    """How to continue without the owner's copy, and why earlier attempts failed."""
-    errors = (f"a failover failed ({s.error}); " for s in volume.standbys if has_failed(volume, s))
-    return "".join(errors) + _format_remedy(view, volume)
-
-
-def _format_precaution(view: View, volume: ManagedVolume) -> str:
-    if rehearsal.is_production_node(view, volume.owner):
-        return f"leave production's {volume.hostname} as it is, and in this rehearsal run"
-    return f"make sure that {volume.hostname} is off, and run"
-
-
-def _format_remedy(view: View, volume: ManagedVolume) -> str:
-    policy, standbys = find_policy(view, volume.id), rank_standbys(view, volume)
-    automatic = policy is not None and policy.failover == "auto"
-    force = "" if automatic or is_stopped(view, volume) else " --force"
-    run = _format_precaution(view, volume) if force else "run"
-    if standbys and volume.lost_at:
-        loss = estimate_loss(volume, standbys[0])
-        text = (
-            f"to continue on {get_hostname(view, standbys[0].node_id)} and lose up to {duration_text(loss)} "
-            f"of writes, {run} swarmctl volume failover {volume.id} "
-            f"--accept-loss {duration_text(loss)}{force}"
-        )
-        newer = find_kept_volume(view, volume, standbys[0].snapshot)
-        if newer and newer.reason == "diverged":  # a moved copy equals the snapshot of its move
-            text += f"; {_format_copy_restore(view, volume, newer)}"
-        if policy is None or not automatic or not lost_node(view.nodes.get(volume.owner)):
-            return text
-        if loss > policy.max_loss:
-            return f"a failover would exceed max-loss ({duration_text(policy.max_loss)}); {text}"
-        if any(has_failed(volume, standby) for standby in standbys):
-            return f"it is retried; {text}"
-        return f"it fails over after the grace period ({duration_text(policy.grace_period)}); {text}"
-    snapshot = find_kept_snapshot(view, volume)
-    copies = (snapshot, find_kept_volume(view, volume, snapshot.snapshot if snapshot else 0))
-    remedies = [_format_copy_restore(view, volume, copy) for copy in copies if copy]
-    if find_backup(view, volume.id):
-        # The record of a restored swarm can be older than the repository.
-        wish = "to continue from the last backup" if volume.last_backup else UNKNOWN_BACKUP
-        remedies.append(f"{wish}, {run} {_format_restore(view, volume, force, has_copies=bool(remedies))}")
-    if text := "; ".join(remedies):
-        if lost_node(view.nodes.get(volume.owner)):
-            return text
-        if path := find_host_path(view, volume.id):
-            return f"{text}; to start empty, create {path} on {volume.hostname}"
-        return f"{text}; to start empty, run swarmctl volume use {volume.id} {volume.hostname} --allow-empty"
-    node = "NODE" if lost_node(view.nodes.get(volume.owner)) else volume.hostname
-    return f"to continue without its data, run swarmctl volume use {volume.id} {node} --allow-empty"
-
-
-def _format_restore(view: View, volume: ManagedVolume, force: str, *, has_copies: bool) -> str:
-    """A command that replaces only lost data. ``--lost`` would refuse a volume that may have a newer copy."""
-    command = f"swarmctl volume restore {volume.id}{force}"
-    group = filter(None, map(view.volumes.get, list_backup_group(view, volume.id)[1:]))
-    if healthy := ", ".join(other.id for other in group if other.epoch and not is_lost(view, other)):
-        return f"{command} --alone (without --alone, it also replaces the data of {healthy})"
-    stacks = (user.service.spec.labels.get(STACK_LABEL) for user in list_writers(view, volume.id))
-    if has_copies or not (stack := next(filter(None, stacks), "")):
-        return command
-    return f"swarmctl stack restore {stack} --lost{force} (or, for this volume: {command})"
-
-
-def _format_copy_restore(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
-    force = "" if is_stopped(view, volume) else " --force"
-    run = _format_precaution(view, volume) if force else "run"
-    at = datetime.fromtimestamp((copy.snapshot or copy.at) // SECOND, UTC).strftime("%FT%TZ")
-    what = f"the snapshot of {at}" if copy.snapshot else f"the data that was set aside at {at}"
-    # by id, because a host that has rejoined shares its name with its former node
-    node = f" --node {copy.node_id}" if [c.id for c in list_restorable(volume)].count(copy.id) > 1 else ""
-    return (
-        f"to continue from {what} on {get_hostname(view, copy.node_id)}, "
-        f"{run} swarmctl volume restore {volume.id} --copy {copy.id}{node}{force}"
-    )
 
 
 def find_last_standbys(view: View, volume: ManagedVolume) -> str:

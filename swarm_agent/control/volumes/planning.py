@@ -330,7 +330,10 @@ class VolumePlanner:
                 host = managed.get_hostname(self._view, copy.node_id)
                 raise FailedPrecondition(f"node {host} has left the swarm, or is below feature level 7")
             volume, _ = self._load_for_restore(name, node, "rsync")
-            self._check_restorable(volume, node, copies, force=force)
+            if managed.is_lost(self._view, volume):  # its task waits anyway, and a move can follow
+                self._check_fenced(volume, force=force)
+            else:
+                self._check_restorable(volume, node, copies, force=force)
             steps = ("clone", *self._list_restore_steps(volume)[1:])
             changed.append(
                 self._begin(
@@ -348,7 +351,8 @@ class VolumePlanner:
     def _check_restorable(
         self, volume: ManagedVolume, target: Node, together: Container[str], *, force: bool
     ) -> None:
-        if any(node.id != target.id for node in self._list_sibling_nodes(volume.id, ignored=together)):
+        siblings = (name for name in managed.list_connected(self._view, volume.id) if name not in together)
+        if any(node.id != target.id for node in location.list_holders(self._view, siblings)):
             raise FailedPrecondition(
                 f"the service's other volumes are on another node: restore {volume.id} there, then move them"
             )
@@ -478,29 +482,18 @@ class VolumePlanner:
         known = self._view.volumes.get(name) or any(self._view.volume_claims.by("volume", name))
         return not known and has_copy(node, name)
 
-    def _list_sibling_nodes(self, name: str, ignored: Container[str] = ()) -> list[Node]:
-        """The reachable nodes that have, or are restoring, the other volumes of this one's writers."""
-        view, ids = self._view, []
-        for other in (n for n in managed.list_connected(view, name) if n not in ignored):
-            if (volume := view.volumes.get(other)) and not managed.is_unplaced(view, volume):
-                ids.append(volume.operation.target if volume.operation else volume.owner)
-            else:
-                ids += [
-                    c.current.node_id
-                    for c in view.volume_claims.by("volume", other)
-                    if claims.is_active(view, c)
-                ]
-        return [node for node in map(view.nodes.get, ids) if node and not lost_node(node)]
-
     def _choose_restore_target(self, name: str, volume: ManagedVolume | None = None) -> Node:
         owner = self._view.nodes.get(volume.owner) if volume else None
-        nodes = self._list_sibling_nodes(name) + ([owner] if owner and not lost_node(owner) else [])
+        nodes = location.list_holders(self._view, managed.list_connected(self._view, name))
+        nodes += [owner] if owner and not lost_node(owner) else []
         pooled = volume is not None and volume.replicated
         fitting = [
             n
             for n in self.list_candidates(name, "restic")
             if not pooled or "btrfs" in n.description.volume_tools
         ]
+        near = [] if nodes else location.list_holders(self._view, managed.list_neighbours(self._view, name))
+        nodes += [node for node in near if any(node.id == one.id for one in fitting)]
         nodes += sorted(fitting, key=lambda n: volume is None or n.description.hostname != volume.hostname)
         if not nodes:
             tools = "restic and a btrfs pool" if pooled else "restic"

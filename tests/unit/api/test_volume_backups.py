@@ -126,7 +126,7 @@ def test_modules_predict_a_move_and_do_not_restore_over_a_standby(tmp_path, caps
         standby = VolumeStandby(node_id=add_node(home, "host3", "files"), snapshot=MIDNIGHT, epoch=1)
         add_node(home, "host4")
         home.backend.put(ManagedVolume(id="shop_data", owner=lost, standbys=(standby,)))
-        assert "the copy on host3 may be newer" in (await run("restore"))["msg"]
+        assert "swarmctl volume failover shop_data --accept-loss" in (await run("restore"))["msg"]
         kept = KeptCopy(node_id=standby.node_id, name="", reason="diverged", snapshot=MIDNIGHT)
         home.backend.put(replace(home.backend.store.volumes.get("shop_data"), standbys=(), copies=(kept,)))
         assert f"restore shop_data --copy {MIDNIGHT}" in (await run("restore"))["msg"]

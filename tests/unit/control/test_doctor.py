@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
-from swarm_agent.control.diagnostics.doctor import find_in_nodes, findings
+from swarm_agent.control.diagnostics.doctor import _managers, find_in_nodes, findings
 from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -282,6 +282,12 @@ def test_a_host_that_is_down_need_not_answer_in_the_tunnel() -> None:
         "NODE_DOWN",
         "NO_SPARE_MANAGER",
     ]
+
+
+def test_promotion_is_advised_only_if_there_is_a_worker() -> None:
+    for others, is_advised in (([], False), ([replace(NODES[2], role="worker")], True)):
+        (one,) = _managers([*NODES[:2], *others])
+        assert ("docker node promote" in one.do) == is_advised
 
 
 def test_no_manager_is_told_to_leave() -> None:

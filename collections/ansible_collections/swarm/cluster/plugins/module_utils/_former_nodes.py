@@ -128,7 +128,7 @@ class FormerNodeRemover:
             return (
                 f"does not count towards the quorum, but stays listed because it had the data of volume "
                 f"{', '.join(held)}. Restore, fail over or accept the volume with swarmctl volume or "
-                "swarmctl stack restore --lost, and run site.yml again. "
+                "swarmctl stack restore STACK --lost, and run site.yml again. "
                 f"To give up the data, run docker node rm --force {node['ID']}"
             )
         if not self._module.check_mode:

@@ -28,22 +28,33 @@ def is_lost(volume: Json, up: set[str]) -> bool:
 
 def describe_newer_copy(volume: Json, up: set[str]) -> str:
     """Name a reachable copy of a lost volume that may be newer than its backup; "" if there is none."""
-    if volume.get("Lookup") in ("found", "unmounted") or not volume["Epoch"]:
+    if volume.get("Lookup") in ("found", "unmounted") or not volume["Epoch"] or volume["OwnerAvailable"]:
         return ""
-    kept = {copy["NodeID"] for copy in volume["Kept"] if copy["Name"] == volume["Name"]}
-    others = [copy for copy in volume["Copies"] if copy["NodeID"] not in (volume["OwnerID"], *kept)]
-    others += [standby for standby in volume["Standbys"] if standby["SnapshotAt"]]
-    if hosts := ", ".join(sorted({other["Node"] for other in others if other["NodeID"] in up})):
-        advice = "choose it with swarmctl volume failover or use"
-        return f"the copy on {hosts} may be newer than the backup: {advice}"
-    backed_up_at = (volume["LastBackup"] or {}).get("At", "")
-    snapshots = [
-        c for c in volume["Kept"] if (c.get("SnapshotAt") or "") > backed_up_at and c["NodeID"] in up
+    if "NewerCopy" in volume:
+        return volume["NewerCopy"]["Message"] if volume["NewerCopy"] else ""
+    return guess_newer_copy(volume, up)
+
+
+def guess_newer_copy(volume: Json, up: set[str]) -> str:
+    """Apply the rule of 0.9.0, for agents that send no ``NewerCopy``. It overlooks kept volumes."""
+    name, backed_up_at = volume["Name"], (volume["LastBackup"] or {}).get("At", "")
+    kept = {copy["NodeID"] for copy in volume["Kept"] if copy["Name"] == name}
+    snapshots = [copy for copy in volume["Kept"] if (copy.get("SnapshotAt") or "") > backed_up_at]
+    choices = [(one, f"failover {name}") for one in volume["Standbys"] if one["SnapshotAt"]]
+    choices += [
+        (copy, f"restore {name} --copy {copy['ID']}")
+        for copy in sorted(snapshots, key=lambda copy: copy["SnapshotAt"], reverse=True)
     ]
-    if not snapshots:
-        return ""
-    newest = max(snapshots, key=lambda copy: copy["SnapshotAt"])
-    return (
-        f"the snapshot on {newest['Node']} may be newer than the backup: choose it with swarmctl volume "
-        f"restore {volume['Name']} --copy {newest['ID']}"
-    )
+    choices += [
+        (copy, f"use {name} {copy['Node']}")
+        for copy in volume["Copies"]
+        if copy["NodeID"] not in (volume["OwnerID"], *kept)
+    ]
+    backup = f"the last backup, of {backed_up_at[:19]}Z" if backed_up_at else "any backup"
+    for copy, command in choices:
+        if copy["NodeID"] in up:
+            return (
+                f"the copy on {copy['Node']} may be newer than {backup}: to continue from it, "
+                f"make sure that {volume['Owner']} does not use the volume, and run swarmctl volume {command}"
+            )
+    return ""

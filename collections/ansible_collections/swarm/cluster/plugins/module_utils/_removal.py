@@ -52,6 +52,16 @@ def _matches(source: str, name: str) -> bool:
     return bool(re.fullmatch(".*".join(map(re.escape, _TEMPLATE.split(source))), name))
 
 
+def list_diverged(volumes: list[Json], node_id: str) -> list[str]:
+    """Return the names of the node's kept copies that may have data which the current ones lack."""
+    return [
+        copy["Name"] or f"a snapshot of {volume['Name']}"
+        for volume in volumes
+        for copy in volume.get("Kept") or ()
+        if (copy["NodeID"], copy["Reason"]) == (node_id, "diverged")
+    ]
+
+
 def format_override(node: Json) -> str:
     demotion = f"docker node demote {node['ID']} && " if node["Spec"]["Role"] == "manager" else ""
     return f"{demotion}docker node rm --force {node['ID']}"

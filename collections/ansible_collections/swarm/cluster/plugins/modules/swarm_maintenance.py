@@ -190,11 +190,21 @@ class MaintenanceModule:
     def check_movable(self) -> None:
         staying = [v for v in self.list_awaited() if not _maintenance.moves_on_drain(v, self.node)]
         self.refuse_removal(staying)
+        self.report_diverged()
         if staying:
             self.module.warn(
                 f"{self.hostname} is down, and has the only current copy of volume {join_names(staying)}. "
                 "After its removal, the tasks wait until the host joins again. swarmctl doctor shows how to "
                 "continue without the data."
+            )
+
+    def report_diverged(self) -> None:
+        if self.level < _maintenance.VOLUME_TRACKING_LEVEL or _former_nodes.is_down(self.node):
+            return
+        if names := _removal.list_diverged(self.client.get("/swarm-agent/volumes"), self.node_id):
+            self.module.warn(
+                f"{self.hostname} has kept copies with data that the current ones may lack: "
+                f"{', '.join(names)}. They stay on the host, but the swarm forgets them with the node."
             )
 
     def check_moved(self) -> None:

@@ -153,8 +153,15 @@ def needs_restore(volumes: _volumes.VolumeClient, volume: _volumes.Json) -> bool
     up = _lost_volumes.list_up(volumes.client.get("/nodes"))
     if not _lost_volumes.is_lost(volume, up):
         return False
-    if newer := _lost_volumes.describe_newer_copy(volume, up):
-        raise ApiError(f"{newer}, or restore the backup with {describe_replacing(volume['Name'])}")
+    # Plays rely on a restore in spite of a kept volume, so that only causes a warning.
+    newer = _lost_volumes.describe_newer_copy(volume, up)
+    if newer and _lost_volumes.guess_newer_copy(volume, up):
+        is_mixed = "--alone" in volume.get("NewerCopy", {}).get("BackupAdvice", "")
+        options = "force=true, alone=true" if is_mixed else "force=true"
+        raise ApiError(
+            f"{newer}; to restore the backup instead, make sure that {volume['Owner']} does not use the "
+            f"volume, and set {options}, {describe_replacing(volume['Name'])}"
+        )
     return True
 
 
@@ -169,6 +176,16 @@ def warn_of_healthy(volumes: _volumes.VolumeClient, names: list[str], before: li
             volumes.module.warn(
                 f"{volume['Name']} is healthy on {volume['Owner']}, and the restore undoes its later writes; "
                 "without replace=true, only what is lost is restored"
+            )
+
+
+def warn_of_newer(volumes: _volumes.VolumeClient, names: list[str], before: list[_volumes.Json]) -> None:
+    """The restore has begun, so the commands for a lost volume no longer apply."""
+    for volume in before:
+        if volume["Name"] in names and volume.get("NewerCopy"):
+            finding = volume["NewerCopy"]["Message"].partition(": ")[0]
+            volumes.module.warn(
+                f"{volume['Name']}: {finding}. The restore keeps that copy: see swarmctl volume ls"
             )
 
 
@@ -218,9 +235,11 @@ def restore(volumes: _volumes.VolumeClient, name: str) -> None:
             body["Alone"] = True
         elif not params["replace"]:
             check_companions(volumes, name, body)
-        before = volumes.client.get(_volumes.PATH) if params["replace"] and params["force"] else []
+        before = volumes.client.get(_volumes.PATH)
         restored = volumes.operate(name, "restore", body)["Volumes"]
-        warn_of_healthy(volumes, restored, before)
+        if params["replace"] and params["force"]:
+            warn_of_healthy(volumes, restored, before)
+        warn_of_newer(volumes, restored, before)
         note_migrations(volumes, restored)
         volumes.details["backups"] = [
             {"volume": member, "id": backup["ID"], "time": f"{backup['At'][:19]}Z", "host": backup["Host"]}

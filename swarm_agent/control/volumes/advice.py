@@ -1,0 +1,296 @@
+"""The advice for a managed volume that a task cannot use, and the rule for newer copies. Pure.
+
+The remedies for lost data come in this order:
+
+1. A failover, if a reachable standby has a snapshot.
+2. A reachable copy that may be newer than the last backup: it was saved later. For a copy without a
+   record, the time at which its host joined counts.
+3. The last backup.
+4. An older copy.
+5. An empty volume.
+
+The API shows 1 and 2 as ``NewerCopy``, so that clients need no rule of their own.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from datetime import UTC, datetime
+
+from swarm_agent.control import rehearsal
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.volumes import claims, managed
+from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
+from swarm_agent.objects.volumes import has_copy
+from swarm_agent.store import View
+
+UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
+MAX_UNRECORDED = 3  # copies that one message offers
+
+
+def format_recovery(view: View, volume: ManagedVolume) -> str:
+    """Return how to continue without the owner's copy, and why earlier attempts failed."""
+    errors = (f"a failover failed ({s.error}); " for s in volume.standbys if managed.has_failed(volume, s))
+    standbys = managed.rank_standbys(view, volume)
+    is_replaceable = standbys and volume.lost_at
+    remedy = _format_standbys(view, volume, standbys) if is_replaceable else _format_restores(view, volume)
+    return "".join(errors) + remedy
+
+
+def describe_newer_copy(view: View, volume: ManagedVolume) -> str:
+    """Name the copies of a lost volume that may be newer than its backup, with their commands; "" if none."""
+    if not volume.epoch or not managed.is_lost(view, volume):
+        return ""
+    if standbys := managed.rank_standbys(view, volume):
+        places = [standbys[0].node_id]
+        since = f" with the snapshot of {_format_time(standbys[0].snapshot)}"
+        remedies = [_format_failover(view, volume, standbys[0])]
+    else:
+        copies = [copy for copy in _list_offered(view, volume) if _may_be_newer(view, volume, copy)]
+        places, since = [copy.node_id for copy in copies], ""
+        remedies = [_format_copy_restore(view, volume, copy) for copy in copies]
+    if not places:
+        return ""
+    hosts = " or ".join(dict.fromkeys(managed.get_hostname(view, node_id) for node_id in places))
+    last = volume.last_backup
+    backup = f"the last backup, of {_format_time(last.at)}" if last else "any backup"
+    return f"the copy on {hosts}{since} may be newer than {backup}: {'; '.join(remedies)}"
+
+
+def format_backup_restore(view: View, volume: ManagedVolume) -> str:
+    """Return the instruction that restores the backup of a lost volume, and replaces no healthy one."""
+    group = _list_group(view, volume)
+    run, force = _format_fencing(view, group)
+    if managed.rank_standbys(view, volume):  # the leader refuses to pass over a standby without it
+        force = " --force"
+    command = f"{run} swarmctl volume restore {volume.id}{force}"
+    if healthy := ", ".join(other.id for other in group[1:] if _is_healthy(view, other)):
+        return f"{command} --alone (without --alone, it also replaces the data of {healthy})"
+    return command
+
+
+def format_reunion(view: View, places: Mapping[str, str]) -> str:
+    """Return the moves that bring a task's volumes to one node. ``places``: node ids by volume."""
+    counts = Counter(places.values())
+    is_reachable = not any(lost_node(view.nodes.get(node_id)) for node_id in counts)
+    for target in sorted(counts, key=lambda node_id: (-counts[node_id], node_id)) if is_reachable else ():
+        leaving = {name: source for name, source in places.items() if source != target}
+        if not any(_has_namesake(view, name, target) for name in leaving):
+            first = {source: name for name, source in reversed(leaving.items())}  # the others move with it
+            moves = (f"swarmctl volume move {name} {_name_node(view, target)}" for name in first.values())
+            return f"to bring them together, run {', and then '.join(moves)}"
+    return "see swarmctl volume move"
+
+
+def _has_namesake(view: View, name: str, node_id: str) -> bool:
+    """Return whether the node has a volume of this name that a move would refuse to displace."""
+    volume = view.volumes.get(name)
+    is_kept = volume is not None and any((c.node_id, c.name) == (node_id, name) for c in volume.copies)
+    return has_copy(view.nodes.get(node_id), name) and not is_kept
+
+
+def _format_time(at: int) -> str:
+    return datetime.fromtimestamp(at // SECOND, UTC).strftime("%FT%TZ")
+
+
+def _is_healthy(view: View, volume: ManagedVolume) -> bool:
+    return bool(volume.epoch) and not managed.is_lost(view, volume)
+
+
+def _list_group(view: View, volume: ManagedVolume) -> list[ManagedVolume]:
+    return [volume, *filter(None, map(view.volumes.get, managed.list_backup_group(view, volume.id)[1:]))]
+
+
+def _format_fencing(view: View, volumes: list[ManagedVolume]) -> tuple[str, str]:
+    """Return the words before a command that replaces these volumes, and the option that it needs."""
+    for volume in volumes:
+        if lost_node(view.nodes.get(volume.owner)) and not managed.is_stopped(view, volume):
+            if rehearsal.is_production_node(view, volume.owner):
+                return f"leave production's {volume.hostname} as it is, and in this rehearsal run", " --force"
+            return f"make sure that {volume.hostname} is off, and run", " --force"
+    return "run", ""
+
+
+def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby) -> str:
+    policy = managed.find_policy(view, volume.id)
+    is_automatic = policy is not None and policy.failover == "auto"
+    run, force = _format_fencing(view, [] if is_automatic else [volume])
+    loss = duration_text(managed.estimate_loss(volume, standby))
+    text = (
+        f"to continue on {managed.get_hostname(view, standby.node_id)} and lose up to {loss} "
+        f"of writes, {run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
+    )
+    newer = _choose_copy(view, volume, [c for c in volume.copies if c.name and c.at > standby.snapshot])
+    if newer and newer.reason == "diverged":  # a moved copy equals the snapshot of its move
+        text += f"; {_format_copy_restore(view, volume, newer)}"
+    return text
+
+
+def _format_standbys(view: View, volume: ManagedVolume, standbys: list[VolumeStandby]) -> str:
+    policy, text = managed.find_policy(view, volume.id), _format_failover(view, volume, standbys[0])
+    if policy is None or policy.failover != "auto" or not lost_node(view.nodes.get(volume.owner)):
+        return text
+    if managed.estimate_loss(volume, standbys[0]) > policy.max_loss:
+        return f"a failover would exceed max-loss ({duration_text(policy.max_loss)}); {text}"
+    if any(managed.has_failed(volume, standby) for standby in standbys):
+        return f"it is retried; {text}"
+    return f"it fails over after the grace period ({duration_text(policy.grace_period)}); {text}"
+
+
+def _format_restores(view: View, volume: ManagedVolume) -> str:
+    remedies = _list_restores(view, volume)
+    is_owner_lost = lost_node(view.nodes.get(volume.owner))
+    start_empty = (
+        f"swarmctl volume use {volume.id} {'NODE' if is_owner_lost else volume.hostname} --allow-empty"
+    )
+    if not remedies:
+        return f"to continue without its data, run {start_empty}"
+    if is_owner_lost:
+        return "; ".join(remedies)
+    path = managed.find_host_path(view, volume.id)
+    last_resort = f"create {path} on {volume.hostname}" if path else f"run {start_empty}"
+    return "; ".join((*remedies, f"to start empty, {last_resort}"))
+
+
+def _list_restores(view: View, volume: ManagedVolume) -> list[str]:
+    copies = _list_offered(view, volume)
+    if not managed.find_backup(view, volume.id):
+        return [_format_copy_restore(view, volume, copy) for copy in copies]
+    newer = [describe_newer_copy(view, volume)]
+    if not newer[0]:  # the backup would also replace the others of its group
+        others = ((one.id, describe_newer_copy(view, one)) for one in _list_group(view, volume)[1:])
+        newer = [f"it is backed up together with {name}, of which {text}" for name, text in others if text]
+    # The record of a restored swarm can be older than the repository.
+    wish = "to continue from the last backup" if volume.last_backup else UNKNOWN_BACKUP
+    older = (
+        _format_copy_restore(view, volume, copy) for copy in copies if not _may_be_newer(view, volume, copy)
+    )
+    return [*newer[:1], f"{wish}, {_format_lost_restore(view, volume)}", *older]
+
+
+def _format_lost_restore(view: View, volume: ManagedVolume) -> str:
+    """Prefer the one command for the whole stack, unless it would be refused."""
+    group, text = _list_group(view, volume), format_backup_restore(view, volume)
+    stacks = (user.service.spec.labels.get(STACK_LABEL) for user in managed.list_writers(view, volume.id))
+    stack = next(filter(None, stacks), "")
+    if not stack or any(_is_healthy(view, one) for one in group[1:]) or _has_newer_copy(view, stack, group):
+        return text
+    run, force = _format_fencing(view, group)
+    command = text.removeprefix(f"{run} ")
+    return f"{run} swarmctl stack restore {stack} --lost{force} (or, for this volume: {command})"
+
+
+def _has_newer_copy(view: View, stack: str, group: list[ManagedVolume]) -> bool:
+    """Return whether ``--lost`` refuses a volume of the stack. The cheap tests come first."""
+    held = {name for node in view.nodes.all() if not lost_node(node) for name in node.description.volumes}
+    suspects = (
+        one
+        for one in view.volumes.all()
+        if one.lost_at
+        and (one.standbys or one.copies or one.id in held)
+        and any(claim.service.startswith(f"{stack}_") for claim in view.volume_claims.by("volume", one.id))
+        and (one.standbys or any(_may_be_newer(view, one, copy) for copy in _list_reachable(view, one)))
+    )
+    if any(describe_newer_copy(view, one) for one in group):
+        return True
+    return any(managed.find_backup(view, one.id) and describe_newer_copy(view, one) for one in suspects)
+
+
+def _find_arrival(view: View, volume: ManagedVolume, copy: KeptCopy) -> int:
+    """Return when the host of an unrecorded copy joined; 0 if a task may have written to it since."""
+    node = view.nodes.get(copy.node_id)
+    for claim in view.volume_claims.by("volume", volume.id):
+        if claim.restored or any(one.node_id == copy.node_id for one in (claim.current, *claim.previous)):
+            return 0
+    return node.created_at if node else 0
+
+
+def _may_be_newer(view: View, volume: ManagedVolume, copy: KeptCopy) -> bool:
+    saved_at = copy.snapshot or copy.at or _find_arrival(view, volume, copy)
+    return not saved_at or volume.last_backup is None or saved_at > volume.last_backup.at
+
+
+def _list_reachable(view: View, volume: ManagedVolume) -> list[KeptCopy]:
+    kept = (copy for copy in volume.copies if copy.id and not lost_node(view.nodes.get(copy.node_id)))
+    return [*kept, *managed.list_unrecorded(view, volume)]
+
+
+def _list_offered(view: View, volume: ManagedVolume) -> list[KeptCopy]:
+    """Return the best kept snapshot, the best kept volume after it, and the copies without a record."""
+    snapshot = _choose_copy(view, volume, [copy for copy in volume.copies if copy.snapshot])
+    later = [c for c in volume.copies if c.name and (snapshot is None or c.at > snapshot.snapshot)]
+    unrecorded = managed.list_unrecorded(view, volume) if managed.has_level_7(view) else []
+    unrecorded.sort(key=lambda copy: not _may_be_newer(view, volume, copy))
+    return [*filter(None, (snapshot, _choose_copy(view, volume, later))), *unrecorded[:MAX_UNRECORDED]]
+
+
+def _choose_copy(view: View, volume: ManagedVolume, copies: list[KeptCopy]) -> KeptCopy | None:
+    """Return the newest reachable copy, but prefer one that has the task's other volumes beside it."""
+    return max(
+        (c for c in copies if managed.has_level_7(view) and not lost_node(view.nodes.get(c.node_id))),
+        key=lambda c: (
+            _may_be_newer(view, volume, c),
+            bool(_list_partners(view, volume, c)),
+            c.snapshot or c.at,
+        ),
+        default=None,
+    )
+
+
+def _list_partners(view: View, volume: ManagedVolume, copy: KeptCopy) -> list[ManagedVolume]:
+    """Return the task's other volumes if all of them are lost, and have a copy beside this one."""
+    names = managed.list_siblings(view, volume.id)
+    found = [
+        other
+        for other in map(view.volumes.get, names)
+        if other and not _is_healthy(view, other) and managed.find_partner(view, volume, copy, other)
+    ]
+    return found if len(found) == len(names) else []
+
+
+def _find_holder(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
+    """Return the id of a node, other than the copy's, with healthy data that the volume's tasks need."""
+    places = []
+    for name in managed.list_neighbours(view, volume.id):
+        if other := view.volumes.get(name):
+            places += [other.owner] if _is_healthy(view, other) else []
+        else:
+            active = (c for c in view.volume_claims.by("volume", name) if claims.is_active(view, c))
+            places += [claim.current.node_id for claim in active if not claim.current.deleted]
+    return next((one for one in places if one != copy.node_id and not lost_node(view.nodes.get(one))), "")
+
+
+def _name_node(view: View, node_id: str) -> str:
+    """A host that has rejoined shares its name with its former node."""
+    host = managed.get_hostname(view, node_id)
+    return host if len(list(view.nodes.by("hostname", host.lower()))) == 1 else node_id
+
+
+def _describe_copy(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
+    host = managed.get_hostname(view, copy.node_id)
+    if copy.snapshot:
+        return f"the snapshot of {_format_time(copy.snapshot)} on {host}"
+    if copy.at:
+        return f"the data that was set aside at {_format_time(copy.at)} on {host}"
+    move = volume.results.get("move")
+    hint = (
+        f"; the volume was last moved at {_format_time(move.finished_at)}" if move and not move.error else ""
+    )
+    return f"the data on {host} (look at it first, because its age is unknown{hint})"
+
+
+def _format_copy_restore(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
+    partners = _list_partners(view, volume, copy)
+    run, force = _format_fencing(view, [volume, *partners])
+    command = f"swarmctl volume restore {volume.id} --copy {copy.id}"
+    if [one.node_id for one in managed.list_restorable(volume) if one.id == copy.id] != [copy.node_id]:
+        command += f" --node {_name_node(view, copy.node_id)}"
+    command += force + (" --alone" if not partners and managed.list_siblings(view, volume.id) else "")
+    if holder := _find_holder(view, volume, copy):
+        command += f", and then swarmctl volume move {volume.id} {_name_node(view, holder)}"
+    together = f", also with {' and '.join(other.id for other in partners)}," if partners else ""
+    return f"to continue{together} from {_describe_copy(view, volume, copy)}, {run} {command}"

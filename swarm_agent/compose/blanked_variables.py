@@ -57,6 +57,7 @@ def build_refusal(project: Project, blanked: Mapping[str, list[_Field]]) -> BadP
         remarks.append(Remark(*given.locate([fields[0], fields[0][:1]])[0], given.path, text))
     advice = (
         f"variables are not set, and no {ENV_FILE} was read: restore that file, or set the variables. "
+        f"Ansible reads it only with env_files: [{ENV_FILE}]. "
         "To deploy without their values, give each an empty one, "
         f"or {format_option('allow-empty', ENV_FILE)}"
     )

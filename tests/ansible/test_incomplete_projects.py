@@ -27,6 +27,7 @@ def test_incomplete_project_is_refused_until_it_is_allowed(swarm, tmp_path, modu
     (tmp_path / "dist/index.html").write_text("page")
     (tmp_path / ".env").write_text("PW=hush")
     assert not deploy(env_files=[str(tmp_path / ".env")]).get("failed")
+    assert "env_files: [.env]" in deploy()["msg"]
     (tmp_path / ".env").unlink()
     shutil.rmtree(tmp_path / "dist")
     assert "would lose the deployed values of PW" in deploy()["msg"]

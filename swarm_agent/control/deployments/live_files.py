@@ -112,6 +112,8 @@ class LiveFileCheck:
                 f"if a mount holds live data, list its source under {DATA_KEY} in the Compose file, "
                 f"so that deployments leave it alone{first}"
             )
+            if {one["Action"] for one in files} == {"deleted"}:
+                yield "if it is build output that the service only reads, mount it with :ro instead"
 
 
 def _list_changes(

@@ -84,6 +84,24 @@ def test_changed_and_deleted_files_are_named_and_return_with_a_rollback(run):
     run(story)
 
 
+def test_build_output_is_no_longer_questioned_once_it_is_read_only(run):
+    async def story(shop):
+        await set_label(shop)
+        set_nodes(shop, feature_level=features.latest())
+        declare(shop)
+        shop.put("data/app-1.js", b"one")
+        await shop.deploy()
+        await start_and_survey(shop)
+        (shop.folder / "data/app-1.js").rename(shop.folder / "data/app-2.js")
+        assert "mount it with :ro instead" in await shop.ctl("plan", "shop")
+        declare(shop, mount="./data:/data:ro")
+        assert "service shop_web updated" in await shop.deploy()
+        (shop.folder / "data/app-2.js").rename(shop.folder / "data/app-3.js")
+        assert "warning" not in await shop.ctl("plan", "shop")
+
+    run(story)
+
+
 def test_module_names_the_files_in_check_mode_and_in_its_diff(run, capsys):
     async def story(shop):
         await go_live(shop)

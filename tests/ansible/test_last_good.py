@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _last_good
 from ansible_collections.swarm.cluster.plugins.module_utils._last_good import LastGood
-from ansible_collections.swarm.cluster.plugins.modules import swarm_program
+from ansible_collections.swarm.cluster.plugins.modules import swarm_program, swarm_unit
 
 
 class Host:
@@ -148,3 +149,13 @@ def test_a_manager_is_not_restarted_with_something_new_while_the_majority_depend
     others: list[str], away: list[str]
 ) -> None:
     assert _last_good.needed(Api(managers=["reachable", *others])) == away
+
+
+def test_refused_restart_names_the_demotion(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_last_good, "QUORUM_WAIT_S", 0)
+    agent = SimpleNamespace(
+        get=Api(managers=["reachable", "reachable", "unreachable"]).get, path="/run/a.sock"
+    )
+    unit = SimpleNamespace(agent=agent, params={"failed_host": ""})
+    reason = swarm_unit.UnitModule.find_reason_to_skip(unit, [(swarm_unit.AGENT, "restart")])
+    assert reason.endswith("docker -H unix:///run/a.sock node demote h2")

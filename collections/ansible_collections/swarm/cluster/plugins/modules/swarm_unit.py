@@ -251,7 +251,9 @@ class UnitModule:
         if unreachable:
             return (
                 "the swarm would lose its quorum: %s cannot be reached. Start or demote them, "
-                "and run the playbook again" % ", ".join(unreachable)
+                "and run the playbook again. To demote them, which keeps their data, run on this host: "
+                "docker -H unix://%s node demote %s"
+                % (", ".join(unreachable), self.agent.path, " ".join(unreachable))
             )
         return ""
 

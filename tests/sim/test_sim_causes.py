@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.objects import features
 from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.stored.records import Node, Service, Task
 from tests.lib.fake_engine import Program
@@ -51,7 +52,7 @@ def test_codes_are_stored_only_when_all_managers_know_them(levels):
                 c[f"m{number}"].feature_level = None
                 c[f"m{number}"].start()
                 await asyncio.sleep(20)
-        assert c.store.feature_level == (10 if 10 in levels else 11)
+        assert c.store.feature_level == (10 if 10 in levels else features.latest())
         for host in c.hosts.values():
             host.engine.registry = {**host.engine.registry, **RELEASES}
         c.store.watch(record)

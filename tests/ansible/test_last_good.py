@@ -95,6 +95,8 @@ def test_the_engine_is_looked_for_where_it_is_now(host: Host) -> None:
 class Api:
     """What a host's API tells of its swarm. ``managers``: the reachability of each, that of the host first."""
 
+    path = "/run/swarm-agent/docker.sock"
+
     def __init__(self, state: str = "active", managers: Sequence[str] = (), error: str = "") -> None:
         self._managers = [
             {

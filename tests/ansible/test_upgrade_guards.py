@@ -85,7 +85,9 @@ def test_enabled_units_share_one_reload(unit):
 
 def test_quorum_guard_needs_no_record(unit):
     unit.agent = Api(managers=["reachable", "reachable", "unreachable"])
-    assert "lose its quorum: h2" in unit.take_with_a_way_back([swarm_unit.AGENT], RESTART)
+    refusal = unit.take_with_a_way_back([swarm_unit.AGENT], RESTART)
+    assert "lose its quorum: h2" in refusal
+    assert f"docker -H unix://{Api.path} node demote h2" in refusal
     assert unit.commands == []
 
 

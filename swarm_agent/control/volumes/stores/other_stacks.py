@@ -9,8 +9,8 @@ stack needs the permission ``shared-volumes`` for a spec that:
 4. Writes to a copy on another node, which ends the other stack's backups.
 5. May take over ten minutes to stop, while the other stack's tasks wait for their backup or move.
 
-A volume with the stack's prefix is its own, whoever mounts it. A change is refused only for the effects that
-it adds or alters, so a stack that already has one can still be deployed.
+A volume with the stack's prefix is its own, even if another stack mounts it. A change is refused
+only for the effects that it adds or alters, so a stack that already has one can still be deployed.
 """
 
 from __future__ import annotations

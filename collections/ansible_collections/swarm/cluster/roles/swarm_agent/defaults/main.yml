@@ -6,6 +6,11 @@ swarm_agent_source: ""
 # Directory on the controller with pre-downloaded wheels and the portable Python, for offline installation.
 swarm_agent_wheels: ""
 
+# The Python package index from which hosts fetch the agent's dependencies; the controller uploads what they
+# cannot get. auto follows pip's settings on the host, else on the controller. none always uploads, as does
+# swarm_agent_wheels. Any other value is the URL of an index.
+swarm_agent_index: auto
+
 # The agent's Python, which is independent of Ansible's. auto keeps the one in use, or takes the
 # distribution's 3.11 or later, or else the portable one. portable is conda-forge's, which the controller
 # supplies. Any other value is the path of an interpreter on the host.

@@ -17,6 +17,14 @@ argument_specs:
         description: Directory on the controller with pre-downloaded wheels and the portable Python, for offline installation.
         type: str
         default: ""
+      swarm_agent_index:
+        description: >-
+          The Python package index from which hosts fetch the agent's dependencies; the controller uploads
+          what they cannot get. V(auto) follows pip's settings on the host, else on the controller. V(none)
+          always uploads, as does swarm_agent_wheels. Any other value is the URL of an index.
+        type: str
+        default: auto
+        version_added: 0.10.0
       swarm_agent_python:
         description: >-
           The agent's Python, which is independent of Ansible's. V(auto) keeps the one in use, or takes the

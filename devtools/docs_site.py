@@ -20,6 +20,7 @@ from urllib.parse import unquote, urlsplit
 from markdown_it import MarkdownIt
 
 from devtools.links import list_links
+from devtools.source_files import is_checkout, list_files
 
 ROOT = Path(__file__).resolve().parents[1]
 WORK = ROOT / ".cache" / "site"
@@ -47,9 +48,12 @@ SETTINGS = {
 
 
 def list_tracked(root: Path) -> set[Path]:
-    """Return the files that git knows, so that an operator's own files are never published."""
-    names = subprocess.check_output(["git", "ls-files", "-z"], cwd=root, text=True).split("\0")
-    return {Path(name) for name in names if (root / name).is_file()}
+    """Return the files that git knows, so that an operator's own files are never published.
+
+    A source archive does not show which files were added, so hidden ones such as ``.env`` are left out.
+    """
+    files = {Path(name) for name in list_files(root, untracked=False) if (root / name).is_file()}
+    return files if is_checkout(root) else {path for path in files if not path.name.startswith(".")}
 
 
 def render_directory(root: Path, directory: Path, tracked: set[Path]) -> str:

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import re
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from markdown_it import MarkdownIt
+
+if not __package__:  # started by its path
+    sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+from devtools.source_files import list_files
 
 ROOT = Path(__file__).resolve().parents[1]
 _MARKDOWN = MarkdownIt().enable("table")
@@ -45,8 +49,7 @@ def find_broken_links(file: Path) -> Iterator[str]:
 
 
 def main() -> int:
-    command = ["git", "ls-files", "-co", "--exclude-standard", "*.md", "*.py", "*.yml", "*.j2", "*.toml"]
-    names = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+    names = list_files(ROOT, "*.md", "*.py", "*.yml", "*.j2", "*.toml")
     files = [name for name in names if (ROOT / name).is_file()]
     broken = [f"{name}: broken link {link}\n" for name in files for link in find_broken_links(ROOT / name)]
     sys.stdout.writelines(broken)

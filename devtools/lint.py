@@ -14,6 +14,11 @@ import time
 import tomllib
 from pathlib import Path
 
+if not __package__:  # started by its path
+    sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+from devtools.source_files import list_files
+
 ROOT = Path(__file__).resolve().parents[1]
 COLLECTION = "collections/ansible_collections/swarm/cluster"
 # ansible-lint has no rule for these files, but spends much of its time on them.
@@ -21,15 +26,8 @@ _NOT_ANSIBLE = ["--exclude", "swarm_agent/**/*.py", "devtools/**/*.py", "tests/*
 
 
 def _shell_scripts() -> list[str]:
-    listed = subprocess.run(
-        ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=True,
-    ).stdout.split("\n")
     found = []
-    for name in listed:
+    for name in list_files(ROOT):
         path = ROOT / name
         if path.is_file() and not path.is_symlink():
             with path.open("rb") as file:
@@ -51,6 +49,7 @@ def commands() -> dict[str, list[str]]:
         "ansible-lint": [
             "ansible-lint",
             "--offline",
+            f"--project-dir={ROOT}",  # otherwise found by .git
             "--profile=production",
             "--strict",
             "-q",

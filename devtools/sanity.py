@@ -13,6 +13,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+from devtools.source_files import list_files
+
 ROOT = Path(__file__).resolve().parents[1]
 COLLECTION = Path("collections/ansible_collections/swarm/cluster")
 HOME = ROOT / ".cache" / "ansible-test"
@@ -31,13 +33,10 @@ def main() -> int:
     cache = HOME / ".ansible" / "test" / "cache"
     cache.mkdir(parents=True, exist_ok=True)
     (cache / "get_pip_24_2.py").write_text(STAND_IN)
-    listed = subprocess.run(
-        ["git", "ls-files", "-z", str(COLLECTION)], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True
-    ).stdout
     # ansible-test takes what git does not ignore; a copy outside of the project's git holds just the collection.
     with tempfile.TemporaryDirectory() as scratch:
         copy = Path(scratch) / "ansible_collections" / "swarm" / "cluster"
-        for name in filter(None, listed.split("\0")):
+        for name in list_files(ROOT, str(COLLECTION), untracked=False):
             source, target = ROOT / name, copy / Path(name).relative_to(COLLECTION)
             if source.is_file():
                 target.parent.mkdir(parents=True, exist_ok=True)

@@ -18,14 +18,15 @@ jobs:
   check:
     runs-on: ubuntu-latest
     container:
-      image: docker.io/library/debian:12
+      image: docker.io/library/debian:13
       options: --init  # reaps the processes that tests leave without a parent
     timeout-minutes: 45
     steps:
-      - name: Install git, OpenSSL and Python
+      - name: Install the programs that lint and the quick tests need
         run: |
           apt-get update -q
-          apt-get install -q -y --no-install-recommends ca-certificates git openssl python3
+          apt-get install -q -y --no-install-recommends \
+            ca-certificates git openssh-client openssl python3 python3-venv shellcheck
           git config --system --add safe.directory '*'
 
       - uses: actions/checkout@v7

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import Failure, run
+from devtools.source_files import list_files
 
 # How this machine reaches the package index. Nothing else is inherited.
 _INHERITED = re.compile(
@@ -30,11 +31,9 @@ def extract_commands(page: Path, heading: str) -> list[str]:
 
 def snapshot_repository(destination: Path) -> None:
     """Commit the working tree to a new repository, so that a clone of it includes uncommitted changes."""
-    listed = run(["git", "-C", str(ROOT), "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
-    for name in filter(None, listed.stdout.split("\0")):
-        if os.path.lexists(ROOT / name):
-            (destination / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(ROOT / name, destination / name, follow_symlinks=False)
+    for name in list_files(ROOT):
+        (destination / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, destination / name, follow_symlinks=False)
     identity = ["-c", "user.name=test", "-c", "user.email=test@example.org"]
     for words in (["init"], ["add", "--all"], ["commit", "--message=snapshot"]):
         run(["git", "-C", str(destination), *identity, *words], env={"PATH": os.environ["PATH"]})

@@ -6,6 +6,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from devtools.source_files import list_files
+
 ROOT = Path(__file__).resolve().parents[2]
 COLLECTION = "collections/ansible_collections/swarm/cluster"
 INSTALL_COMMANDS = {
@@ -28,12 +30,9 @@ INSTALL_COMMANDS = {
 
 def snapshot_repository(directory):
     """Commit the working tree, including uncommitted changes, to a new repository in ``directory``."""
-    git = ["git", "-c", f"safe.directory={ROOT}"]
-    names = subprocess.check_output([*git, "ls-files", "-coz", "--exclude-standard"], cwd=ROOT, text=True)
-    for name in names.split("\0"):
-        if (ROOT / name).is_file() or (ROOT / name).is_symlink():
-            (directory / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(ROOT / name, directory / name, follow_symlinks=False)
+    for name in list_files(ROOT):
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, directory / name, follow_symlinks=False)
     script = "git init -qb main; git add -A; git -c user.name=test -c user.email=test@invalid commit -qm test"
     subprocess.run(["sh", "-ec", script], cwd=directory, env={"PATH": os.environ["PATH"]}, check=True)
     return directory

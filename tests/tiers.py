@@ -15,14 +15,15 @@ PART = pytest.StashKey()
 
 
 def find_place(test_id):
-    return PLACES[max(filter(test_id.startswith, PLACES), key=len)]
+    return max(filter(test_id.startswith, PLACES), key=len)
 
 
 @functools.cache
 def list_possible_parts(root, path):
     """Return the parts to which a file's tests may belong, without importing it."""
     source, file_id = path.read_text(), path.relative_to(root).as_posix()
-    names = {find_place(file_id), *(name for place, name in PLACES.items() if place.startswith(file_id))}
+    names = {name for place, name in PLACES.items() if place.startswith(file_id)}
+    names.add(PLACES[find_place(file_id)])
     if any(PARTS[name].tier == "quick" for name in names) and re.search(r"mark\.(host|engine)\b", source):
         names.add("cluster-core")
     if "sim-quick" in names:
@@ -36,11 +37,12 @@ def find_part(item):
         if name not in PARTS or PARTS[name].command:
             raise pytest.UsageError(f"{item.nodeid}: {name!r} is not a pytest part")
         return PARTS[name]
-    name = find_place(item.nodeid)
+    place = find_place(item.nodeid)
+    name = PLACES[place]
     markers = {marker.name for marker in item.iter_markers()}
     if PARTS[name].tier == "quick" and markers & {"host", "engine"}:
         name = "cluster-core"
-    elif name == "sim-quick" and "slow" in markers:
+    elif place == "tests/sim/" and "slow" in markers:
         name = "sim-long"
     return PARTS[name]
 

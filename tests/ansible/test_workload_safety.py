@@ -39,6 +39,19 @@ def test_invalid_successor_with_a_new_network_does_not_remove_its_predecessor(li
     assert lists.list_names("services") == ["old"]
 
 
+@pytest.mark.parametrize("in_stack", [False, True])
+def test_rename_does_not_delete_an_anonymous_volume_to_free_a_port(lists, in_stack):
+    def declare(name):
+        if in_stack:
+            return {"stacks": [stack({name: {"image": "web:1", "ports": ["8080:80"], "volumes": ["/data"]}})]}
+        return {"services": [service(name, publish=[PORT], mounts=[{"type": "volume", "target": "/data"}])]}
+
+    lists.converge(**declare("old"))
+    before = lists.list_names("services")
+    assert lists.run(**declare("new"), prune=True).get("failed")
+    assert lists.list_names("services") == before
+
+
 def test_renamed_service_takes_over_its_route(lists):
     lists.converge(services=[service("old", labels=ROUTE)])
     new = service(labels=ROUTE, networks=["back"])

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 ENGINE = "root dockerd docker nft conntrack iptables ip gcc busybox openssl curl wireguard-go"
 HOSTS = f"{ENGINE} mmdebstrap ssh"
 MACHINES = "root qemu-system-x86_64 mmdebstrap mkfs.ext4 ip ssh gcc busybox"
+_UNPACKERS = "apt-get mmdebstrap zstd"  # for the downloads of a part without test hosts
 BROWSER = "chromium-headless-shell"
 PREPARE = "devtools.hosts prepare"
 PACKAGES = "tests.install.downloads"
@@ -31,6 +32,11 @@ class Part(NamedTuple):
     workers: int = 2  # with ``split``; at most two if each has a lab
     aliases: tuple[str, ...] = ()  # other names, such as those of the parts that it replaces
     covers: str = ""  # beginnings of the paths whose changes make the part stale, besides its own tests
+    measures: bool = False  # whether other work on the machine would change its results
+
+    @property
+    def runs_alone(self) -> bool:
+        return self.measures or self.tier == "optional"
 
     @property
     def uses_hosts(self) -> bool:
@@ -95,14 +101,19 @@ _TAKEOVER = (
 _BARE = f"{PREPARE}, devtools.hosts.mirror"
 _ONLY_CUTS = "PYTEST_ADDOPTS='-k \"test_bare_hosts or every_task\"'"  # the first installs the hosts
 
+LINT = Part("lint", "quick", 2, command="devtools.lint")  # not in PARTS: ./run asks for it with --lint
 _CI = (
-    Part("unit", "quick", 3, timeout=180),
-    Part("sim-quick", "quick", 1, timeout=180),
+    Part("unit", "quick", 5, timeout=180),
+    Part("sim-quick", "quick", 3, timeout=180),
     Part("browser", "integration", 1, BROWSER, aliases=("pages in a browser",)),
     _cluster(
-        "core", 5, f"{ENGINE} rsync restic", split="", setup=f"{UNPACK} pebble haproxy, {_BUILDX}"
+        "core",
+        6,
+        f"{ENGINE} rsync restic {_UNPACKERS}",
+        split="",
+        setup=f"{UNPACK} pebble haproxy, {_BUILDX}",
     )._replace(tier="integration"),
-    _molecule("readme", 5, tier="integration", env="PYTEST_ADDOPTS='-k \"not test_tasks.py\"'"),
+    _molecule("readme", 7, tier="integration", env="PYTEST_ADDOPTS='-k \"not test_tasks.py\"'"),
 )
 _WITHOUT_HOSTS = (
     Part(
@@ -260,7 +271,16 @@ _FAULTS = (
         + _FINDINGS
         + _daemon("environment.py system/addresses.py"),
     ),
-    Part("load", "long", 5, ENGINE, timeout=1200, split="loadgroup", covers=_AGENT + _NETWORK + _LOOP),
+    Part(
+        "load",
+        "long",
+        5,
+        ENGINE,
+        timeout=1200,
+        split="loadgroup",
+        covers=_AGENT + _NETWORK + _LOOP,
+        measures=True,
+    ),
     Part(
         "soak",
         "optional",
@@ -435,7 +455,7 @@ def find_missing(needs: str) -> str:
     if "root" in needs.split():
         if os.geteuid():
             return "needs root"
-        if subprocess.run(["unshare", "-nm", "true"], capture_output=True, check=False).returncode:
+        if subprocess.run(["env", "unshare", "-nm", "true"], capture_output=True, check=False).returncode:
             return "needs permission to create namespaces"
     missing = [name for name in needs.split() if name != "root" and not shutil.which(name)]
     return f"needs {', '.join(missing)}" if missing else ""

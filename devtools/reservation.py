@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from pathlib import Path
 
 
-def choose_hosts(environment: Mapping[str, str]) -> tuple[str, str]:
-    """Return the hosts' prefix and subnet. Each further worker of pytest-xdist gets the next ones."""
+def choose_hosts(environment: Mapping[str, str], host_set: int = 0) -> tuple[str, str]:
+    """Return the hosts' prefix and subnet. Each further lane or worker of pytest-xdist gets the next ones."""
     prefix = environment.get("SWARM_TEST_PREFIX", "swarm-test")
     subnet = ipaddress.IPv4Network(environment.get("SWARM_TEST_SUBNET", "172.30.78.0/24"))
-    worker = int(environment.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    worker = host_set or int(environment.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     first = subnet.network_address + worker * subnet.num_addresses
     return f"w{worker}-{prefix}" if worker else prefix, f"{first}/{subnet.prefixlen}"
 
@@ -28,7 +28,8 @@ class HostsInUse(Exception):
 
 def reserve(prefix: str = TEST_PREFIX, subnet: str = TEST_SUBNET, directory: Path | None = None) -> None:
     """Hold both until this process ends. Raises HostsInUse."""
-    if os.environ.get(_HELD) == f"{prefix} {subnet}":
+    inherited = os.environ.get(_HELD, "")
+    if f"{prefix} {subnet}" in inherited.split(","):
         return
     directory = directory or Path("/run/lock" if os.access("/run/lock", os.W_OK) else tempfile.gettempdir())
     held: list[int] = []
@@ -47,4 +48,4 @@ def reserve(prefix: str = TEST_PREFIX, subnet: str = TEST_SUBNET, directory: Pat
             ) from None
         os.ftruncate(held[-1], 0)
         os.write(held[-1], f"process {os.getpid()} in {Path.cwd()}".encode())
-    os.environ[_HELD] = f"{prefix} {subnet}"
+    os.environ[_HELD] = f"{inherited},{prefix} {subnet}"

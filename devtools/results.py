@@ -19,6 +19,8 @@ RECORD = "tests/results.toml"
 _HEADER = (
     "# Written by ./run test-all: the last complete run of each part, and how many seconds it took.\n"
     "# `paths` is a digest of the files that the part covers.\n"
+    "# `cpu` is the CPU time of its processes in seconds, without containers.\n"
+    "# `load` is the machine's mean load average, including the parts that ran beside it.\n"
 )
 _SAME_TESTS = re.compile(r"-[xvqs]+|-n\d|-r\w+|--(exitfirst|verbose|quiet)|--(tb|durations|maxfail|color)=.*")
 _SAME_HOSTS = ("SWARM_TEST_PREFIX", "SWARM_TEST_SUBNET", "SWARM_VM_SUBNET", "SWARM_DEMO_", "SWARM_LINTED")
@@ -29,6 +31,9 @@ class PartResult(NamedTuple):
     commit: str
     seconds: int
     paths: str
+    cpu: int | None = None  # older records lack these
+    load: float | None = None
+    cores: int | None = None
 
 
 class Checkout:
@@ -94,7 +99,8 @@ def save(root: Path, results: Mapping[str, PartResult]) -> None:
     """Write one line for each part, so that git can merge the runs of several checkouts."""
     lines = []
     for name, result in sorted(results.items()):
-        fields = ", ".join(f"{key} = {json.dumps(value)}" for key, value in result._asdict().items())
+        values = {key: value for key, value in result._asdict().items() if value is not None}
+        fields = ", ".join(f"{key} = {json.dumps(value)}" for key, value in values.items())
         lines.append(f"\n{name} = {{ {fields} }}\n")
     temporary = root / f"{RECORD}.new"
     temporary.write_text(_HEADER + "".join(lines))

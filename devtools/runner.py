@@ -1,4 +1,4 @@
-"""Run test parts one after another: runner check|test|test-all [PART...] [--stale] [--list] [OPTION...]"""
+"""Run test parts: runner check|test|test-all [PART...] [--stale] [--list] [--serial] [--lint] [OPTION...]"""
 
 import itertools
 import os
@@ -7,22 +7,27 @@ import shutil
 import signal
 import sys
 import tempfile
+import threading
 import time
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
 
-from devtools import results, step
-from devtools.parts import PARTS, Part, find_missing, is_ci
-from devtools.reservation import HostsInUse, reserve
+from devtools import lanes, results
+from devtools.parts import LINT, PARTS, Part, find_missing, is_ci
+from devtools.reservation import HostsInUse, choose_hosts, reserve
 from devtools.results import Checkout, PartResult
+from devtools.source_files import is_checkout
+from devtools.step import Steps
+from devtools.summary import WHOLE_PART, Outcomes, PartRun, count_outcomes, summarise
 
 TIERS = {"check": ("quick",), "test": ("quick", "integration"), "test-all": ("quick", "integration", "long")}
 ROOT = Path(__file__).resolve().parents[1]
 REPORTS = ROOT / ".cache" / "reports"  # each part's last JUnit report, with the duration of each test
 NO_TESTS = 5  # pytest's exit code
-Outcomes = list[tuple[str, str]]
+# Beside labs, a part that only computes gets a third of their share. With less, its own tests would time out.
+LOW_PRIORITY = ("nice", "-n", "5")
+_OWN_FLAGS = ("--stale", "--list", "--serial", "--lint")
 
 
 def select_parts(command: str, words: list[str]) -> list[Part]:
@@ -43,21 +48,12 @@ def read_outcomes(report: Path) -> Iterator[tuple[str, str]]:
     for case in ElementTree.parse(report).iter("testcase") if report.exists() else ():
         name = f"{case.get('classname')}::{case.get('name')}"
         if case.find("failure") is not None or case.find("error") is not None:
-            yield "failed", name
+            _, is_skip, reason = "".join(case.itertext()).partition("skipped with CI=true: ")
+            yield "failed", reason.strip() if is_skip and reason.startswith("needs ") else name
         elif (skipped := case.find("skipped")) is not None:
             yield "skipped", skipped.get("message", "")
         else:
             yield "passed", ""
-
-
-def set_up(part: Part) -> Outcomes:
-    """Download what a part needs. Return its outcome if it cannot run."""
-    if reason := find_missing(part.needs):
-        return [("failed" if is_ci() else "skipped", f"the whole part {reason}")]
-    for module in filter(None, part.setup.split(",")):
-        if step.run(f"set up {part.name}", [sys.executable, "-m", *module.split()]):
-            return [("failed", "set-up")]
-    return []
 
 
 def choose_workers(part: Part) -> list[str]:
@@ -68,34 +64,79 @@ def choose_workers(part: Part) -> list[str]:
     return [] if part.needs else ["--numprocesses=logical", "--dist=worksteal"]
 
 
-def run_part(part: Part, options: list[str]) -> Outcomes:
-    """Return (outcome, reason) of each test. A part without a pytest report counts as one test."""
-    python = [sys.executable, "-m"]
-    env = dict(word.split("=") for word in shlex.split(part.env)) | dict(os.environ)
-    with tempfile.TemporaryDirectory() as scratch:
-        report = Path(scratch) / "report.xml"
-        arguments = [*options, f"--junitxml={report}"]
-        if part.command:  # Molecule starts pytest itself
-            command = part.command.split()
-            env["PYTEST_ADDOPTS"] = f"{env.get('PYTEST_ADDOPTS', '')} {shlex.join(arguments)}"
-        else:
-            # Output is passed on by line: dots would show no progress for half an hour.
-            verbosity = "-v" if part.needs and part.tier not in TIERS["test"] else "-q"
-            command = ["pytest", verbosity, "--durations=10", f"--part={part.name}"]
-            command += [*choose_workers(part), *arguments]
-        code = step.run(part.name, [*python, *command], env=env)
-        outcomes = list(read_outcomes(report))
-        if report.exists():
-            REPORTS.mkdir(parents=True, exist_ok=True)
-            shutil.copy(report, REPORTS / f"{part.name}.xml")
-    if code == NO_TESTS and options and not part.command:
+def build_command(part: Part, arguments: list[str], env: dict[str, str]) -> list[str]:
+    """Return the arguments of ``python -m``. Molecule starts pytest itself, with the options in ``env``."""
+    if part.command:
+        env["PYTEST_ADDOPTS"] = f"{env.get('PYTEST_ADDOPTS', '')} {shlex.join(arguments)}"
+        return part.command.split()
+    # Output is passed on by line: dots would show no progress for half an hour.
+    verbosity = "-v" if part.needs and part.tier not in TIERS["test"] else "-q"
+    return ["pytest", verbosity, "--durations=10", f"--part={part.name}", *choose_workers(part), *arguments]
+
+
+def report_missing(reason: str) -> Outcomes:
+    return [("failed" if is_ci() else "skipped", reason)]
+
+
+class Session:
+    """One run of the runner. Its methods are called from a thread for each lane."""
+
+    def __init__(self, options: list[str], *, keeps_record: bool, overlaps: bool) -> None:
+        self.steps = Steps(ROOT / ".cache" / "logs" / "parts" if overlaps else None)
+        self._options, self._keeps_record, self._overlaps = options, keeps_record, overlaps
+        self._record_lock = threading.Lock()
+        self._setup_lock = threading.Lock()  # parts share their downloads and host images
+        self._prepared: set[str] = set()
+
+    def run(self, part: Part, host_set: int = 0) -> PartRun:
+        """Set a part up, run it, and record its result."""
+        with self._record_lock:
+            before = Checkout(ROOT) if self._keeps_record and part != LINT else None
+        env = dict(word.split("=") for word in shlex.split(part.env)) | dict(os.environ)
+        if host_set:
+            env["SWARM_TEST_PREFIX"], env["SWARM_TEST_SUBNET"] = choose_hosts(os.environ, host_set)
+        if outcomes := self._set_up(part, env):
+            return PartRun(outcomes, unrecorded="its set-up" if before else "")
+        run = self.run_tests(part, env)
+        if part == LINT and (reason := find_missing("shellcheck")):
+            run.outcomes.extend(report_missing(reason))
+        if before is None:
+            return run
+        with self._record_lock:
+            selection = results.find_selection(part, self._options)
+            return run._replace(unrecorded=record_result(part, run, before, selection))
+
+    def _set_up(self, part: Part, env: dict[str, str]) -> Outcomes:
+        """Download what a part needs. Return its outcome if it cannot run."""
+        if reason := find_missing(part.needs):
+            return report_missing(WHOLE_PART + reason)
+        for module in filter(None, map(str.strip, part.setup.split(","))):
+            with self._setup_lock:
+                command = [sys.executable, "-m", *module.split()]
+                if module not in self._prepared and self.steps.run(f"set up {part.name}", command, env).code:
+                    return [("failed", "set-up")]
+                self._prepared.add(module)
         return []
-    if code and "failed" not in dict(outcomes):
-        outcomes.append(("failed", f"exit code {code}"))
-    return outcomes or [("passed", "")]
+
+    def run_tests(self, part: Part, env: dict[str, str]) -> PartRun:
+        """A part without a pytest report counts as one test."""
+        priority = LOW_PRIORITY if self._overlaps and not lanes.count_labs(part) else ()
+        with tempfile.TemporaryDirectory() as scratch:
+            report = Path(scratch) / "report.xml"
+            command = build_command(part, [*self._options, f"--junitxml={report}"], env)
+            step = self.steps.run(part.name, [*priority, sys.executable, "-m", *command], env)
+            outcomes = list(read_outcomes(report))
+            if report.exists():
+                REPORTS.mkdir(parents=True, exist_ok=True)
+                shutil.copy(report, REPORTS / f"{part.name}.xml")
+        if step.code == NO_TESTS and self._options and not part.command:
+            return PartRun([], step)
+        if step.code and "failed" not in dict(outcomes):
+            outcomes.append(("failed", f"exit code {step.code}"))
+        return PartRun(outcomes or [("passed", "")], step)
 
 
-def record_result(part: Part, outcomes: Outcomes, seconds: int, before: Checkout, selection: str) -> str:
+def record_result(part: Part, run: PartRun, before: Checkout, selection: str) -> str:
     """Update the record after a run that began at ``before``. Return why it was not, or an empty string.
 
     A failure counts even in a selection, because the whole part would have failed too.
@@ -103,17 +144,34 @@ def record_result(part: Part, outcomes: Outcomes, seconds: int, before: Checkout
     after, known = Checkout(ROOT), results.load(ROOT)
     if changed := before.uncommitted + after.uncommitted:
         return f"the uncommitted change of {changed[0]}"
-    if before.compute_digest(part) != after.compute_digest(part):
+    digest = before.compute_digest(part)
+    if digest != after.compute_digest(part):
         return "a commit during the run"
-    kinds = {kind for kind, why in outcomes if not why.startswith("not applicable")}
+    kinds = {kind for kind, why in run.outcomes if not why.startswith("not applicable")}
     result = next((kind for kind in ("failed", "skipped") if kind in kinds), "passed")
     if selection and result != "failed":
         return selection
-    if result != "passed" and part.name in known:
-        seconds = known[part.name].seconds  # this run may have ended early
-    known[part.name] = PartResult(result, before.commit, seconds, before.compute_digest(part))
+    if (
+        result != "passed" and part.name in known
+    ):  # this run may have ended early, so its duration is not kept
+        known[part.name] = known[part.name]._replace(result=result, commit=before.commit, paths=digest)
+    else:
+        assert run.step is not None
+        usage = round(run.step.cpu), round(run.step.load, 1), os.cpu_count()
+        known[part.name] = PartResult(result, before.commit, round(run.step.seconds), digest, *usage)
     results.save(ROOT, {name: last for name, last in known.items() if name in PARTS})
     return ""
+
+
+def reserve_hosts(parts: list[Part], *, overlaps: bool) -> None:
+    """Refuse a second run at once, and not when one of its parts starts."""
+    users = [part for part in parts if part.uses_hosts and not find_missing(part.needs)]
+    needs_second = any(part.split for part in users) or (overlaps and lanes.has_overlap(users))
+    try:
+        for host_set in range(lanes.LABS if needs_second else len(users[:1])):
+            reserve(*choose_hosts(os.environ, host_set))
+    except HostsInUse as error:
+        sys.exit(str(error))
 
 
 def print_parts(parts: list[Part], reasons: dict[str, str]) -> None:
@@ -122,15 +180,17 @@ def print_parts(parts: list[Part], reasons: dict[str, str]) -> None:
         last = known.get(part.name)
         took = f"{last.seconds / 60:5.1f} min" if last and last.result == "passed" else "-"
         remark = reasons.get(part.name, part.env)
-        print(f"{part.name:20} {part.tier:12} {took:>9} of {part.minutes:3}  {remark}".rstrip())
+        load = f"(load {last.load} on {last.cores} cores)" if last and last.load and took != "-" else ""
+        columns = f"{part.name:20} {part.tier:12} {took:>9} of {part.minutes:3}"
+        print("  ".join(filter(None, (columns, remark, load))))
 
 
 def main(command: str, *arguments: str) -> int:
     words = list(itertools.takewhile(lambda word: not word.startswith("-"), arguments))
     flags = [word for word in arguments[len(words) :] if word != "--"]
-    options = [word for word in flags if word not in ("--stale", "--list")]
+    options = [word for word in flags if word not in _OWN_FLAGS]
     parts, reasons = select_parts(command, words), {}
-    keeps_record = command == "test-all" and (ROOT / ".git").exists()
+    keeps_record = command == "test-all" and is_checkout(ROOT)
     if "--stale" in flags:
         if not keeps_record:
             sys.exit("--stale needs the command test-all, and a git checkout")
@@ -143,26 +203,18 @@ def main(command: str, *arguments: str) -> int:
     if not parts:
         print("no part is stale")
         return 0
-    if any(part.uses_hosts and not find_missing(part.needs) for part in parts):
-        try:
-            reserve()
-        except HostsInUse as error:
-            sys.exit(str(error))
-    counts, summary = Counter[str](), []
-    for part in parts:
-        before, outcomes = Checkout(ROOT) if keeps_record else None, set_up(part)
-        start, unprepared = time.monotonic(), "its set-up" if outcomes else ""
-        outcomes = outcomes or run_part(part, options)
-        seconds = round(time.monotonic() - start)
-        summary.append(f"{part.name:20} {seconds:5} s (budget {part.minutes} min)")
-        summary += [f"    {n} {kind}: {why}" for (kind, why), n in Counter(outcomes).items() if why]
-        counts.update(kind for kind, _ in outcomes)
-        selection = results.find_selection(part, options)
-        if before and (why := unprepared or record_result(part, outcomes, seconds, before, selection)):
-            summary.append(f"    not recorded, because of {why}")
-    print("", *summary, sep="\n")
-    print(f"{counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped")
-    return 1 if counts["failed"] or not counts else 0
+    parts = [LINT, *parts] if "--lint" in flags else parts
+    runnable = [part for part in parts if not find_missing(part.needs)]
+    overlaps = "--serial" not in flags and lanes.has_overlap(runnable)
+    reserve_hosts(parts, overlaps=overlaps)
+    session, start = Session(options, keeps_record=keeps_record, overlaps=overlaps), time.monotonic()
+    with session.steps.supervise():
+        runs = (
+            lanes.run_in_lanes(parts, session.run) if overlaps else {one: session.run(one) for one in parts}
+        )
+    print("", *summarise(command, runs, time.monotonic() - start), sep="\n")
+    counts = count_outcomes(runs)
+    return 1 if counts["failed"] or not counts["passed"] else 0
 
 
 if __name__ == "__main__":

@@ -9,6 +9,8 @@ import pytest
 from devtools import reservation, results, runner
 from devtools.parts import PARTS, Part
 from devtools.results import Checkout
+from devtools.step import Finished
+from devtools.summary import PartRun
 
 FAKE_PARTS = (
     Part("raft", "long", 1, env="SWARM_SIM_SEEDS=200", covers="raft/"),
@@ -36,10 +38,10 @@ class Project:
         subprocess.run([*git, "add", "-A"], check=True)
         subprocess.run([*git, "commit", "-qm", "change", "--no-gpg-sign", "--no-verify"], check=True)
 
-    def run_part(self, part, options):
+    def run_tests(self, part, env):
         self.ran.append(part.name)
         self.meanwhile(part)
-        return self.outcomes.get(part.name, [("passed", "")])
+        return PartRun(self.outcomes.get(part.name, [("passed", "")]), Finished(0, 60.2, 30.4, 1.54))
 
     def list_stale(self):
         checkout, known = Checkout(self.root), results.load(self.root)
@@ -53,7 +55,7 @@ def project(tmp_path, monkeypatch):
         monkeypatch.delenv(name)
     monkeypatch.setattr(runner, "ROOT", tmp_path)
     monkeypatch.setattr(runner, "PARTS", {part.name: part for part in FAKE_PARTS})
-    monkeypatch.setattr(runner, "run_part", made.run_part)
+    monkeypatch.setattr(runner.Session, "run_tests", made.run_tests)
     return made
 
 
@@ -69,6 +71,17 @@ def test_only_parts_with_changed_paths_run_again(project, capsys):
     assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == ["dns"]
     assert runner.main("test-all", "--stale") == runner.main("test-all", "--stale") == 0
     assert project.ran == ["raft", "dns", "dns"]
+
+
+def test_load_is_recorded_beside_older_records(project):
+    old = 'dns = { result = "passed", commit = "0", seconds = 9, paths = "0" }\n'
+    project.commit(results.RECORD, text=old)
+    runner.main("test-all", "raft")
+    project.outcomes["raft"] = [("failed", "test_vote")]
+    runner.main("test-all", "raft")
+    last = results.load(project.root)["raft"]
+    assert (last.result, last.seconds, last.cpu, last.load) == ("failed", 60, 30, 1.5)
+    assert old in (project.root / results.RECORD).read_text()
 
 
 def test_new_test_makes_its_part_stale(project):
@@ -160,4 +173,5 @@ def test_second_run_cannot_take_the_same_hosts(tmp_path, monkeypatch, pytestconf
     assert f"process {os.getpid()}".encode() in reserve_elsewhere("one", "198.51.100.0/24", {})
     assert b"hosts of 192.0.2.0/24" in reserve_elsewhere("two", "192.0.2.0/24", {})
     assert reserve_elsewhere("two", "198.51.100.0/24", {}) == b""
+    reservation.reserve("w1-one", "192.0.3.0/24", tmp_path)
     assert reserve_elsewhere("one", "192.0.2.0/24", dict(os.environ)) == b""  # a child of the holder

@@ -64,6 +64,13 @@ def test_new_files_get_one_tier(project, arguments, expected):
     assert {line.split("/")[1] for line in lines if "::" in line} == expected
 
 
+def test_slow_simulation_stays_quick_in_a_file_with_its_own_place(project):
+    project(sim=f"@pytest.mark.slow\n{PASSING}")
+    shutil.copy("tests/sim/test_new.py", "tests/sim/test_sim_outcomes.py")
+    lines = run_pytest("--collect-only").stdout.splitlines()
+    assert [line for line in lines if "::" in line] == ["tests/sim/test_sim_outcomes.py::test_it"]
+
+
 @pytest.mark.parametrize(
     ("marker", "error"),
     [
@@ -95,21 +102,25 @@ def test_missing_program_fails_only_in_ci(project, ci, code):
     ("ci", "total"), [("", "1 passed, 3 failed, 2 skipped"), ("true", "1 passed, 5 failed, 0 skipped")]
 )
 def test_runner_counts_every_outcome(project, monkeypatch, capsys, ci, total):
-    project(a=PASSING, b="def test_it(): assert False", c="def test_it(): pytest.skip('no tape')")
+    project(a=PASSING, b="def test_it(): assert False", c="def test_it(): pytest.skip('needs tape')")
     parts = [
         Part("crash", "quick", 1, command="no_such_module"),
         Part("unprepared", "quick", 1, setup="no_such_module"),
-        Part("unavailable", "quick", 1, needs="no-such-program"),
+        Part("unavailable", "quick", 1, needs="nft no-such-program"),
         PARTS["unit"],
     ]
     monkeypatch.setattr(runner, "PARTS", {part.name: part for part in parts})
     monkeypatch.setattr(runner, "REPORTS", Path("reports"))
     monkeypatch.setenv("CI", ci)
+    monkeypatch.setenv("PATH", "")
     assert runner.main("check", "-n0") == 1
     output = capsys.readouterr().out
     assert output.splitlines()[-1] == total
-    assert "no tape" in output
-    assert "needs no-such-program" in output
+    assert output.splitlines()[-4:-1] == [
+        "could not run:",
+        "    unavailable: needs nft, no-such-program; Debian's packages: nftables no-such-program",
+        "    1 of unit: needs tape; Debian's packages: tape",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ def test_facts_of_other_hosts_are_read_only_if_this_run_gathered_them():
 
 
 def test_only_our_own_fact_is_read_and_no_variable_is_cached():
-    not_facts = r"play|check_mode|limit|become|python_interpreter|failed_|loop|facts\.cluster_host"
+    not_facts = r"play|check_mode|limit|become|pipelining|python_interpreter|failed_|loop|facts\.cluster_host"
     for path in [*FILES, *COLLECTION.glob("roles/*/templates/*")]:
         # After a dot, the name is a key of a registered result.
         assert not re.findall(rf"(?<![.\w])ansible_(?!{not_facts})\S+|cacheable", path.read_text()), path
@@ -39,8 +39,8 @@ def test_only_our_own_fact_is_read_and_no_variable_is_cached():
 def test_plugins_read_facts_through_one_function():
     paths = COLLECTION.glob("plugins/*/*.py")
     readers = {path.stem for path in paths if '"ansible_facts"' in path.read_text()}
-    # The port probe reads only the hosts of its play.
-    assert readers == {"run_facts", "swarm_host_info", "swarm_port_probe"}
+    # The port probe and site_run read only the hosts of their play. pipelining has a fact of its own.
+    assert readers == {"run_facts", "swarm_host_info", "swarm_port_probe", "site_run", "pipelining"}
 
 
 def test_only_facts_of_this_run_are_selected():

@@ -176,7 +176,6 @@ def test_tasks_of_site_remove_the_record(run, tmp_path, check):
         content = {
             "hosts": "host3",
             "gather_facts": False,
-            "vars": last["vars"],
             "module_defaults": {
                 f"swarm.cluster.{name}": {"socket": swarm.home.path}
                 for name in ("swarm_info", "swarm_maintenance")

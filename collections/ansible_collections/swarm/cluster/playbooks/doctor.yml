@@ -8,6 +8,7 @@
 - name: Run swarm diagnostics
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml

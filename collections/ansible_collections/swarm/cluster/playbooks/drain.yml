@@ -12,6 +12,7 @@
   vars:
     cluster_node: >-
       {{ swarm_manager_swarm.nodes | selectattr('ID', 'equalto', ansible_facts.cluster_host.swarm.node_id) | first | default({}) }}
+  roles: [pipelining]
   tasks:
     - name: Require --limit for a drain
       ansible.builtin.fail:

@@ -17,6 +17,7 @@
   any_errors_fatal: true
   vars:
     cluster_current_step: "{{ cluster_step | default('check') }}"
+  roles: [pipelining]
   tasks:
     - name: Select a manager
       ansible.builtin.include_tasks: tasks/select_manager.yml

@@ -8,6 +8,7 @@
 - name: Prune containers and images
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: Remove stopped containers and unused images
       swarm.cluster.swarm_prune:

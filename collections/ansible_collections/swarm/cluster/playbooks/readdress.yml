@@ -18,6 +18,7 @@
     cluster_address: >-
       {{ [(cluster_own[cluster_stated] | default([cluster_stated])) | first, cluster_known, ansible_facts.cluster_host.address]
          | select('in', cluster_own.values() | flatten) | first }}
+  roles: [pipelining]
   tasks:
     - name: Keep the host's settings
       ansible.builtin.include_role:
@@ -105,6 +106,7 @@
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   serial: 1
+  roles: [pipelining]
   tasks:
     - name: Restart the agent with the new address
       ansible.builtin.include_role:

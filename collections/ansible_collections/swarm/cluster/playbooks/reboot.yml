@@ -14,6 +14,7 @@
     cluster_leaves: true
     cluster_node: >-
       {{ swarm_manager_swarm.nodes | selectattr('ID', 'equalto', ansible_facts.cluster_host.swarm.node_id) | first | default({}) }}
+  roles: [pipelining]
   tasks:
     - name: Look up the node
       ansible.builtin.include_tasks: tasks/find.yml

@@ -9,6 +9,7 @@
 - name: Inspect the hosts
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: Gather facts about the host
       swarm.cluster.swarm_host_info:
@@ -70,6 +71,7 @@
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   any_errors_fatal: true
+  roles: [pipelining]
   tasks:
     - name: Check that the hosts can leave
       when:
@@ -156,6 +158,7 @@
 - name: Remove the workers
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: Leave the swarm and remove the agent
       ansible.builtin.include_tasks: tasks/leave.yml
@@ -163,6 +166,7 @@
 - name: Remove the managers
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: Leave the swarm and remove the agent
       ansible.builtin.include_tasks: tasks/leave.yml
@@ -170,6 +174,7 @@
 - name: Resume notifications
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: End the silence of notifications
       ansible.builtin.include_role:

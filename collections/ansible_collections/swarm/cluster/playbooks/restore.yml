@@ -12,6 +12,7 @@
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   any_errors_fatal: true
+  roles: [pipelining]
   tasks:
     - name: Check groups and variables
       swarm.cluster.swarm_inventory:
@@ -92,6 +93,7 @@
         name: swarm.cluster.swarm_agent
         tasks_from: check.yml
   roles:
+    - role: pipelining
     - role: swarm.cluster.swarm_engine
     - role: swarm.cluster.swarm_agent
 
@@ -104,6 +106,7 @@
       - --repository={{ swarm_backup_targets[cluster_backup_target].repository }}
       - --password-file={{ cluster_scratch }}/password
       - --env-file={{ (cluster_scratch ~ '/env') if cluster_backup_env_file | default('') else '' }}
+  roles: [pipelining]
   tasks:
     - name: Restore the backup
       block:
@@ -207,6 +210,7 @@
 - name: Remove stale node records
   hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     # A restored manager first gives the former nodes time to report.
     - name: Wait for the status of all nodes
@@ -260,6 +264,7 @@
     cluster_hosts_are_off: >-
       {{ (cluster_force | bool) if cluster_force is defined
          else (cluster_backup_target is defined or cluster_rehearsal | default(false) | bool) }}
+  roles: [pipelining]
   tasks:
     - name: Renew the silence of notifications
       ansible.builtin.include_role:

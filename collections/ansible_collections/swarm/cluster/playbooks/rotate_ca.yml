@@ -9,6 +9,7 @@
 - name: Rotate the root CA
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml

@@ -9,6 +9,7 @@
 - name: Remove nodes that have left the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: Skip removal if cluster_remove is empty
       ansible.builtin.meta: end_play

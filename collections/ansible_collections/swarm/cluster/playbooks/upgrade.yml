@@ -20,6 +20,7 @@
 - name: Check for updates
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
+  roles: [pipelining]
   tasks:
     - name: Keep the host's settings
       ansible.builtin.include_role:
@@ -56,6 +57,7 @@
     cluster_node: >-
       {{ swarm_manager_swarm.nodes | selectattr('ID', 'equalto', ansible_facts.cluster_host.swarm.node_id)
          | first | default({}) }}
+  roles: [pipelining]
   tasks:
     - name: Replace the agent while its tasks keep running
       when:
@@ -95,6 +97,7 @@
     cluster_needs_drain: >-
       {{ swarm_engine_outdated | default(false)
          or 'swarm-agent.before-maintenance' in cluster_node.Spec.Labels | default({}, true) }}
+  roles: [pipelining]
   tasks:
     - name: Look up the node
       ansible.builtin.include_tasks: tasks/find.yml

@@ -10,7 +10,7 @@ from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _confinement, _haproxy, _programs
 from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKEN
-from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts
+from ansible_collections.swarm.cluster.plugins.plugin_utils import pipelining, run_facts
 
 PYTHON_AT_LEAST = (3, 9)  # for this collection's modules, not the agent
 # Those for which the package index has wheels of everything in requirements.lock.
@@ -134,8 +134,9 @@ class ActionModule(ActionBase):
 
     def run(self, tmp=None, task_vars=None):
         result = super().run(tmp, task_vars)
-        before = time.time()
         try:
+            probed = pipelining.probe(self, task_vars)
+            before = time.time()
             result.update(self._execute_module(task_vars=task_vars))
         except AnsibleConnectionFailure as error:
             if "privilege escalation prompt" not in str(error):
@@ -144,12 +145,14 @@ class ActionModule(ActionBase):
         after = time.time()
         if result.get("failed"):
             return result
+        result["ansible_facts"].update(probed)
         host = result["ansible_facts"]["cluster_host"]
         # The module read the host's clock between these two moments.
         skew = host["time"] - after if host["time"] > after else min(0.0, host["time"] - before)
         host["clock_skew"] = round(skew, 3)
         host["run_id"] = run_facts.get_run_id()
         arguments = self._task.args
+        host["commands"] = arguments.get("commands") or []
         found = problems(
             host,
             arguments.get("checks") or [],

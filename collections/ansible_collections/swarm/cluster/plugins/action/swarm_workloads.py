@@ -42,7 +42,7 @@ class ActionModule(ActionBase):
     def _converge(self, arguments: Json) -> Json:
         resume, shown = None, []
         while True:
-            given = {**arguments, "step": STEP_S, "resume": resume}
+            given = {"step": STEP_S, **arguments, "resume": resume}
             result: Json = self._execute_module(_MODULE, given, task_vars=self._variables)
             for key in _COLLECTED:
                 self._collected[key] += result.get(key) or ()

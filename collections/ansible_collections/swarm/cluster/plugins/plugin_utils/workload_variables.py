@@ -57,6 +57,15 @@ def read_lists(templar: Templar, loader: Any, variables: Variables) -> dict[str,
         loader.set_basedir(basedir)
 
 
+def needs_facts(templar: Templar, loader: Any, variables: Variables) -> bool:
+    """Whether the lists name the collection's fact, or cannot be evaluated before it is gathered."""
+    try:
+        read_lists(templar, loader, variables)
+    except AnsibleError:
+        return True
+    return any("cluster_host" in repr(variables[name]) for name in list_defined(templar, variables))
+
+
 def convert_to_plain(value: Any) -> Any:
     """Return a value with only JSON's types, and Vault's values decrypted."""
     return json.loads(json.dumps(value, default=_convert_to_text))

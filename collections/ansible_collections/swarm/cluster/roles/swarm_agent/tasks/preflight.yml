@@ -1,6 +1,8 @@
 ---
+# site.yml has checked them in the same play.
 - name: Check the requirements
-  ansible.builtin.import_tasks: requirements.yml
+  ansible.builtin.include_tasks: requirements.yml
+  when: not cluster_has_facts | default(false) or swarm_engine_outdates_facts | default(true)
 
 - name: Check that the Docker Engine responds
   ansible.builtin.fail:

@@ -31,7 +31,7 @@
   swarm.cluster.swarm_host_info:
     checks: "{{ ['engine', 'agent'] + (['proxy'] if swarm_agent_is_proxy else []) }}"
     commands: >-
-      {{ ['wireguard-go'] + (['sshd'] if swarm_agent_ssh_account else [])
+      {{ swarm_engine_required | default([]) + ['wireguard-go'] + (['sshd'] if swarm_agent_ssh_account else [])
          + (['unshare'] if swarm_agent_volumes | bool
                            or (swarm_keep_images | default(false) | bool
                                and lookup('swarm.cluster.swarm_group', 'managers') in group_names) else []) }}

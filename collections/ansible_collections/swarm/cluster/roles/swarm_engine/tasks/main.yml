@@ -63,7 +63,7 @@
       {{ swarm_engine_packages if swarm_engine_upgrade | bool and not swarm_engine_guest | bool else [] }}
     folder: "{{ swarm_engine_packages_dir or omit }}"
   register: swarm_engine_installed
-  when: ansible_facts.cluster_host.missing | length > 0 or swarm_engine_upgrade | bool
+  when: swarm_engine_missing | length > 0 or swarm_engine_upgrade | bool
 
 - name: Show that the pinned release is not installed yet
   ansible.builtin.debug:

@@ -14,6 +14,8 @@
     metrics_addr: "{{ swarm_agent_metrics_addr | default('127.0.0.1:9323') }}"
     engine_settings: "{{ swarm_engine_settings }}"
     guest: "{{ swarm_engine_guest | bool }}"
+  # site.yml has gathered them in the same play. With private_role_vars, they lack this role's commands.
+  when: not cluster_has_facts | default(false) or swarm_engine_required is not subset(ansible_facts.cluster_host.commands)
 
 - name: Require a running engine in guest mode
   ansible.builtin.fail:
@@ -27,10 +29,10 @@
 - name: Fail if commands are missing and installation is disabled
   ansible.builtin.fail:
     msg: >-
-      {{ inventory_hostname }} lacks the commands {{ ansible_facts.cluster_host.missing | join(', ') }}:
+      {{ inventory_hostname }} lacks the commands {{ swarm_engine_missing | join(', ') }}:
       install them by hand or set swarm_engine_install to true
   when:
-    - ansible_facts.cluster_host.missing | length > 0
+    - swarm_engine_missing | length > 0
     - not swarm_engine_install | bool
 
 - name: Fail if commands are missing and there is neither apt nor dnf
@@ -38,9 +40,9 @@
     msg: >-
       {{ inventory_hostname }} runs {{ ansible_facts.cluster_host.os.name or 'an unknown system' }},
       whose packages this role cannot install:
-      install the commands {{ ansible_facts.cluster_host.missing | join(', ') }} by hand
+      install the commands {{ swarm_engine_missing | join(', ') }} by hand
   when:
-    - ansible_facts.cluster_host.missing | length > 0
+    - swarm_engine_missing | length > 0
     - not swarm_engine_platform.package_manager
 
 - name: Warn that data-root does not hold the containerd store

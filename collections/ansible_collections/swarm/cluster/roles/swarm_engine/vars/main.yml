@@ -4,6 +4,7 @@ swarm_engine_platform: "{{ ansible_facts.cluster_host.platform }}"
 
 # Commands that the agent calls or the engine needs.
 swarm_engine_required: [conntrack, docker, dockerd, ip, iptables, modprobe, nft]
+swarm_engine_missing: "{{ ansible_facts.cluster_host.missing | select('in', swarm_engine_required) }}"
 swarm_engine_commands: >-
   {{ swarm_engine_platform.network
      | combine(swarm_engine_platform.docker_ce if swarm_engine_source.managed | default(false)
@@ -153,6 +154,11 @@ swarm_engine_has_backend: >-
 swarm_engine_store_is_elsewhere: >-
   {{ ansible_facts.cluster_host.engine.containerd_store | default(false)
      and swarm_engine_merged['data-root'] | default('/var/lib/docker') != '/var/lib/docker' }}
+# Whether the role may change a fact that the agent's role reads or checks. A restart may affect a running agent.
+swarm_engine_outdates_facts: >-
+  {{ not ansible_facts.cluster_host.engine.answers or swarm_engine_missing | length > 0 or swarm_engine_upgrade | bool
+     or ansible_facts.cluster_host.metrics.blocks_engine
+     or (swarm_engine_restart and ansible_facts.cluster_host.units['swarm-agent.service'].there) }}
 # The role's work and warnings that the facts show, for swarm_agent's drift.yml.
 swarm_engine_due:
   the engine's applied settings: "{{ swarm_engine_reload or swarm_engine_restart }}"

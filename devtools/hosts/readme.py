@@ -18,6 +18,7 @@ from devtools.hosts import engine, own_hosts, registry
 from devtools.hosts.controller import Terminal, extract_commands, snapshot_repository
 from devtools.hosts.hosts import REGISTRY_NAME, ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.images import tutorial
+from devtools.hosts.ssh_calls import SshRecorder
 
 HOSTS = (1, 2, 3)
 REGISTRY = f"{REGISTRY_NAME}:{registry.OPEN_PORT}"
@@ -32,6 +33,17 @@ if command -v ufw; then ufw allow 2377,2378,7946/tcp; ufw allow 4789/udp; fi
 
 def open_terminal(hosts: HostSet) -> Terminal:
     return Terminal(hosts.directory / "home")
+
+
+def open_recorder(hosts: HostSet, run: str) -> SshRecorder:
+    return SshRecorder(hosts.directory / "ssh-calls" / run)
+
+
+def run_recorded(hosts: HostSet, run: str, command: str) -> str:
+    """Run a command of the terminal, and record its SSH calls under the name ``run``."""
+    recorder = open_recorder(hosts, run)
+    recorder.install()
+    return open_terminal(hosts).run(f"PATH={shlex.quote(str(recorder.directory))}:$PATH {command}")
 
 
 def _edit_inventory(directory: Path, hosts: HostSet) -> None:
@@ -81,7 +93,11 @@ def install(hosts: HostSet) -> None:
     # A socket below this home could exceed the limit on the length of its path.
     terminal.run(f"export ANSIBLE_SSH_CONTROL_PATH_DIR=/run/{shlex.quote(hosts.prefix)}-ssh")
     _edit_inventory(Path(terminal.run("pwd").strip()) / "inventories" / "mine", hosts)
-    print(terminal.run(deploy))
+    # The number of SSH calls must not depend on this setting, which other installations lack.
+    terminal.run("sed -i /^pipelining/d ansible.cfg")
+    *preview, first = deploy.splitlines()
+    print(terminal.run("\n".join(preview)))
+    print(run_recorded(hosts, "first", first))
     # Only now, so that the playbook has run with nothing but ansible-core.
     (extras,) = re.findall(r"`(pip install [^`]*paramiko[^`]*)`", (ROOT / "docs" / "install.md").read_text())
     print(terminal.run(extras))

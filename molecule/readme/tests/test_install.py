@@ -5,7 +5,9 @@ import re
 
 from devtools.hosts.controller import extract_commands
 from devtools.hosts.hosts import ROOT
-from devtools.hosts.readme import HOSTS
+from devtools.hosts.readme import HOSTS, open_recorder, run_recorded
+
+SITE = extract_commands(ROOT / "docs/install.md", "From a clone")[-1].splitlines()[-1]
 
 
 def test_three_engine_releases_form_one_swarm(docker):
@@ -22,11 +24,25 @@ def test_host_variants_are_in_effect(hosts):
     assert "minimum version 1.44" in hosts.ssh(3, "docker --context engine version")
 
 
-def test_second_run_changes_nothing(terminal):
-    command = extract_commands(ROOT / "docs/install.md", "From a clone")[-1].splitlines()[-1]
-    assert "--check" not in command
-    output = terminal.run(command)
+def test_first_run_makes_few_ssh_calls(hosts):
+    """The limit is 70 as root. sudo adds the probe for pipelining, and three calls for the upload."""
+    assert 0 < len(open_recorder(hosts, "first").list_calls()) <= 70 + 4 * len(HOSTS)
+
+
+def test_second_run_changes_nothing(hosts):
+    assert "--check" not in SITE
+    output = run_recorded(hosts, "second", SITE)
     assert re.findall(r" changed=(\d+) ", output) == ["0"] * len(HOSTS), output
+    # Facts and drift for each host, two lists of the nodes, and the swarm's defaults.
+    assert sum(call.runs_module for call in open_recorder(hosts, "second").list_calls()) <= 2 * len(HOSTS) + 3
+
+
+def test_release_runs_two_modules_on_one_manager(hosts):
+    lists = json.dumps({"swarm_configs": [{"name": "release", "data": "1"}]})
+    output = run_recorded(hosts, "release", f"{SITE} --tags workloads --extra-vars '{lists}'")
+    assert "create config release" in output
+    calls = open_recorder(hosts, "release").list_calls()
+    assert ({call.host for call in calls}, sum(call.runs_module for call in calls)) == ({hosts.address(1)}, 2)
 
 
 def test_inventory_plugin_lists_nodes_over_ssh(terminal, hosts):

@@ -16,11 +16,13 @@ from devtools.hosts.hosts import ROOT, HostSet
 from devtools.hosts.shell import Failure, run, wait_for
 from devtools.hosts.swarm import Swarm
 from tests.bench import playbook
+from tests.bench.distant_install import measure_installation
 from tests.bench.distant_laptop import Sample, measure_link
 from tests.bench.scale import describe_machine
 from tests.bench.sections import write_section
 
 BEGIN = "<!-- from here on: written by ./run bench distant -->"
+BEGIN_FIRST = "<!-- from here on: written by ./run bench distant --only first -->"
 GROUPS = ("link", "first", "services", "worker")
 FEW, MANY, SERVICES = 3, 10, 100
 # What is measured, its baseline, and their unit.
@@ -30,13 +32,21 @@ ROWS = {
     "unchanged": ("an unchanged deployment", "`ssh HOST true`", "s"),
     "change": ("a one-line change", "`docker compose up --build`", "s"),
     "bytes": ("bytes sent by a first deployment", "its own layers", "MB"),
-    "first": ("first `site.yml` on three hosts", "`ansible -m ping`", "s"),
     "worker": ("adding a worker to ten hosts", "`ansible -m ping`", "s"),
     "services": (f"unchanged `site.yml` with {SERVICES} services", "one without the list", "s"),
 }
+FIRST_ROWS = {
+    "program": ("program sent to a host that reaches an index", "", "MB"),
+    "upload": ("program sent to a host without an index", "", "MB"),
+    "upgrade": ("program sent to that host for an upgrade", "", "MB"),
+    "calls": ("SSH calls of a first run", "the peer", ""),
+    "release": ("module runs of a release", "", ""),
+    "first": ("first run", "the peer", "s"),
+    "repeat": ("unchanged run", "the peer", "s"),
+}
 HEAD = "| what | measured | baseline | its value | ratio |\n|---|---|---|---|---|"
 METHOD = """\
-## A distant laptop, and installation
+## A distant laptop, and larger inventories
 
 `./run bench distant`, on {machine}.
 Hosts are systemd containers that have an engine. Each ratio is taken within a run. Figures are medians of
@@ -56,8 +66,26 @@ neither packet loss nor TCP's slow start. SSH has its default settings, so comma
 - A first deployment has a base image that the swarm has never seen, from a registry that the server
   reaches. Its *own layers* are those above the base, compressed with gzip.
 
-The playbooks run without the relay, and with cached wheels. *Ping* reaches the same three or ten hosts, over
+The playbooks run without the relay, and with cached wheels. *Ping* reaches the same ten hosts, over
 open SSH connections. The services have one replica each, and keep running during the run without the list.
+"""
+METHOD_FIRST = """\
+## Installation from a distant controller
+
+`./run bench distant --only first`, on {machine}.
+Three managers are systemd containers that have an engine, and share a relay with a round trip of 80 ms and an
+uplink of 20 Mbit/s. Figures with a range are medians of {runs} runs, and each ratio is taken within a run.
+
+{table}
+
+- `site.yml` has the README's inventory, with a registry's certificate and a package index, and no
+  `ansible.cfg`. The hosts reach that index without delay. Each run logs in again.
+- The *peer* is [a play](../tests/bench/peer_play.yml) that makes a Docker Swarm with community.docker 4.8.5.
+  It has pipelining, and its `python3-docker` is installed beforehand. It has no preflight checks, port probe
+  or smoke test.
+- The *program* is all that crosses the relay during the task that installs it, including Ansible's modules.
+  The upgrade keeps the versions of the dependencies.
+- A *release* changes one service with `--tags workloads`.
 """
 
 
@@ -88,16 +116,13 @@ def measure_worker(hosts: HostSet, checkout: Path, runs: int) -> Iterator[Sample
 
 
 def measure(hosts: HostSet, checkout: Path, groups: set[str], runs: int) -> Iterator[Sample]:
-    """The first installation fills the cache of wheels, and the last one serves the groups after it."""
     if "link" in groups:
         yield from measure_link(hosts, checkout, runs)
-    elif "first" in groups:
-        playbook.time_growth(hosts, 1, checkout=checkout)
-    for _ in range(runs if "first" in groups else bool(groups - {"link"})):
+    if "first" in groups:
+        yield from measure_installation(hosts, checkout, runs)
+    if groups & {"services", "worker"}:
         hosts.down()
-        took = playbook.time_growth(hosts, FEW, checkout=checkout)
-        if "first" in groups:
-            yield Sample("first", took, playbook.time_ping(playbook.write_inventory(hosts, FEW)))
+        playbook.time_growth(hosts, FEW, checkout=checkout)
     if "services" in groups:
         yield from measure_services(hosts, checkout, runs)
     if "worker" in groups:
@@ -110,13 +135,14 @@ def format_spread(values: list[float], digits: int, unit: str = "") -> str:
 
 
 def format_row(samples: list[Sample]) -> str:
-    what, baseline, unit = ROWS[samples[0].row]
+    what, baseline, unit = (ROWS | FIRST_ROWS)[samples[0].row]
     values = [one.value for one in samples]
+    digits = 2 if unit else 0
     if not baseline:
-        return f"| {what} | {format_spread(values, 0)} | | | |"
-    theirs = format_spread([one.baseline for one in samples], 2, unit)
+        return f"| {what} | {format_spread(values, digits, unit)} | | | |"
+    theirs = format_spread([one.baseline for one in samples], digits, unit)
     ratio = format_spread([one.value / one.baseline for one in samples], 2)
-    return f"| {what} | {format_spread(values, 2, unit)} | {baseline} | {theirs} | {ratio} |"
+    return f"| {what} | {format_spread(values, digits, unit)} | {baseline} | {theirs} | {ratio} |"
 
 
 def parse_arguments(words: list[str]) -> argparse.Namespace:
@@ -124,7 +150,7 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
     parser.add_argument("--runs", type=int, default=3, help="of each row (default 3)")
     parser.add_argument("--commit", help="measure this commit's product; nothing is written to docs")
     parser.add_argument(
-        "--only", nargs="+", choices=GROUPS, help="measure these groups of rows; nothing is written to docs"
+        "--only", nargs="+", choices=GROUPS, help="measure these groups; docs get only whole tables"
     )
     arguments = parser.parse_args(words)
     if arguments.runs < 1:
@@ -156,8 +182,10 @@ def main(words: list[str]) -> None:
                 print(format_row(found), flush=True)
     finally:
         hosts.down()
-    table = "\n".join([HEAD, *(format_row(samples[row]) for row in ROWS if row in samples)])
-    print(f"\n{table}")
-    if not (arguments.commit or arguments.only):
-        text = METHOD.format(machine=describe_machine(), runs=arguments.runs, table=table)
-        write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
+    for rows, begin, method in ((ROWS, BEGIN, METHOD), (FIRST_ROWS, BEGIN_FIRST, METHOD_FIRST)):
+        if measured := [format_row(samples[row]) for row in rows if row in samples]:
+            table = "\n".join([HEAD, *measured])
+            print(f"\n{table}")
+            if len(measured) == len(rows) and not arguments.commit:
+                text = method.format(machine=describe_machine(), runs=arguments.runs, table=table)
+                write_section(ROOT / "docs" / "benchmarks.md", begin, text)

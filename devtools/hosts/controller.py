@@ -18,6 +18,8 @@ _INHERITED = re.compile(
     r"PIP_(INDEX_URL|CERT|DEFAULT_TIMEOUT)|SSL_CERT_(FILE|DIR)|REQUESTS_CA_BUNDLE|(HTTPS?|NO)_PROXY",
     re.IGNORECASE,
 )
+# Python compiles the few modules that it loads; pip would spend seconds on all others.
+_OWN = {"PATH": "/usr/bin:/bin", "LANG": "C.UTF-8", "PIP_COMPILE": "0"}
 
 
 def extract_commands(page: Path, heading: str) -> list[str]:
@@ -56,7 +58,7 @@ class Terminal:
         done = subprocess.run(
             ["bash", "-ec", script],
             cwd=self.home,
-            env={**inherited, "HOME": str(self.home), "PATH": "/usr/bin:/bin", "LANG": "C.UTF-8"},
+            env={**inherited, **_OWN, "HOME": str(self.home)},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

@@ -48,7 +48,7 @@ class IndexHandler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, format: str, *args: object) -> None:
+    def log_message(self, *args: object, **keywords: object) -> None:
         pass
 
 

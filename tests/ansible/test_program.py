@@ -18,7 +18,8 @@ from tests.lib.distribution import ROOT
 
 
 @pytest.fixture
-def install(tmp_path, capsys):
+def install(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(swarm_program, "compile_in_background", lambda _command: False)
     with zipfile.ZipFile(tmp_path / "agent.whl", "w") as wheel:
         for package in ("swarm_agent", "swarm_agent/apprise", "apprise", "yaml"):
             wheel.writestr(f"{package}/__init__.py", "")

@@ -23,11 +23,11 @@ def _versions(swarm: Swarm, numbers: list[int]) -> set[str]:
 
 @pytest.mark.usefixtures("reconverge")
 def test_a_version_that_does_not_start_is_taken_back(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
-    """It passes the state check. No host is restarted after the first."""
+    """It loads, and passes the state check. No host is restarted after the first."""
     before = _versions(swarm, [1, 2, 3])
     broken = copy_checkout(
         tmp_path,
-        "\nif __name__ != '__main__': raise RuntimeError('this version does not start')\n",
+        "\ndef main(): raise RuntimeError('this version does not start')\n",
         "daemon.py",
     )
     done = play(inventory, "--extra-vars", f"swarm_agent_source={broken}")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Build swarm-agent on the controller and download the packages it needs, for each host's Python and processor."""
+"""Build swarm-agent on the controller, and upload it with the packages that a host neither has nor can fetch."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import contextlib
 import fcntl
 import hashlib
 import importlib.util
+import json
 import os
 import re
 import shutil
@@ -15,17 +16,21 @@ import sys
 import tarfile
 import tempfile
 import zipfile
+from collections.abc import Callable
 from pathlib import Path
 
 from ansible import constants
-from ansible.errors import AnsibleActionFail
+from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.module_utils import _commands
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _pip_settings, _wheels
+from ansible_collections.swarm.cluster.plugins.module_utils._kept_wheels import KeptWheel
+from ansible_collections.swarm.cluster.plugins.plugin_utils import _dependencies
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources, read_sources, read_wheel
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import switch
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent" / "wheels"
+CACHE_ENTRIES = 16
 # How long a package index may be silent, and how long a pip command may take.
 SILENCE_S = 15
 GATHER_TIMEOUT_S = 600
@@ -86,9 +91,7 @@ def platforms(machine, libc):
     """The wheel platforms that a host with this C library can use, newest first."""
     if not libc.startswith("2."):
         raise AnsibleActionFail("swarm-agent needs a Python that is linked with glibc; this host's is not")
-    minor = int(libc.split(".")[1])
-    found = ["manylinux_2_%d_%s" % (n, machine) for n in range(minor, 16, -1)]
-    return found + ["manylinux2014_" + machine, "manylinux2010_" + machine, "manylinux1_" + machine, "linux_" + machine]
+    return _wheels.list_platforms(machine, libc)
 
 
 def find_pip(scratch: Path) -> list[str]:
@@ -151,39 +154,53 @@ def pip_problem(word, said, given, target):
     )
 
 
-def gather(source, python, machine, libc, given):
-    """The archive for hosts of this kind. It is built once; the other forks of a run wait for it."""
-    key = hashlib.sha256(" ".join((source.name, python, machine, libc, given or "")).encode()).hexdigest()[:16]
-    archive = CACHE / ("%s-%s-%s-%s.tar" % (source.name, python, machine, key))
+def build_once(name: str, build: Callable[[Path], object]) -> list[Path]:
+    """Return the wheels of a cache entry, which ``build`` fills on first use. The other forks of a run wait for it."""
+    entry = CACHE / name
     CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / ".lock").open("w") as lock, contextlib.ExitStack() as stack:
+    with (CACHE / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if archive.is_file():
-            return archive
-        wheels = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=CACHE)))
-        choice = ["--only-binary=:all:", "--implementation=cp", "--abi=" + python, "--abi=abi3", "--abi=none"]
-        choice += ["--python-version=" + python[2:3] + "." + python[3:]]
-        choice += ["--platform=" + name for name in platforms(machine, libc)]
-        index = ["--no-index", "--find-links=" + given] if given else []
-        download = ["download", "--quiet", "--no-deps", "--require-hashes", "--dest", str(wheels), *choice, *index]
-        target = "%s, %s, glibc %s" % (python, machine, libc)
-        _pip(find_pip(wheels / "pip"), *download, "-r", str(source.lock), given=given, target=target)
-        if source.wheel:
-            (wheels / source.wheel.name).write_bytes(source.wheel.read_bytes())
-        else:
-            build_wheel(source.path, wheels)
-        partial = archive.with_suffix(".partial")
-        with tarfile.open(partial, "w") as tar:
-            for wheel in sorted(wheels.glob("*.whl")):
-                tar.add(wheel, arcname=wheel.name)
-        partial.rename(archive)
-        for old in sorted(CACHE.glob("*.tar"), key=lambda p: p.stat().st_mtime)[:-8]:
-            old.unlink()
-    return archive
+        if not entry.is_dir():
+            with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
+                partial = Path(scratch, "wheels")
+                partial.mkdir()
+                build(partial)
+                partial.rename(entry)
+        os.utime(entry)
+        for old in sorted(CACHE.glob("[!.]*"), key=lambda path: path.stat().st_mtime)[:-CACHE_ENTRIES]:
+            if old.is_dir():
+                shutil.rmtree(old)
+            else:
+                old.unlink()
+        return sorted(entry.glob("*.whl"))
+
+
+def gather(source, python, machine, libc, given):
+    """The wheels of the agent's dependencies for hosts of this kind. Versions with the same lock file share them."""
+    choice = ["--only-binary=:all:", "--implementation=cp", "--abi=" + python, "--abi=abi3", "--abi=none"]
+    choice += ["--python-version=" + python[2:3] + "." + python[3:]]
+    choice += ["--platform=" + name for name in platforms(machine, libc)]
+    index = ["--no-index", "--find-links=" + given] if given else []
+    target = "%s, %s, glibc %s" % (python, machine, libc)
+
+    def download(wheels):
+        words = ["download", "--quiet", "--no-deps", "--require-hashes", "--dest", str(wheels), *choice, *index]
+        _pip(find_pip(wheels.with_name("pip")), *words, "-r", str(source.lock), given=given, target=target)
+
+    key = hashlib.sha256(source.lock.read_bytes() + " ".join((libc, given or "")).encode()).hexdigest()[:16]
+    return build_once("%s-%s-%s" % (python, machine, key), download)
+
+
+def pack(source: Source, wheels: list[Path], archive: Path) -> None:
+    """Write an archive with the agent's own wheel and ``wheels``."""
+    own = [source.wheel] if source.wheel else build_once(source.name, lambda folder: build_wheel(source.path, folder))
+    with tarfile.open(archive, "w", dereference=True) as tar:
+        for wheel in [*own, *wheels]:
+            tar.add(wheel, arcname=wheel.name)
 
 
 class ActionModule(ActionBase):
-    """Asks the host for its version, and builds, copies and installs only if that is not the wanted one."""
+    """Runs the module once to compare versions and collect packages on the host, and again to install after the upload."""
 
     # Create a temporary directory on the host only if there are files to copy. One that Ansible creates in advance would be left there.
     TRANSFERS_FILES = False
@@ -194,24 +211,58 @@ class ActionModule(ActionBase):
         arguments = dict(self._task.args)
         if not arguments.get("source"):
             raise AnsibleActionFail("missing required arguments: source")
+        # The URL may hold a password, so the host gets it only within the plan, which is not logged.
+        setting = str(arguments.pop("index", None) or "none")
+        index = _dependencies.offer_index(setting, _pip_settings.read(), is_offline=bool(arguments.get("wheels")))
         if switch(arguments, "source_only", False):
             compute_version(arguments["source"], Path(constants.DEFAULT_LOCAL_TMP))
             return {**result, "changed": False}
         source = Source(arguments["source"])
         arguments["wanted"] = source.name
         arguments["python_digest"] = digest_lock()
+        pins = _dependencies.read_pins(source.lock)
+        if not self._task.check_mode:
+            # With become, the module's user is not the one who uploads.
+            remote_tmp = "" if self._connection.become else self.get_shell_option("remote_tmp")
+            arguments["plan"] = json.dumps({"pins": pins or [], "index": index, "remote_tmp": remote_tmp})
         seen = self._execute_module(module_args=arguments, task_vars=task_vars)
-        if seen.get("failed") or not seen["changed"] or self._task.check_mode:
-            result.update(seen)
-            return result
-        archive = gather(source, seen["python"], seen["machine"], seen["libc"], arguments.get("wheels"))
-        python = gather_python(seen["machine"], CACHE.with_name("python"), arguments.get("wheels")) if seen["portable"] else None
-        remote = self._make_tmp_path()
+        if "collected" not in seen:
+            return {**result, **seen}
+        inbox, done = seen["collected"]["inbox"], {}
         try:
-            if python:
-                arguments["python_archive"] = self._transfer_file(str(python), self._connection._shell.join_path(remote, "python.tar"))
-            arguments["archive"] = self._transfer_file(str(archive), self._connection._shell.join_path(remote, "wheels.tar"))
-            result.update(self._execute_module(module_args=arguments, task_vars=task_vars))
+            done = self._install(source, pins, arguments, seen, task_vars)
         finally:
-            self._remove_tmp_path(remote)
-        return result
+            if inbox and "version" not in done:  # otherwise the module has removed it
+                with contextlib.suppress(AnsibleConnectionFailure):
+                    self._low_level_execute_command(self._connection._shell.remove(inbox, recurse=True), sudoable=False)
+            self._remove_tmp_path(self._connection._shell.tmpdir)
+        return {**result, **done}
+
+    def _install(self, source, pins, arguments, seen, task_vars):
+        """Upload what the host lacks, and install. ``seen`` is the result of the module's first run."""
+        collected, offline = seen["collected"], arguments.get("wheels")
+        kept, lacking = [KeptWheel(*one) for one in collected["kept"]], []
+        if collected["problems"]:
+            self._display.display(
+                "upload: [%s] could not fetch %d of %d packages, so the controller sends them: %s"
+                % (task_vars["inventory_hostname"], len(pins) - len(kept), len(pins), "; ".join(collected["problems"][:3]))
+            )
+        if not _dependencies.is_complete(pins, kept):
+            kept, lacking = _dependencies.plan_upload(gather(source, seen["python"], seen["machine"], seen["libc"], offline), kept)
+        arguments = {**arguments, "plan": json.dumps({"kept": kept, "inbox": collected["inbox"]})}
+        with tempfile.NamedTemporaryFile(dir=constants.DEFAULT_LOCAL_TMP) as archive:
+            uploads = {"archive": Path(archive.name)}
+            pack(source, lacking, uploads["archive"])
+            if seen["portable"]:
+                python = gather_python(seen["machine"], CACHE.with_name("python"), offline)
+                arguments["python_archive"] = collected["portable"].get(_wheels.hash_file(python))
+                if not arguments["python_archive"]:
+                    uploads["python_archive"] = python
+            shell = self._connection._shell
+            remote = collected["inbox"] or shell.tmpdir or self._make_tmp_path()
+            for option, path in uploads.items():
+                arguments[option] = self._transfer_file(str(path), shell.join_path(remote, option + ".tar"))
+            size = sum(path.stat().st_size for path in uploads.values())
+        reused = sum(1 for one in kept if one.digest)
+        packages = {"reused": reused, "fetched": len(kept) - reused, "uploaded": len(lacking)}
+        return {**self._execute_module(module_args=arguments, task_vars=task_vars), "packages": packages, "uploaded_bytes": size}

@@ -6,12 +6,14 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_program
-short_description: (Internal) Install swarm-agent on a host that cannot reach a package index
+short_description: (Internal) Install swarm-agent and the packages that it needs
 version_added: 0.1.0
 description:
   - Internal to this collection's roles and playbooks.
-  - The controller builds C(swarm-agent), downloads the packages that it needs for the host's Python and processor, checks their
-    digests and copies one archive to the host. The host unpacks it into a virtual environment, with Python's standard library alone.
+  - The controller builds C(swarm-agent) and copies it to the host, which unpacks it into a virtual environment with Python's
+    standard library alone.
+  - The host takes the packages that the agent needs from its installed versions, or else from O(index). The controller uploads
+    the rest. All are checked against the digests in C(requirements.lock).
   - Versions are installed side by side; a link named C(current) points to the active one.
   - If the agent's Python has changed, as after a distribution upgrade, the program is installed again.
 extends_documentation_fragment:
@@ -36,6 +38,13 @@ options:
     description:
       - On the controller, a directory with wheels downloaded earlier. It is used instead of a package index and of conda-forge.
     type: path
+  index:
+    description:
+      - The package index from which the host fetches packages. V(auto) follows pip's settings on the host, else on the controller.
+        With V(none) or O(wheels), the host contacts no index. Any other value is a URL.
+    type: str
+    default: none
+    version_added: 0.10.0
   python:
     description:
       - The agent's Python. V(auto) keeps the one in use, or takes the distribution's, or else the portable one. V(portable) is
@@ -89,6 +98,11 @@ options:
       - Set by the action plugin.
     type: str
     default: ""
+  plan:
+    description:
+      - Set by the action plugin.
+    type: str
+    version_added: 0.10.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -110,21 +124,33 @@ wanted:
   returned: success
   type: str
   sample: 0.2.0+3f2a91c07be4.9c41d07e-cp311
+packages:
+  description: How many of the agent's dependencies were C(reused), C(fetched) and C(uploaded).
+  returned: when a version was unpacked
+  type: dict
+  version_added: 0.10.0
+uploaded_bytes:
+  description: The size of the archives that were copied to the host.
+  returned: when a version was unpacked
+  type: int
+  version_added: 0.10.0
 """
 
-import configparser
 import contextlib
+import json
 import os
 import platform
 import re
 import shutil
 import subprocess
 import tarfile
+import tempfile
 import zipfile
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _last_good, _platforms, _python, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _index, _kept_wheels, _pip_settings, _wheels
 from ansible_collections.swarm.cluster.plugins.module_utils._versions import find_current, is_installed, name_version
 
 INSTALL_TIMEOUT_S = 900  # for each step, on a slow host
@@ -133,85 +159,104 @@ UNCOMPILED_PACKAGES = (
     *("apprise", "click", "markdown", "oauthlib", "requests_oauthlib"),  # for the process that sends a notification
     *("cffi", "markdown_it", "mdurl", "pycparser", "pygments"),  # for unused features of other libraries
 )
-LAUNCHER = """#!{python}
-from {module} import {attribute}
-if __name__ == "__main__":
-    raise SystemExit({attribute}())
-"""
+IMPORT_ALL = "import importlib, sys; [importlib.import_module(name) for name in sys.argv[1:]]"
 
 
-def unpack(wheel, environment, site):
-    """Install a wheel without an installer, because bare hosts have none."""
-    with zipfile.ZipFile(wheel) as archive:
-        names = archive.namelist()
-        for name in names:
-            parts = name.split("/")
-            target = site
-            if parts[0].endswith(".data") and len(parts) > 2:
-                kind = parts[1]
-                parts = parts[2:]
-                if kind == "scripts":
-                    target = os.path.join(environment, "bin")
-                elif kind == "data":
-                    target = environment
-                elif kind not in ("purelib", "platlib"):
-                    continue
-            path = os.path.normpath(os.path.join(target, *parts))
-            if not path.startswith(target + os.sep):
-                raise ValueError("%s contains a path outside of its directory: %s" % (wheel, name))
-            if name.endswith("/"):
-                os.makedirs(path, exist_ok=True)
-                continue
-            os.makedirs(os.path.dirname(path), exist_ok=True)
-            with archive.open(name) as source, open(path, "wb") as out:
-                shutil.copyfileobj(source, out)
-            if (archive.getinfo(name).external_attr >> 16) & 0o111 or target.endswith("/bin"):
-                os.chmod(path, 0o755)
-        for name in names:
-            if name.endswith(".dist-info/entry_points.txt"):
-                launchers(archive.read(name).decode(), environment)
+def collect(directory: Path, wanted: str, python: _python.AgentPython, plan: dict) -> dict:
+    """Find the packages that the host has, and fetch the others. Returns what the action plugin needs for the upload."""
+    machine, libc = platform.machine(), platform.libc_ver()[1]
+    pins = [_wheels.Pin(*pin) for pin in plan["pins"]]
+    tags = _wheels.list_tags(python.release, machine, libc) if libc.startswith("2.") else []
+    found = {pin.project: _kept_wheels.find(directory, wanted, pin, tags) for pin in pins}
+    access = _index.choose_access(plan["index"], _pip_settings.read())
+    fetched, problems = _index.fetch(access, [pin for pin in pins if tags and not found[pin.project]], tags)
+    for project, wheel in fetched.items():
+        path = directory / _kept_wheels.STAGING / wheel.name
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        path.write_bytes(wheel.data)
+        found[project] = _kept_wheels.KeptWheel(project, str(path), _wheels.hash_file(path))
+    return {
+        "kept": [list(kept) for kept in found.values() if kept],
+        "problems": problems,
+        "portable": {} if python.path else _kept_wheels.find_portable(directory, wanted),
+        "inbox": create_inbox(plan["remote_tmp"]),
+    }
 
 
-def launchers(entry_points, environment):
-    parser = configparser.ConfigParser(delimiters=("=",))
-    parser.optionxform = str
-    parser.read_string(entry_points)
-    if not parser.has_section("console_scripts"):
-        return
-    for name, target in parser.items("console_scripts"):
-        module, _colon, attribute = target.partition(":")
-        path = os.path.join(environment, "bin", name)
-        python = os.path.join(environment, "bin", "python3")
-        with open(path, "w") as file:
-            file.write(LAUNCHER.format(python=python, module=module.strip(), attribute=attribute.strip()))
-        os.chmod(path, 0o755)
+def create_inbox(remote_tmp: str) -> str:
+    """Create a directory for the upload, which saves Ansible's own SSH calls for that. Returns "" if Ansible must do it."""
+    if remote_tmp:
+        with contextlib.suppress(OSError):
+            parent = Path(os.path.expandvars(remote_tmp)).expanduser()  # pylint: disable=ansible-bad-function
+            parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            return tempfile.mkdtemp(prefix="swarm-program-", dir=parent.absolute())
+    return ""
 
 
-def install(archive, directory, wanted, chosen, python_archive):
-    final = os.path.join(directory, wanted)
-    shutil.rmtree(final, ignore_errors=True)
-    os.makedirs(final, mode=0o755)
-    wheels = os.path.join(final, "wheels")
+def unpack_all(archive: str, kept: list, environment: _wheels.Environment) -> list[str]:
+    """Unpack the uploaded and the kept packages, and record their origins. Returns the modules of the agent's commands."""
+    uploads = environment.root / "wheels"
     with tarfile.open(archive) as tar:
         for member in tar.getmembers():
             if not member.isfile() or os.path.basename(member.name) != member.name:
                 raise ValueError("the archive contains something other than wheels: %s" % member.name)
         tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.12 warns without one
-        tar.extractall(wheels)
-    interpreter = chosen.path or _python.install_portable(python_archive, Path(final, "python"), _platforms.detect().ca_bundle)
+        tar.extractall(uploads)
+    packages = [_kept_wheels.KeptWheel(*one) for one in kept]
+    packages += [_kept_wheels.KeptWheel("", str(wheel), _wheels.hash_file(wheel)) for wheel in sorted(uploads.glob("*"))]
+    origins, modules = {}, []
+    for package in packages:
+        files = _kept_wheels.read(package)
+        modules += _wheels.unpack(files, environment)
+        origins[package.digest or _wheels.digest_files(files)] = package.sha256
+    shutil.rmtree(uploads, ignore_errors=True)
+    (environment.root / _kept_wheels.ORIGINS).write_text(json.dumps(origins))
+    return [name for name in modules if name.startswith("swarm_agent.")]
+
+
+def check_loads(environment: _wheels.Environment, commands: list[str]) -> None:
+    """Import the agent's commands, and the packages, because the agent loads some only when it needs them."""
+    names = {path.parent.name for path in environment.site.glob("*/__init__.py")} | {path.stem for path in environment.site.glob("*.py")}
+    packages = sorted(name for name in names - set(UNCOMPILED_PACKAGES) if not name.startswith("_"))
+    command = [environment.root / "bin/python3", "-I", "-c", IMPORT_ALL, "swarm_agent", *packages, *commands]
+    tried = _commands.run(command, INSTALL_TIMEOUT_S, env=os.environ)
+    if tried.returncode != 0:
+        raise ValueError("the unpacked program does not load: %s" % (tried.stderr.strip()[-500:] or "exit code %d" % tried.returncode))
+
+
+def compile_in_background(command: list[str]) -> bool:
+    """Start compiling with the CPU time that nothing else needs. Returns whether systemd has started it."""
+    properties = ("CPUWeight=1", "Nice=19", "PartOf=swarm-agent.service")  # removing the agent stops it
+    options = ["--quiet", "--collect", "--no-ask-password", "--description=Compile swarm-agent", *("--property=" + one for one in properties)]
+    try:
+        return _commands.run(["systemd-run", *options, *command]).returncode == 0
+    except OSError:
+        return False
+
+
+def install(archive, directory, wanted, chosen, python_archive, kept=(), defer_compiling=False):
+    final = os.path.join(directory, wanted)
+    shutil.rmtree(final, ignore_errors=True)
+    os.makedirs(final, mode=0o755)
+    interpreter = chosen.path
+    if not interpreter:
+        shutil.copyfile(python_archive, Path(final, _kept_wheels.PORTABLE))
+        interpreter = _python.install_portable(python_archive, Path(final, "python"), _platforms.detect().ca_bundle)
     created = _commands.run([interpreter, "-m", "venv", "--without-pip", final], INSTALL_TIMEOUT_S, env=os.environ)
     if created.returncode != 0:
         raise ValueError("%s cannot create a virtual environment: %s" % (interpreter, (created.stdout + created.stderr).strip()[-500:]))
     site = os.path.join(final, "lib", "python%d.%d" % chosen.release, "site-packages")
-    for wheel in sorted(os.listdir(wheels)):
-        unpack(os.path.join(wheels, wheel), final, site)
-    shutil.rmtree(wheels)
+    environment = _wheels.Environment(Path(final), Path(site))
+    commands = unpack_all(archive, kept, environment)
     python = os.path.join(final, "bin", "python3")
     uncompiled = "^%s/(%s)/" % (re.escape(site), "|".join(UNCOMPILED_PACKAGES))
-    _commands.run([python, "-m", "compileall", "-q", "-j0", "-x", uncompiled, site], INSTALL_TIMEOUT_S, env=os.environ)
-    tried = _commands.run([python, "-c", "import swarm_agent"], INSTALL_TIMEOUT_S, env=os.environ)
-    if tried.returncode != 0:
-        raise ValueError("the unpacked program does not load: %s" % tried.stderr.strip()[-500:])
+    compile_all = [python, "-m", "compileall", "-q", "-x", uncompiled, site]
+    if defer_compiling:
+        check_loads(environment, commands)  # compiles what the agent needs to start
+    if not (defer_compiling and compile_in_background(compile_all)):
+        _commands.run([*compile_all, "-j0"], INSTALL_TIMEOUT_S, env=os.environ)
+    if not defer_compiling:
+        check_loads(environment, commands)
     with open(os.path.join(final, ".complete"), "w") as file:
         file.write(wanted + "\n")
     return final
@@ -257,6 +302,8 @@ def main():
         argument_spec={
             "source": {"type": "path", "required": True},
             "wheels": {"type": "path"},
+            "index": {"type": "str", "default": "none"},
+            "plan": {"type": "str", "no_log": True},  # JSON; it is long, and may hold an index's password
             "directory": {"type": "path", "default": "/opt/swarm-agent"},
             "keep": {"type": "int", "default": 2},
             "activate": {"type": "bool", "default": True},
@@ -293,20 +340,29 @@ def main():
         "libc": platform.libc_ver()[1],
         "diff": {"before": before + "\n", "after": (wanted or before) + "\n"},
     }
-    if archive and result["changed"] and not module.check_mode:
+    plan = json.loads(module.params["plan"] or "{}")
+    if (archive or plan) and result["changed"] and not module.check_mode:
         try:
             if not is_installed(directory, wanted):
-                install(archive, directory, wanted, python, module.params["python_archive"])
+                if not archive:
+                    module.exit_json(collected=collect(Path(directory), wanted, python, plan), **result)
+                # An agent that replaces another must start at once, because its node is in use.
+                is_first = module.params["activate"] and not os.path.lexists(Path(directory, "current")) and not _upgrade.read_membership()
+                install(archive, directory, wanted, python, module.params["python_archive"], plan.get("kept", ()), defer_compiling=is_first)
+            shutil.rmtree(Path(directory, _kept_wheels.STAGING), ignore_errors=True)
             prepare_switch(module, directory, wanted)
             if module.params["activate"]:
                 _last_good.switch(directory, wanted)
                 prune(directory, wanted, module.params["keep"])
                 result["version"] = wanted
         except (OSError, ValueError, subprocess.SubprocessError, tarfile.TarError, zipfile.BadZipFile) as error:
+            shutil.rmtree(Path(directory, _kept_wheels.STAGING), ignore_errors=True)
             with contextlib.suppress(_commands.CommandTimeout):
                 if not is_installed(directory, wanted):
                     shutil.rmtree(os.path.join(directory, wanted), ignore_errors=True)
             module.fail_json(msg="swarm-agent %s could not be installed in %s: %s" % (wanted, directory, error))
+    if plan.get("inbox"):
+        shutil.rmtree(plan["inbox"], ignore_errors=True)
     module.exit_json(**result)
 
 

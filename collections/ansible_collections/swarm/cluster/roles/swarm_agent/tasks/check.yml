@@ -12,5 +12,6 @@
 - name: Check the agent's source
   swarm.cluster.swarm_program:
     source: "{{ swarm_agent_found }}"
+    index: "{{ swarm_agent_used_index }}"
     source_only: true
   when: not ansible_facts.cluster_host.units['swarm-agent.service'].there

@@ -20,6 +20,7 @@
         source: "{{ swarm_agent_found }}"
         python: "{{ swarm_agent_python }}"
         wheels: "{{ swarm_agent_wheels or omit }}"
+        index: "{{ swarm_agent_used_index }}"
         directory: "{{ swarm_agent_directory }}"
         activate: false
 

@@ -8,6 +8,9 @@ swarm_agent_found: >-
   {{ swarm_agent_source if swarm_agent_source != ''
      else (swarm_agent_shipped if (swarm_agent_shipped is ansible.builtin.directory)
            else swarm_agent_checkout | ansible.builtin.realpath) }}
+# Hosts that get their system packages from the controller are offline.
+swarm_agent_used_index: >-
+  {{ 'none' if swarm_agent_index == 'auto' and swarm_engine_packages_dir | default('') else swarm_agent_index }}
 # The engine's own socket, once the role is done.
 swarm_agent_engine: >-
   {{ swarm_engine_socket | default('', true)

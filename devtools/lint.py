@@ -54,6 +54,7 @@ def commands() -> dict[str, list[str]]:
             "--strict",
             "-q",
             *_NOT_ANSIBLE,
+            "tests/bench/peer_play.yml",  # excluded too: only the benchmark downloads its collection
         ],
         "mypy": ["mypy", "swarm_agent", "devtools", "setup.py", *_typed_collection_files()],
         "ruff check": ["ruff", "check", "."],

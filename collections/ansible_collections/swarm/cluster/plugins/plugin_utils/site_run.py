@@ -27,6 +27,7 @@ Json = dict[str, Any]
 HOST_TAGS = frozenset(("all", "tagged", "untagged", "engine", "agent", "membership", "smoke_test", "proxy"))
 # Even the smallest subnet has room for the containers of so many hosts.
 SMOKE_TEST_BATCH = 3
+_JOINS = ("swarm_manager_joined", "swarm_worker_joined")
 
 
 def describe_unfit_manager(inspection: Variables) -> str:
@@ -128,14 +129,18 @@ class SiteRun:
     # -- workloads
 
     @property
+    def _is_site(self) -> bool:
+        """False if another playbook of the collection has imported this one."""
+        return bool(self._get("cluster_playbook", "site") == "site")
+
+    @property
     def has_workloads(self) -> bool:
-        is_site = self._get("cluster_playbook", "site") == "site"
-        return is_site and any(name in self._variables for name in workload_variables.VARIABLES)
+        return self._is_site and any(name in self._variables for name in workload_variables.VARIABLES)
 
     @property
     def selects_release(self) -> bool:
         tags = set(self._get("ansible_run_tags")) - set(self._get("ansible_skip_tags"))
-        if "workloads" not in tags or tags & HOST_TAGS or self._get("cluster_playbook", "site") != "site":
+        if "workloads" not in tags or tags & HOST_TAGS or not self._is_site:
             return False
         return not workload_variables.needs_facts(self._templar, self._loader, self._variables)
 
@@ -179,9 +184,6 @@ class SiteRun:
             is_check=self._get("ansible_check_mode"),
         )
         return [*filter(None, [site_summary.describe_nodes(self._nodes)]), step]
-
-
-_JOINS = ("swarm_manager_joined", "swarm_worker_joined")
 
 
 def _has_no_drift(variables: Variables) -> bool:

@@ -13,7 +13,6 @@ from urllib.parse import urlsplit
 from ansible.errors import AnsibleActionFail
 from ansible_collections.swarm.cluster.plugins.module_utils import _pip_settings, _wheels
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_wheels import KeptWheel
-from packaging.markers import InvalidMarker, Marker
 
 _PIN = re.compile(r"([\w.-]+)==([\w.!+]+)\s*(?:;(.*?))?((?:\s+--hash=sha256:[0-9a-f]{64})+)")
 _MAX_CA_BYTES = 32_000  # a larger file is a system's bundle, and hosts have their own
@@ -21,6 +20,9 @@ _MAX_CA_BYTES = 32_000  # a larger file is a system's bundle, and hosts have the
 
 def read_pins(lock: Path) -> list[_wheels.Pin] | None:
     """Return the lock file's packages, or None if it has a line that only pip understands."""
+    # ansible-core requires this package, but ansible-test imports plugins without it.
+    from packaging.markers import InvalidMarker, Marker  # noqa: PLC0415
+
     text = re.sub(r"(^|\s)#.*", "", lock.read_text(encoding="utf-8").replace("\\\n", " "))
     pins = []
     for line in filter(None, map(str.strip, text.splitlines())):

@@ -18,6 +18,7 @@ from devtools.hosts import engine, own_hosts, registry
 from devtools.hosts.controller import Terminal, extract_commands, snapshot_repository
 from devtools.hosts.hosts import REGISTRY_NAME, ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.images import tutorial
+from devtools.hosts.package_index import PackageIndex, fetch_wheels
 from devtools.hosts.ssh_calls import SshRecorder
 
 HOSTS = (1, 2, 3)
@@ -97,7 +98,15 @@ def install(hosts: HostSet) -> None:
     terminal.run("sed -i /^pipelining/d ansible.cfg")
     *preview, first = deploy.splitlines()
     print(terminal.run("\n".join(preview)))
-    print(run_recorded(hosts, "first", first))
+    with PackageIndex(str(hosts.subnet.network_address + 1), fetch_wheels()) as index:
+        # The third host has the default, and no way to that index.
+        folder = Path(terminal.run("pwd").strip()) / "inventories/mine/host_vars"
+        folder.mkdir(exist_ok=True)
+        for number in HOSTS[:2]:
+            (folder / f"{hosts.name(number)}.yml").write_text(f"swarm_agent_index: {index.url}\n")
+        output = run_recorded(hosts, "first", first)
+    (hosts.directory / "first-run.log").write_text(output)
+    print(output)
     # Only now, so that the playbook has run with nothing but ansible-core.
     (extras,) = re.findall(r"`(pip install [^`]*paramiko[^`]*)`", (ROOT / "docs" / "install.md").read_text())
     print(terminal.run(extras))

@@ -23,3 +23,5 @@ all:
     demo:
       children:
         swarm: {}
+      vars:
+        swarm_agent_index: none  # the controller is closer than any index

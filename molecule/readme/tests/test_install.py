@@ -29,6 +29,16 @@ def test_first_run_makes_few_ssh_calls(hosts):
     assert 0 < len(open_recorder(hosts, "first").list_calls()) <= 70 + 4 * len(HOSTS)
 
 
+def test_hosts_fetch_what_they_can(hosts):
+    """The stand-in index lacks the compiled wheels for the second host's Python. The third reaches none."""
+    output = (hosts.directory / "first-run.log").read_text()
+    lines = re.findall(r"upload: \[(\S+)\] could not fetch (\d+) of (\d+) ", output)
+    shares = {name: int(lacking) / int(total) for name, lacking, total in lines}
+    assert shares.get(hosts.name(1), 0) < 1
+    assert 0 < shares[hosts.name(2)] < 1
+    assert shares.get(hosts.name(3), 1) == 1  # no line if this machine's index is not passed on
+
+
 def test_second_run_changes_nothing(hosts):
     assert "--check" not in SITE
     output = run_recorded(hosts, "second", SITE)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import http.client
-import ipaddress
 import json
 import os
+import shlex
 import shutil
 import socket
 import ssl
@@ -16,14 +16,12 @@ import time
 from functools import partial
 from pathlib import Path
 
-from devtools.hosts import engine
+from devtools.hosts import engine, image
 from devtools.hosts.hosts import ROOT, HostSet
+from devtools.hosts.images import debian
+from devtools.hosts.requirements import DEFAULT_PREFIX, DEFAULT_SUBNET, PREFIX, SUBNET, parse_subnet
 from devtools.hosts.shell import Failure, run, say, wait_for
 
-# What inventories/local names; with other names the demo writes an inventory of its own.
-DEFAULT_PREFIX, DEFAULT_SUBNET = "swarm-demo", "172.30.77.0/24"
-PREFIX = os.environ.get("SWARM_DEMO_PREFIX", DEFAULT_PREFIX)
-SUBNET = os.environ.get("SWARM_DEMO_SUBNET", DEFAULT_SUBNET)
 COUNT = 3
 # Declares the sample service, with the following port and names.
 WORKLOADS = ROOT / "inventories/local/group_vars/all.yml"
@@ -33,13 +31,7 @@ HOST_NAME = "hello.internal"
 
 
 def _hosts(machine: engine.Engine) -> HostSet:
-    try:
-        subnet = ipaddress.IPv4Network(SUBNET)
-    except ValueError as error:
-        raise Failure(f"SWARM_DEMO_SUBNET: {error}; write it as 172.30.77.0/24") from error
-    if subnet.prefixlen != 24:
-        raise Failure(f"SWARM_DEMO_SUBNET must be a /24, not {subnet}")
-    return HostSet(machine, PREFIX, subnet, ROOT / ".cache" / PREFIX, isolated=False)
+    return HostSet(machine, PREFIX, parse_subnet(SUBNET), ROOT / ".cache" / PREFIX, isolated=False)
 
 
 def up() -> None:
@@ -61,7 +53,7 @@ def up() -> None:
         shutil.copy(WORKLOADS, written.parent / "group_vars")
         inventory = str(written)
     argv = ["ansible-playbook", "site.yml", "--inventory", inventory]
-    say(f"$ {' '.join(argv)}")
+    say(f"$ {shlex.join(argv)}")
     played = subprocess.run(argv, cwd=ROOT, env=environment, stdin=subprocess.DEVNULL, check=False)
     if played.returncode != 0:
         raise Failure(f"ansible-playbook ended with {played.returncode}; its own words are above")
@@ -83,15 +75,38 @@ def up() -> None:
     print(f"\nThe service answers through every host: curl {urls[0]}\n  {_fetch(hosts.address(1))}")
     print(f"\nIt also answers over HTTPS, with the swarm's private CA: {_wait_for_https(hosts)}")
     print(f"\nThe service is declared in {WORKLOADS.relative_to(ROOT)}. Change it, and run ./run demo again.")
-    print(
-        f"\nPaste this to point the docker command at the swarm:\n  export DOCKER_HOST=ssh://root@{hosts.name(1)} PATH={tools}:$PATH"
+    write_swarmctl(tools)
+
+
+def print_next_steps() -> None:
+    print(describe_next_steps(_hosts(engine.start()), with_sudo="SUDO_UID" in os.environ))
+
+
+def write_swarmctl(tools: Path) -> None:
+    """Write a ``swarmctl`` that runs this clone's source from any directory."""
+    start = "import runpy, sys; sys.path[0] = sys.argv.pop(1); runpy.run_module('swarm_agent.cli', run_name='__main__')"
+    command = shlex.join(
+        [sys.executable, "-X", f"pycache_prefix={ROOT}/.cache/pycache", "-c", start, str(ROOT)]
     )
-    print(f"Paste this to pull the plug of a host, then watch `docker service ps {SERVICE}`:")
-    print(f"  docker --host unix://{machine.socket} kill {hosts.name(COUNT)}")
-    print("Paste this to see the swarm in a browser on this machine:")
-    command = f"{sys.executable} -m swarm_agent.cli --host ssh://root@{hosts.name(1)} dashboard"
-    others = " ".join(f"--fallback ssh://root@{hosts.name(number)}" for number in numbers[1:])
-    print(f"  PATH={tools}:$PATH PYTHONPATH={ROOT} {command} {others}", flush=True)
+    (tools / "swarmctl").write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+    (tools / "swarmctl").chmod(0o755)
+
+
+def describe_next_steps(hosts: HostSet, *, with_sudo: bool) -> str:
+    """Return commands to try. The last line is the one to paste."""
+    others = " ".join(f"--fallback ssh://root@{hosts.name(number)}" for number in range(2, COUNT + 1))
+    kill = f"{'sudo ' * with_sudo}docker --host unix://{hosts.engine.socket} kill {hosts.name(COUNT)}"
+    tools = shlex.quote(str(hosts.directory / "bin"))
+    return f"""
+Things to try:
+  swarmctl status
+  swarmctl why {SERVICE}
+  swarmctl dashboard {others}
+  {kill}  # cut a host's power
+  docker service ps {SERVICE}  # its tasks move to the other hosts
+
+First paste this line, which points swarmctl and docker at the swarm in this shell:
+  export DOCKER_HOST=ssh://root@{hosts.name(1)} PATH={tools}:"$PATH\""""
 
 
 def _wait_for_https(hosts: HostSet) -> str:
@@ -103,7 +118,7 @@ def _wait_for_https(hosts: HostSet) -> str:
     for address in map(hosts.address, range(1, COUNT + 1)):
         wait_for(f"an answer over HTTPS at {address}", partial(_fetch_https, address, root), timeout=60)
     target = f"--resolve {HOST_NAME}:443:{hosts.address(1)} https://{HOST_NAME}/"
-    return f"curl --cacert {root} {target}\n  {_fetch_https(hosts.address(1), root)}"
+    return f"curl --cacert {shlex.quote(str(root))} {target}\n  {_fetch_https(hosts.address(1), root)}"
 
 
 def _fetch_https(address: str, root: Path) -> str | None:
@@ -133,16 +148,17 @@ def _fetch(address: str) -> str | None:
 def down() -> None:
     found = engine.find()
     if found is None:
+        if os.geteuid() != 0 and (engine.RUN_DIR.exists() or engine.is_denied()):
+            raise Failure("you may not use this machine's Docker Engine: run `sudo ./run demo-down`")
         kept = engine.stop()
         say("no Docker Engine runs on this machine, so no demo host does")
         return
     for name in _hosts(engine.Engine(found)).down():
         say(f"removed {name}")
     machine = engine.Engine(found)
-    tags = machine.docker("images", "--quiet", "swarm-demo-host").split()
-    if tags and not machine.docker(
-        "ps", "--all", "--quiet", "--filter", "label=org.swarm-agent.host-image=1"
-    ):
+    references = [f"--filter=reference={name}" for name in (image.REPOSITORY, debian.REPOSITORY)]
+    tags = machine.docker("images", "--format={{.Repository}}:{{.Tag}}", *references).split()
+    if tags and not machine.docker("ps", "--all", "--quiet", f"--filter=label={image.LABEL}"):
         machine.docker("rmi", "--force", *tags)
         say("removed the host image from the engine")
     kept = engine.stop()
@@ -151,12 +167,14 @@ def down() -> None:
         if found == engine.OWN_SOCKET
         else "the machine's Docker Engine stays"
     )
-    say("left as caches: .venv and .cache here, ~/.cache/swarm-agent; and the Debian packages")
+    say("left as caches: .venv and .cache here, ~/.cache/swarm-agent; and any installed packages")
+    if os.environ.get("DOCKER_HOST") == f"ssh://root@{PREFIX}-1":
+        say("this shell still points at the demo: run `unset DOCKER_HOST; hash -r`")
 
 
 def main() -> int:
     try:
-        {"up": up, "down": down}[sys.argv[1]]()
+        {"up": up, "next-steps": print_next_steps, "down": down}[sys.argv[1]]()
     except Failure as failure:
         say(f"error: {failure}")
         return 1

@@ -6,16 +6,17 @@ known as ours and can be taken away without a trace.
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import os
 import shutil
 import signal
 import socket
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from devtools.hosts import traces
+from devtools.hosts import apt_sources, traces
 from devtools.hosts.packages import hold_lock
 from devtools.hosts.shell import Failure, run, say, wait_for
 
@@ -62,10 +63,15 @@ def find() -> Path | None:
     return None
 
 
+def is_denied() -> bool:
+    """Whether the machine's engine has a socket that this user may not open."""
+    return DEFAULT_SOCKET.exists() and not os.access(DEFAULT_SOCKET, os.W_OK)
+
+
 def environment(path: Path) -> Mapping[str, str]:
     """What makes the docker CLI talk to this engine, whatever the caller's shell points it at."""
     kept = {k: v for k, v in os.environ.items() if k not in {"DOCKER_CONTEXT", "DOCKER_TLS_VERIFY"}}
-    return {**kept, "DOCKER_HOST": f"unix://{path}"}
+    return {**apt_sources.read_proxies(), **kept, "DOCKER_HOST": f"unix://{path}"}
 
 
 class Engine:
@@ -77,6 +83,23 @@ class Engine:
 
     def docker(self, *argv: str, check: bool = True, timeout: float = 300) -> str:
         return run(["docker", *argv], env=self._env, check=check, timeout=timeout).stdout.strip()
+
+    def read_architecture(self) -> str:
+        """Return the architecture of its containers, such as ``amd64`` or ``arm64``."""
+        return self.docker("version", "--format={{.Server.Arch}}", timeout=30)
+
+    def has_image(self, name: str) -> bool:
+        return bool(self.docker("image", "inspect", "--format={{.Id}}", name, check=False))
+
+    def build(self, context: Path, tag: str, *options: str) -> None:
+        """Build an image. Its steps reach the package mirror as this machine does."""
+        proxies = [f"--build-arg={name}" for name in apt_sources.PROXY_VARIABLES if name in self._env]
+        options = ("--force-rm", "--network=host", f"--tag={tag}", *proxies, *options)
+        done = run(["docker", "build", *options, str(context)], env=self._env, check=False, timeout=3600)
+        if done.returncode:
+            # BuildKit ends with the failed step's source, twice, which would hide the cause.
+            output = (done.stdout + done.stderr).partition("\nDockerfile:")[0]
+            raise Failure(f"building {tag} failed:\n" + "\n".join(output.strip().splitlines()[-12:]))
 
     def console(self, name: str, *, lines: int) -> str:
         """What a container said last, to whichever of its outputs."""
@@ -119,11 +142,26 @@ def start() -> Engine:
 
     def up() -> bool:
         if process.poll() is not None:
-            raise Failure(f"dockerd ended with {process.returncode}: {LOG.read_text()[-1500:]}")
+            last = "\n".join(LOG.read_text().splitlines()[-3:])[-1000:]
+            raise Failure(
+                f"dockerd exited with {process.returncode}. Start this machine's own Docker Engine, or use a "
+                f"virtual machine or a privileged container. The end of {LOG}:\n{last}"
+            )
         return answers(OWN_SOCKET)
 
     wait_for("the Docker Engine to answer", up, timeout=60)
     return Engine(OWN_SOCKET)
+
+
+@contextlib.contextmanager
+def borrow() -> Iterator[Engine]:
+    """Provide an engine for a build, and stop it afterwards if none ran before."""
+    was_running = find() is not None
+    try:
+        yield start()
+    finally:
+        if not was_running:
+            stop()
 
 
 def stop() -> str | None:

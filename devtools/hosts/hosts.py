@@ -15,6 +15,7 @@ from types import MappingProxyType
 
 from devtools import reservation
 from devtools.hosts import image, images, isolation, limits, pki, registry
+from devtools.hosts.collection import local_engine
 from devtools.hosts.engine import Engine
 from devtools.hosts.shell import Failure, run, say, wait_for
 
@@ -29,7 +30,12 @@ ZIP_BYTECODE = [Path(__file__).with_name(f"zip_bytecode.{suffix}") for suffix in
 NO_KINDS: Mapping[int, image.Kind] = MappingProxyType({})
 
 # Tests of volumes and disk faults need loop devices and FUSE.
-_HOST_OPTIONS = (*image.HOST["container"]["options"], "--device-cgroup-rule=a *:* rwm", "--device=/dev/fuse")
+_TEST_DEVICES = ("--device-cgroup-rule=a *:* rwm", "--device=/dev/fuse")
+# Mounted files would belong to this machine's user, and sshd rejects such a list of keys.
+_INSTALL_FILES = """mkdir -p /root/.ssh; cd /root/.ssh
+grep -qsxF "$1" authorized_keys || echo "$1" >>authorized_keys
+cd /usr/lib/python3/dist-packages
+[ -e zip_bytecode.pth ] || { printf %s "$2" >zip_bytecode.py; printf %s "$3" >zip_bytecode.pth; }"""
 
 
 @dataclass(frozen=True)
@@ -40,7 +46,7 @@ class HostSet:
     prefix: str
     subnet: ipaddress.IPv4Network
     directory: Path  # keys and configuration of this set
-    isolated: bool = True  # from every other network
+    isolated: bool = True  # hosts for tests: cut off from other networks, but with access to devices
 
     # -- names
 
@@ -86,6 +92,7 @@ class HostSet:
             changed |= self._start_host(number, tags[number])
         for number in numbers:
             self._await(number)
+            self._install_files(number)
         self._write_ssh_files()
         if with_registry:
             own = registry.Registry(self.registry_address, registry.OPEN_PORT, self.ca)
@@ -131,6 +138,7 @@ class HostSet:
         self.engine.docker(
             "run",
             "--detach",
+            "--pull=never",
             f"--name={name}",
             f"--network={self.prefix}",
             *self._labels(),
@@ -142,8 +150,9 @@ class HostSet:
 
     def _start_host(self, number: int, tag: str) -> bool:
         name = self.name(number)
-        options = list(_HOST_OPTIONS)
+        options = local_engine.list_run_options()
         if self.isolated:
+            options += _TEST_DEVICES
             options.append(f"--volume={isolation.write_resolv_conf(self.directory, name)}:/etc/resolv.conf")
         return self._start(
             name,
@@ -152,12 +161,14 @@ class HostSet:
                 f"--hostname={name}",
                 f"--ip={self.address(number)}",
                 f"--add-host={REGISTRY_NAME}:{self.registry_address}",
-                f"--volume={self.key}.pub:/root/.ssh/authorized_keys:ro",
-                *(f"--volume={path}:/usr/lib/python3/dist-packages/{path.name}:ro" for path in ZIP_BYTECODE),
                 "--tmpfs=/var/cache/zip-bytecode",
                 *options,
             ],
         )
+
+    def _install_files(self, number: int) -> None:
+        contents = [Path(f"{self.key}.pub").read_text().strip(), *(path.read_text() for path in ZIP_BYTECODE)]
+        self.engine.docker("exec", self.name(number), "sh", "-ec", _INSTALL_FILES, "sh", *contents)
 
     def _start_registry(self, tag: str) -> bool:
         directory = self.directory / "registry"
@@ -167,13 +178,19 @@ class HostSet:
         return self._start(
             f"{self.prefix}-registry",
             tag,
-            [f"--ip={self.registry_address}", "--init", f"--volume={directory}:/etc/registry:ro"],
+            [
+                f"--ip={self.registry_address}",
+                "--init",
+                f"--volume={directory}:/etc/registry:ro",
+                "--security-opt=label=disable",  # SELinux would deny it the files of a home directory
+            ],
             ["sh", "-c", registry.COMMAND],
         )
 
     def _write_ssh_files(self) -> None:
         """A configuration and an ``ssh`` in front of the system's, so that the docker CLI's ssh:// finds the hosts."""
         known, hosts = [], []
+        network = str(self.subnet.network_address).rpartition(".")[0]
         for name in self.running():
             if name == f"{self.prefix}-registry":
                 continue
@@ -183,17 +200,20 @@ class HostSet:
             hosts.append(f"Host {name} {self.address(number)}\n  HostName {self.address(number)}\n")
         (self.directory / "ssh" / "known_hosts").write_text("".join(known))
         (self.directory / "ssh" / "config").write_text(
-            "".join(hosts)
-            + f"Host {self.prefix}-* {'.'.join(str(self.subnet.network_address).split('.')[:3])}.*\n  User root\n"
-            f"  IdentityFile {self.key}\n  IdentitiesOnly yes\n"
-            f"  UserKnownHostsFile {self.directory}/ssh/known_hosts\n  StrictHostKeyChecking yes\n"
+            "".join(hosts) + f"Host {self.prefix}-* {network}.*\n  User root\n"
+            f'  IdentityFile "{self.key}"\n  IdentitiesOnly yes\n'
+            f'  UserKnownHostsFile "{self.directory}/ssh/known_hosts"\n  StrictHostKeyChecking yes\n'
             "  KexAlgorithms curve25519-sha256\n"  # the default costs several times as much CPU
         )
         tools = self.directory / "bin"
         tools.mkdir(exist_ok=True)
-        system_ssh = shutil.which("ssh", path=os.defpath) or "/usr/bin/ssh"
+        system_ssh = shlex.quote(shutil.which("ssh", path=os.defpath) or _find_ssh(tools))
         config = shlex.quote(str(self.directory / "ssh" / "config"))
-        (tools / "ssh").write_text(f'#!/bin/sh\nexec {system_ssh} -F {config} "$@"\n')
+        script = f'exec {system_ssh} -F {config} "$@"\n'
+        if not self.isolated:  # the user's other hosts keep the user's configuration
+            ours = f"*{self.prefix}-[0-9]* | *{network}.*"
+            script = f'case "$*" in {ours}) ;; *) exec {system_ssh} "$@" ;; esac\n{script}'
+        (tools / "ssh").write_text(f"#!/bin/sh\n{script}")
         (tools / "ssh").chmod(0o755)
 
     def write_inventory(self, managers: Sequence[int], workers: Sequence[int]) -> Path:
@@ -204,7 +224,9 @@ class HostSet:
             "ansible_user": "root",
             "ansible_python_interpreter": "/usr/bin/python3",
             "ansible_ssh_private_key_file": str(self.key),
-            "ansible_ssh_common_args": f"-o UserKnownHostsFile={known} -o IdentitiesOnly=yes",
+            "ansible_ssh_common_args": shlex.join(
+                ["-o", f'UserKnownHostsFile="{known}"', "-o", "IdentitiesOnly=yes"]
+            ),
             "swarm_engine_registries": registries,
             "cluster_backup_dir": str(self.directory / "backups"),
         }
@@ -302,10 +324,10 @@ class HostSet:
                     ours = True
         if ours:
             return
-        for route in json.loads(run(["ip", "-json", "-4", "route"]).stdout):
-            if route["dst"] != "default" and ipaddress.ip_network(route["dst"]).overlaps(self.subnet):
+        for route, device in parse_routes(Path("/proc/net/route").read_text()):
+            if route.overlaps(self.subnet):
                 raise Failure(
-                    f"{self.subnet} is taken by a route of this machine ({route['dst']} dev {route['dev']}): {way_out}"
+                    f"{self.subnet} is taken by a route of this machine ({route} dev {device}): {way_out}"
                 )
 
     # -- taking away
@@ -336,6 +358,21 @@ class HostSet:
             shutil.rmtree(self.directory)
             removed.append(str(self.directory))
         return removed
+
+
+def parse_routes(table: str) -> list[tuple[ipaddress.IPv4Network, str]]:
+    """Return the networks and devices of ``/proc/net/route``, without default routes and a VPN's halves of one."""
+    routes = []
+    for row in map(str.split, table.splitlines()[1:]):
+        address, mask = (ipaddress.IPv4Address(socket.ntohl(int(row[column], 16))) for column in (1, 7))
+        routes.append((ipaddress.IPv4Network(f"{address}/{mask}"), row[0]))
+    return [(network, device) for network, device in routes if network.prefixlen > 1]
+
+
+def _find_ssh(tools: Path) -> str:
+    """Return the ``ssh`` on the path that is not the wrapper in ``tools``."""
+    others = [directory for directory in os.get_exec_path() if Path(directory) != tools]
+    return shutil.which("ssh", path=os.pathsep.join(others)) or "/usr/bin/ssh"
 
 
 def _open(address: str, port: int) -> bool:

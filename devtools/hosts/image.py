@@ -1,4 +1,4 @@
-"""The image that demo hosts boot from: built once from the machine's own package sources, then kept.
+"""The image that hosts boot from: built once with the Dockerfile of ``swarm_test_hosts``, then kept.
 
 A host differs from a rented server in nothing that the roles can see: Debian with systemd, sshd and Python. Docker and
 what else the roles install are in the image too, because installing them on each host would cost minutes; a bare kind
@@ -7,29 +7,25 @@ of host is for seeing that the roles do install them.
 
 from __future__ import annotations
 
-import hashlib
 import tempfile
-import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
-from devtools.hosts.engine import Engine
-from devtools.hosts.packages import CACHE, hold_lock, list_sources
+from devtools.hosts.collection import local_engine
+from devtools.hosts.engine import OWN_SOCKET, Engine, borrow
+from devtools.hosts.images import debian
+from devtools.hosts.packages import CACHE, hold_lock
 from devtools.hosts.releases import find_own_engine
-from devtools.hosts.shell import Failure, run, say
+from devtools.hosts.shell import Failure, say
 from devtools.hosts.variants import VARIANTS, apply, describe_own_engine
 
-_SOURCE = (
-    Path(__file__).parents[2] / "collections/ansible_collections/swarm/cluster/playbooks/files/test_host"
-)
-ROOTFS = _SOURCE / "rootfs"
-HOST = tomllib.loads((_SOURCE / "host.toml").read_text())
-
+REPOSITORY = "swarm-demo-host"
+LABEL = "org.swarm-agent.host-image=1"
+_PACKAGES = local_engine.read_definition()["packages"]
 _BASE, _ENGINE, _PROXY, _VOLUMES = (
-    ",".join(HOST["packages"][name]) for name in ("base", "engine", "proxy", "volumes")
+    ",".join(_PACKAGES[name]) for name in ("base", "engine", "proxy", "volumes")
 )
-_COMMAND = {suite: ",".join(["", *names]) for suite, names in HOST["packages"]["releases"].items()}
-_MASKED = " ".join(HOST["units"]["masked"])
+_COMMAND = {suite: ",".join(["", *names]) for suite, names in _PACKAGES["releases"].items()}
 
 
 @dataclass(frozen=True)
@@ -72,73 +68,73 @@ class Kind:
         return _BASE if self.bare else f"{_BASE},{_ENGINE}{_COMMAND[self.suite]}{added}"
 
     @property
+    def build_context(self) -> dict[str, str]:
+        listed = {f"lists/packages-{self.suite}": self.packages.replace(",", "\n")}
+        return local_engine.read_build_context() | listed
+
+    @property
+    def digest(self) -> str:
+        return local_engine.digest([debian.choose_name(self.suite), self.build_context])
+
+    @property
     def tag(self) -> str:
-        return f"swarm-demo-host:{_definition(self.suite, self.packages)}"
+        return f"{REPOSITORY}:{self.digest}"
 
 
 USUAL = Kind()
 
 
-def _options(packages: str) -> list[str]:
-    """What mmdebstrap is told, but for where things lie on this machine."""
-    chroot = 'chroot "$1"'
-    emptied = '"$1"/etc/ssh/ssh_host_* "$1"/etc/machine-id "$1"/etc/dpkg/dpkg.cfg.d/99mmdebstrap'
-    return [
-        "--variant=minbase",
-        "--mode=root",
-        f"--include={packages}",
-        "--components=main",
-        "--dpkgopt=path-exclude=/usr/share/man/*",
-        "--dpkgopt=path-exclude=/usr/share/doc/*",
-        "--dpkgopt=path-exclude=/usr/share/locale/*",
-        "--dpkgopt=force-unsafe-io",
-        f'--customize-hook=rm -f {emptied}; : > "$1"/etc/machine-id',
-        f"--customize-hook={chroot} systemctl mask {_MASKED} >/dev/null 2>&1",
-        f"--customize-hook={chroot} systemctl set-default multi-user.target >/dev/null 2>&1",
-        *[f"--customize-hook={chroot} systemctl disable haproxy >/dev/null 2>&1"] * (_PROXY in packages),
-    ]
+def _locate_tarball(kind: Kind) -> Path:
+    return CACHE / "hosts" / f"{kind.suite}-{kind.digest}.tar"
 
 
-def _definition(suite: str, packages: str) -> str:
-    digest = hashlib.sha256("\n".join([suite, *_options(packages)]).encode())
-    for path in sorted(p for p in ROOTFS.rglob("*") if p.is_file()):
-        digest.update(f"{path.relative_to(ROOTFS)} {path.stat().st_mode:o}\n".encode() + path.read_bytes())
-    return digest.hexdigest()[:16]
+def _build(engine: Engine, kind: Kind) -> None:
+    base = debian.ensure(engine, kind.suite)
+    say(f"building the {'bare ' if kind.bare else ''}host image on {base}, once")
+    with tempfile.TemporaryDirectory() as context:
+        local_engine.write_build_context(kind.build_context, Path(context))
+        engine.build(Path(context), kind.tag, f"--build-arg=BASE_IMAGE={base}", f"--label={LABEL}")
 
 
+def _export(engine: Engine, kind: Kind) -> None:
+    path = _locate_tarball(kind)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    container = engine.docker("create", "--pull=never", kind.tag)
+    try:
+        engine.docker("export", f"--output={path}.partial", container, timeout=600)
+    finally:
+        engine.docker("rm", container)
+    Path(f"{path}.partial").rename(path)
+
+
+def _import(engine: Engine, kind: Kind) -> None:
+    say("importing the host image")
+    settings = ("ENV container=docker", 'CMD ["/usr/local/sbin/host-init"]', f"LABEL {LABEL}")
+    changes = [f"--change={setting}" for setting in settings]
+    engine.docker("import", *changes, str(_locate_tarball(kind)), kind.tag, timeout=600)
+
+
+@hold_lock("host-images")
 def tarball(kind: Kind) -> Path:
     """The host's file tree, built if this definition was not built before."""
-    path = CACHE / "hosts" / f"{kind.suite}-{_definition(kind.suite, kind.packages)}.tar"
-    if path.exists():
-        return path
-    path.parent.mkdir(parents=True, exist_ok=True)
-    say(f"building the {'bare ' if kind.bare else ''}host image from Debian {kind.suite} packages, once")
-    with tempfile.TemporaryDirectory(dir=path.parent) as scratch:
-        out = Path(scratch) / "host.tar"
-        tree = f"--customize-hook=sync-in {ROOTFS} /"
-        run(
-            ["mmdebstrap", *_options(kind.packages), tree, kind.suite, str(out), *list_sources(kind.suite)],
-            timeout=1200,
-        )
-        out.rename(path)
-    return path
+    if not _locate_tarball(kind).exists():
+        with borrow() as engine:
+            if not engine.has_image(kind.tag):
+                _build(engine, kind)
+            _export(engine, kind)
+    return _locate_tarball(kind)
 
 
 @hold_lock("host-images")
 def ensure(engine: Engine, kind: Kind = USUAL) -> str:
     """The tag of the host image in this engine."""
-    if not engine.docker("images", "--quiet", kind.tag):
-        path = tarball(kind)
-        say("importing the host image")
-        engine.docker(
-            "import",
-            "--change=ENV container=docker",
-            '--change=CMD ["/usr/local/sbin/host-init"]',
-            "--change=LABEL org.swarm-agent.host-image=1",
-            str(path),
-            kind.tag,
-            timeout=600,
-        )
+    if not engine.has_image(kind.tag):
+        if _locate_tarball(kind).exists():
+            _import(engine, kind)
+        else:
+            _build(engine, kind)
+            if engine.socket == OWN_SOCKET:  # this engine loses its images when it stops
+                _export(engine, kind)
     tag = kind.tag
     for name in kind.variants:
         tag = apply(engine, tag, name, VARIANTS[name])

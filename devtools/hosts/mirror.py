@@ -33,7 +33,7 @@ def fetch(suite: str) -> Path:
 
     def build(directory: Path) -> None:
         with tarfile.open(host) as tar:
-            status = tar.extractfile("./var/lib/dpkg/status")
+            status = tar.extractfile("var/lib/dpkg/status")
             assert status is not None
             download_debian(list_sources(suite), PACKAGES[suite], directory, status=status.read().decode())
         (directory / "Packages").write_text("\n".join(map(_describe_package, directory.glob("*.deb"))))

@@ -14,6 +14,8 @@ import zipfile
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from devtools.hosts import apt_sources
+from devtools.hosts.apt_sources import DEBIAN_KEYRING
 from devtools.hosts.shell import Failure, run, say
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent"
@@ -46,25 +48,17 @@ def build_once(name: str, build: Callable[[Path], object]) -> Path:
 
 def list_sources(suite: str) -> list[str]:
     """Return sources.list lines for a release on this machine's Debian mirrors, the main archive first."""
-    found: list[str] = []
-    listed = Path("/etc/apt/sources.list.d/debian.sources")
-    if listed.exists():
-        found = [line.split()[1] for line in listed.read_text().splitlines() if line.startswith("URIs:")]
-    else:
-        for path in [Path("/etc/apt/sources.list"), *sorted(Path("/etc/apt/sources.list.d").glob("*.list"))]:
-            if path.exists():
-                words = [line.split() for line in path.read_text().splitlines() if line.startswith("deb ")]
-                found += [next(w for w in w_ if "://" in w) for w_ in words if "main" in w_]
-    main = next((uri for uri in found if "security" not in uri), None)
-    if main is None:
-        raise Failure("this machine's apt names no Debian mirror: the host image is made from its packages")
-    security = next((uri for uri in found if "security" in uri), None)
+    main, security = apt_sources.choose_mirrors(apt_sources.read_sources(Path("/etc/apt")))
     lines = [f"deb {main} {suite} main", f"deb {main} {suite}-updates main"]
     return lines + ([f"deb {security} {suite}-security main"] if security else [])
 
 
 def download_debian(
-    sources: Sequence[str], names: Sequence[str], directory: Path, architecture: str = "", status: str = ""
+    sources: Sequence[str],
+    names: Sequence[str],
+    directory: Path,
+    architecture: str = "",
+    status: str | None = None,
 ) -> None:
     """Download Debian packages into ``directory``, without their dependencies.
 
@@ -74,8 +68,11 @@ def download_debian(
     with tempfile.TemporaryDirectory() as scratch:
         work = Path(scratch)
         (work / "lists" / "partial").mkdir(parents=True)
+        # Ubuntu's apt does not trust Debian's keys, even if they are installed.
+        if DEBIAN_KEYRING.exists() and not any(Path("/etc/apt/trusted.gpg.d").glob("debian-archive-*")):
+            sources = [line.replace("deb ", f"deb [signed-by={DEBIAN_KEYRING}] ", 1) for line in sources]
         (work / "sources.list").write_text("\n".join(sources) + "\n")
-        (work / "status").write_text(status)
+        (work / "status").write_text(status or "")
         settings = {
             "Dir::Etc::SourceList": work / "sources.list",
             "Dir::Etc::SourceParts": "-",
@@ -88,11 +85,13 @@ def download_debian(
         }
         if architecture:
             settings |= {"APT::Architecture": architecture, "APT::Architectures": architecture}
-        shutil.chown(work, "_apt")  # apt downloads as this user
-        apt = ["env", f"--chdir={work}", "apt-get", *(f"-o{key}={value}" for key, value in settings.items())]
+        if os.geteuid() == 0:
+            shutil.chown(work, "_apt")  # apt downloads as this user
+        (work / "apt.conf").write_text("".join(f'{key} "{value}";\n' for key, value in settings.items()))
+        apt = ["env", f"--chdir={work}", "apt-get", f"--config-file={work}/apt.conf"]
         run([*apt, "update", "--error-on=any"], timeout=600)
-        verb = ["install", "--download-only", "--no-install-recommends", "--yes"] if status else ["download"]
-        run([*apt, *verb, *names], timeout=600)
+        install = ["install", "--download-only", "--no-install-recommends", "--yes"]
+        run([*apt, *(["download"] if status is None else install), *names], timeout=600)
         directory.mkdir(exist_ok=True)
         for package in work.glob("*.deb"):
             shutil.move(package, directory)

@@ -12,6 +12,19 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+# Python 3.13 and later reject a CA without it.
+_CA_USAGE = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=True,
+    encipher_only=False,
+    decipher_only=False,
+)
+
 
 def _key_bytes(key: ec.EllipticCurvePrivateKey) -> bytes:
     return key.private_bytes(
@@ -33,7 +46,7 @@ def make(directory: Path, name: str, address: str) -> tuple[Path, Path, Path]:
     ca_key, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
     ca_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "swarm demo registry CA")])
     extensions: Sequence[tuple[x509.ExtensionType, bool]]
-    extensions = [(x509.BasicConstraints(ca=True, path_length=0), True)]
+    extensions = [(x509.BasicConstraints(ca=True, path_length=0), True), (_CA_USAGE, True)]
     ca = _sign(ca_name, ca_name, ca_key.public_key(), ca_key, extensions)
     extensions = [
         (

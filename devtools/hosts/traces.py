@@ -8,9 +8,8 @@ from __future__ import annotations
 import json
 import shlex
 import shutil
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
-
-import msgspec
 
 from devtools.hosts.shell import run
 
@@ -19,15 +18,17 @@ BRIDGE = "docker0"
 _FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
 
 
-class Table(msgspec.Struct, frozen=True):
+@dataclass(frozen=True)
+class Table:
     """One table of one family, as ``iptables-save`` shows it."""
 
-    chains: dict[str, str] = {}
+    chains: dict[str, str] = field(default_factory=dict)
     """Each with its policy; "-" for a chain that is not the kernel's own."""
     rules: tuple[str, ...] = ()
 
 
-class Traces(msgspec.Struct, frozen=True):
+@dataclass(frozen=True)
+class Traces:
     bridge: bool
     forwarding: str
     tables: dict[str, Table]
@@ -111,8 +112,10 @@ def take_away(before: Traces) -> None:
 
 
 def encode(traces: Traces) -> bytes:
-    return msgspec.json.encode(traces)
+    return json.dumps(asdict(traces)).encode()
 
 
 def decode(text: bytes) -> Traces:
-    return msgspec.json.decode(text, type=Traces)
+    stored = json.loads(text)
+    tables = {key: Table(table["chains"], tuple(table["rules"])) for key, table in stored["tables"].items()}
+    return Traces(stored["bridge"], stored["forwarding"], tables, tuple(stored["hooks"]))

@@ -84,7 +84,7 @@ def test_offline_controller_without_root(controller, wheels, hosts, ansible, bui
 def debian_12_python(hosts):
     """Make Debian 12's Python the host's python3."""
     hosts.engine.docker("cp", str(image.tarball(image.USUAL)), f"{hosts.name(1)}:/root/old.tar")
-    hosts.ssh(1, "tar -xf old.tar -C / ./usr/bin/python3.11 ./usr/lib/python3.11")
+    hosts.ssh(1, "tar -xf old.tar -C / usr/bin/python3.11 usr/lib/python3.11")
     hosts.ssh(1, "ln -sf python3.11 /usr/bin/python3")
 
 

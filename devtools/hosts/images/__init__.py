@@ -10,15 +10,13 @@ import gzip
 import hashlib
 import io
 import json
-import shutil
 import tarfile
-import tempfile
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
-from devtools.hosts.shell import Failure, run
+from devtools.hosts.images import programs
 
-HERE = Path(__file__).parent
 MEDIA_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 MEDIA_LIST = "application/vnd.docker.distribution.manifest.list.v2+json"
 MEDIA_CONFIG = "application/vnd.docker.container.image.v1+json"
@@ -120,7 +118,11 @@ def build_busybox_layer(program: Path) -> Layer:
 
 
 def _image(
-    name: str, layers: tuple[Layer, ...], command: list[str], health: dict[str, object] | None = None
+    architecture: str,
+    layers: tuple[Layer, ...],
+    name: str,
+    command: list[str],
+    health: dict[str, object] | None = None,
 ) -> Image:
     settings: dict[str, object] = {
         "Entrypoint": ["/server"],
@@ -132,7 +134,7 @@ def _image(
     if health is not None:
         settings["Healthcheck"] = health
     config = {
-        "architecture": "amd64",
+        "architecture": architecture,
         "os": "linux",
         "created": _EPOCH,
         "config": settings,
@@ -143,23 +145,18 @@ def _image(
 
 
 def build() -> tuple[Image, ...]:
-    """Compile the program and make every sample image."""
-    busybox = shutil.which("busybox")
-    if busybox is None:
-        raise Failure("the sample images need a static busybox: apt-get install busybox-static")
-    with tempfile.TemporaryDirectory() as scratch:
-        program = Path(scratch) / "server"
-        flags = ["-O2", "-static", "-s", "-pthread", "-Wall", "-Wextra", "-Werror", "-Wl,--build-id=none"]
-        run(["gcc", *flags, "-o", str(program), str(HERE / "server.c")])
-        server = program.read_bytes()
-    layers = (build_busybox_layer(Path(busybox)), _layer({"server": server}))
+    """Make every sample image."""
+    directory = programs.build()
+    server = (directory / "server").read_bytes()
+    layers = (build_busybox_layer(directory / "busybox"), _layer({"server": server}))
+    sample = partial(_image, programs.read_architecture(server), layers)
     probe = ["CMD", "/server", "probe", "8080", "/health"]
     # A start is seen within a second; three failures in a row make a container unhealthy.
     health: dict[str, object] = {"Test": probe, "Interval": SECOND, "Timeout": 3 * SECOND, "Retries": 3}
     return (
-        _image("echo:latest", layers, ["echo", "8080"]),
-        _image("web:v1", layers, ["web", "v1", "8080"], health),
-        _image("web:v2", layers, ["web", "v2", "8080"], health),
-        _image("sick:latest", layers, ["sick", "8080"], health),
-        _image("crash:latest", layers, ["exit", "3", "1"]),
+        sample("echo:latest", ["echo", "8080"]),
+        sample("web:v1", ["web", "v1", "8080"], health),
+        sample("web:v2", ["web", "v2", "8080"], health),
+        sample("sick:latest", ["sick", "8080"], health),
+        sample("crash:latest", ["exit", "3", "1"]),
     )

@@ -4,7 +4,8 @@ demo_directory: "{{ inventory_dir | realpath }}/../../.cache/swarm-demo"
 ansible_user: root
 ansible_python_interpreter: /usr/bin/python3
 ansible_ssh_private_key_file: "{{ demo_directory }}/ssh/id_ed25519"
-ansible_ssh_common_args: "-o UserKnownHostsFile={{ demo_directory }}/ssh/known_hosts -o IdentitiesOnly=yes"
+ansible_ssh_common_args: >-
+  -o {{ ('UserKnownHostsFile="' ~ demo_directory ~ '/ssh/known_hosts"') | quote }} -o IdentitiesOnly=yes
 
 swarm_engine_registries:
   - name: registry.swarm-demo:5000

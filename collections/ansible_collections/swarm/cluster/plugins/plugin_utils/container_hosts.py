@@ -125,11 +125,9 @@ class ContainerHosts:
         image = local_engine.ensure_image(
             params["base_image"], params["build_options"], params["build_timeout"]
         )
-        definition = local_engine.read_definition()
         arguments = [
             f"--network={params['network'] or self._name}",
-            *definition["container"]["options"],
-            *definition["confinement"]["options"],
+            *local_engine.list_run_options(),
             *params["run_options"],
             image,
         ]

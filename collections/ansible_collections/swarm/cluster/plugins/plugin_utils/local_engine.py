@@ -62,6 +62,12 @@ def read_definition() -> dict[str, Any]:
     return tomllib.loads((_SOURCE / "host.toml").read_text())
 
 
+def list_run_options() -> list[str]:
+    """Return the options of ``docker run`` for a host."""
+    host = read_definition()
+    return [*host["container"]["options"], *host["confinement"]["options"]]
+
+
 def read_build_context() -> dict[str, str]:
     """Return the files of the image's build, by their relative paths."""
     host = read_definition()
@@ -72,6 +78,15 @@ def read_build_context() -> dict[str, str]:
     for release, added in host["packages"]["releases"].items():
         files[f"lists/packages-{release}"] = "\n".join(common + added)
     return files
+
+
+def write_build_context(files: Mapping[str, str], directory: Path) -> None:
+    for name, text in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text)
+    # The modes go into the image, so they must not depend on a umask.
+    for path in directory.rglob("*"):
+        path.chmod(0o755 if path.is_dir() or path.parent.name == "sbin" else 0o644)
 
 
 def digest(value: object) -> str:
@@ -85,12 +100,7 @@ def ensure_image(base: str, options: Sequence[str], timeout_s: float) -> str:
     if run("docker", "images", "--quiet", image):
         return image
     with tempfile.TemporaryDirectory() as context:
-        for name, text in files.items():
-            Path(context, name).parent.mkdir(parents=True, exist_ok=True)
-            Path(context, name).write_text(text)
-        # The modes go into the image, so they must not depend on a umask.
-        for path in Path(context).rglob("*"):
-            path.chmod(0o755 if path.is_dir() or path.parent.name == "sbin" else 0o644)
+        write_build_context(files, Path(context))
         arguments = ["--force-rm", f"--tag={image}", f"--build-arg=BASE_IMAGE={base}", *options]
         run("docker", "build", *arguments, context, timeout_s=timeout_s)
     return image

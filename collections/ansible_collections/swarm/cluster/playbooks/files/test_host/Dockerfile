@@ -1,4 +1,4 @@
-# swarm_test_hosts writes the directory "lists" from host.toml.
+# plugin_utils/local_engine.py writes the directory "lists" from host.toml.
 ARG BASE_IMAGE
 FROM $BASE_IMAGE
 COPY lists /tmp/lists
@@ -11,7 +11,7 @@ RUN set -eu; \
         apt-get install --yes --no-install-recommends --option Dpkg::Options::=--force-unsafe-io; \
     xargs --arg-file=/tmp/lists/masked systemctl mask; \
     systemctl set-default multi-user.target; \
-    systemctl disable haproxy; \
+    if grep -qx haproxy "$packages"; then systemctl disable haproxy; fi; \
     apt-get clean; \
     rm -rf /tmp/lists /var/lib/apt/lists/* /etc/ssh/ssh_host_* /usr/sbin/policy-rc.d /var/lib/dbus/machine-id; \
     : >/etc/machine-id

@@ -13,6 +13,7 @@ from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.rpc.messages import TunnelPiece, TunnelWanted
 from swarm_agent.system import slowness
+from swarm_agent.system.waiting import await_shielded
 
 OPEN_S = 10.0  # how long a node may take to connect its engine
 CHUNK = 64 * 1024
@@ -67,7 +68,7 @@ class NodeTunnels:
             ).with_cause(Cause.NO_LEADER)
         try:
             async with slowness.timeout(OPEN_S):
-                trouble = await asyncio.shield(request.answer)
+                trouble = await await_shielded(request.answer)
         except TimeoutError as err:
             raise Unavailable(f"{node} has not answered within {OPEN_S:g} s") from err
         if trouble:

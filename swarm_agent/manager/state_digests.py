@@ -11,6 +11,7 @@ from swarm_agent.control.tasks import lost_node
 from swarm_agent.store import Change, Store
 from swarm_agent.store.snapshots import SnapshotView
 from swarm_agent.system import supervision
+from swarm_agent.system.waiting import await_shielded
 from swarm_agent.version import compute_version
 
 KEPT: Final = 4  # marks; only the doctor sets any
@@ -47,7 +48,7 @@ class StateDigests:
 
     async def at(self, mark: str) -> str:
         """The digest right after the entry with this mark, which may not have been applied yet; "" if it was too long ago."""
-        return await asyncio.shield(self._future(mark)) if self._is_comparable() else ""
+        return await await_shielded(self._future(mark)) if self._is_comparable() else ""
 
     def close(self) -> None:
         for task in self._tasks:

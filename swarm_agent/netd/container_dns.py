@@ -32,6 +32,7 @@ from swarm_agent.network.kernel import ctnetlink, namespaces, nft_batch
 from swarm_agent.network.kernel.netlink import Netlink
 from swarm_agent.network.kernel.netlink_format import NETLINK_NETFILTER
 from swarm_agent.network.state_files import EndpointEntry, NetworkEntry, StateFiles
+from swarm_agent.system.waiting import await_shielded
 
 log = logging.getLogger(__name__)
 
@@ -269,7 +270,7 @@ class ContainerDNS:
         if zone.is_plain_task:
             adding = asyncio.create_task(asyncio.to_thread(_load_rules, sandbox, redirect.add))
             stack.push_async_callback(asyncio.wait, [adding])  # or it could overtake the removal
-            await asyncio.shield(adding)
+            await await_shielded(adding)
         else:  # its program is about to start, and has no other way to the swarm's names
             _load_rules(sandbox, redirect.add)
         await asyncio.to_thread(_delete_flows, sandbox, keep_port=_PORT)

@@ -23,6 +23,7 @@ from swarm_agent.node.lifecycle import (
     due,
     step,
 )
+from swarm_agent.system.waiting import await_shielded
 
 log = logging.getLogger(__name__)
 
@@ -117,7 +118,7 @@ class LifecycleRunner:
         request = _Request(event, body, check, asyncio.get_running_loop().create_future())
         self._requests.append(request)
         self._news.set()
-        await asyncio.shield(request.answer)
+        await await_shielded(request.answer)
 
     async def until(self, holds: Callable[[], bool], seconds: float) -> bool:
         """Wait until ``holds()`` is true; returns whether it was within ``seconds``. Evaluated after each transition and ``wake``."""

@@ -17,6 +17,7 @@ from pathlib import Path
 from swarm_agent.network.model.proxy_view import ProxyRoute, RouteUsers
 from swarm_agent.reverse_proxy.password_hashes import verify_password
 from swarm_agent.reverse_proxy.route_map import digest_users
+from swarm_agent.system.waiting import await_shielded
 
 log = logging.getLogger(__name__)
 
@@ -82,7 +83,7 @@ class PasswordServer:
             file.checks[credentials] = asyncio.create_task(self._verify(file, credentials))
         file.requests += 1
         try:
-            return await asyncio.shield(file.checks[credentials])
+            return await await_shielded(file.checks[credentials])
         finally:
             file.requests -= 1
 

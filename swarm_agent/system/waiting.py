@@ -59,11 +59,26 @@ async def cancel_tasks(tasks: Collection[asyncio.Future[Any]]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
+async def await_shielded(work: Awaitable[T]) -> T:
+    """Await ``work``, which continues if the caller is cancelled.
+
+    Since Python 3.14, ``asyncio.shield`` logs a later error as unhandled, even if another task handles it.
+    """
+    future = asyncio.ensure_future(work)
+    if not future.done():
+        try:
+            await asyncio.wait([future])
+        finally:
+            if future.done() and not future.cancelled():
+                future.exception()  # mark it as retrieved, also if the caller was cancelled at that moment
+    return future.result()
+
+
 async def defer_cancellation(work: Awaitable[T]) -> T:
     """Await ``work``. If the caller is cancelled, that takes effect once the work has ended."""
     future = asyncio.ensure_future(work)
     try:
-        return await asyncio.shield(future)
+        return await await_shielded(future)
     except asyncio.CancelledError:
         while not future.done():
             with contextlib.suppress(asyncio.CancelledError):

@@ -35,6 +35,7 @@ from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.local_networks import id_in, name_in_engine
 from swarm_agent.objects.stored.records import Attachment, ipv6_subnets
 from swarm_agent.system import slowness
+from swarm_agent.system.waiting import await_shielded
 
 log = logging.getLogger(__name__)
 
@@ -178,7 +179,7 @@ class Attachments:
             log.info("starting container %s with its reserved addresses, without a leader", container.name)
         if record is not None and not container.running:
             await self._check_ports(record)
-            await asyncio.shield(self._reconfigure(container, record))
+            await await_shielded(self._reconfigure(container, record))
             await self._refresh_network_ids(await self.inspect(container.id))
 
     async def sync(self, container: AttachedContainer) -> bool:
@@ -189,7 +190,7 @@ class Attachments:
         if container.running:
             record = await self._claim(container)
             if container.network_ids - self._list_reserved(container):
-                await asyncio.shield(self._reconfigure(container, record))
+                await await_shielded(self._reconfigure(container, record))
         elif reserved:
             return (await self.client.update(id_, container.name, container.state)).state == container.state
         return True

@@ -21,6 +21,7 @@ from swarm_agent.agent.engine.engine_disks import CONTAINERD_ROOT
 from swarm_agent.config import IMAGE_FOLDER
 from swarm_agent.network.state_files import StateFiles
 from swarm_agent.objects.examination import ConsumerKind, DiskConsumer
+from swarm_agent.system.waiting import await_shielded
 
 SCAN_S = 2.0  # the leader waits 4 s for the whole examination
 TIMEOUT_S = 3.0
@@ -176,6 +177,6 @@ class DiskSurvey:
         if self._running is None or self._running.done():
             self._running = asyncio.get_running_loop().run_in_executor(None, survey_disks, self._state_dir)
         try:
-            return await asyncio.wait_for(asyncio.shield(self._running), TIMEOUT_S)
+            return await asyncio.wait_for(await_shielded(self._running), TIMEOUT_S)
         except OSError:
             return ()

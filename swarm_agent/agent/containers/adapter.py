@@ -27,7 +27,7 @@ from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.stored.records import ContainerStatus
-from swarm_agent.system.waiting import cancel_tasks, retrieve_error
+from swarm_agent.system.waiting import await_shielded, cancel_tasks, retrieve_error
 
 log = logging.getLogger(__name__)
 
@@ -97,7 +97,7 @@ class ContainerAdapter:
         """Run a create or start call. It outlives a cancellation, as it does in the engine."""
         self._begun = asyncio.create_task(call, name=f"create or start {self.name}")
         self._begun.add_done_callback(retrieve_error)
-        await asyncio.shield(self._begun)
+        await await_shielded(self._begun)
 
     async def run_until_exit(self, operation: _Operation) -> bool:
         """Run an operation. Returns False if the process has ended unreported instead."""

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from swarm_agent.agent.disk_room import find_shortage
+from swarm_agent.system.waiting import await_shielded
 
 CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
 CONTAINERD_ROOT = Path("/var/lib/containerd")
@@ -104,4 +105,4 @@ class EngineDiskReader:
             self._reading = asyncio.get_running_loop().run_in_executor(
                 None, lambda: read_statistics([*list_directories(info), RUNTIME])
             )
-        return await asyncio.shield(self._reading)
+        return await await_shielded(self._reading)

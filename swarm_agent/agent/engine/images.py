@@ -18,6 +18,7 @@ from swarm_agent.objects.image_facts import ImageFacts, parse_facts
 from swarm_agent.objects.images import is_image_id, is_uploaded, parse_image, to_local_name, to_pinned_name
 from swarm_agent.objects.labels.handover import MIGRATION
 from swarm_agent.objects.stored.records import Task
+from swarm_agent.system.waiting import await_shielded
 
 log = logging.getLogger(__name__)
 
@@ -253,7 +254,7 @@ class Images:
         try:
             async with asyncio.timeout(response_s):
                 await pull.responded.wait()
-            await asyncio.shield(pull.task)
+            await await_shielded(pull.task)
         finally:
             pull.waiters -= 1
             if not pull.waiters:

@@ -23,6 +23,7 @@ from swarm_agent.objects.data_surveys import FileFate, SeedTarget
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.system.selinux import label_for_containers
+from swarm_agent.system.waiting import await_shielded
 
 FOLDER = Path("/run/swarm-agent/contents")
 _SAFE = re.compile(r"[A-Za-z0-9_-]{1,128}")
@@ -125,7 +126,7 @@ class TmpfsFiles:
                     await asyncio.wait([earlier])
                 access = self._accesses[path] = asyncio.ensure_future(asyncio.to_thread(call))
                 access.add_done_callback(lambda _: self._accesses.pop(path))
-                return await asyncio.shield(access)
+                return await await_shielded(access)
         except OSError as err:
             raise FilesError(f"cannot prepare the mount of {path}: {err.strerror or 'timeout'}") from err
 

@@ -35,7 +35,7 @@ from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.limits import DASHBOARD_VIEWERS, USAGE_HISTORIES
 from swarm_agent.rpc.messages import UsageQuery, UsageResponse
 from swarm_agent.store import Store
-from swarm_agent.system.waiting import wait_for_event
+from swarm_agent.system.waiting import await_shielded, wait_for_event
 
 PAUSE_S: Final = 0.25  # between two messages of the stream
 FRESH_S: Final = 0.5
@@ -91,7 +91,7 @@ class _Shared:
             return self._found
         if self._coming is None or self._coming.done():
             self._coming = loop.create_task(self._take(backend), name="dashboard's facts")
-        return await asyncio.shield(self._coming)
+        return await await_shielded(self._coming)
 
     async def _take(self, backend: Reader) -> SwarmFacts:
         clock = asyncio.get_running_loop().time

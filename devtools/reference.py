@@ -168,6 +168,9 @@ def swarmctl() -> str:
         "| option | |\n|---|---|\n" + "\n".join(_arguments(parser)) + "\n",
     ]
     for name, command in _commands(parser):
+        # Pythons differ in how they print a group of alternatives that has a positional argument.
+        groups = command._mutually_exclusive_groups
+        groups[:] = [group for group in groups if all(one.option_strings for one in group._group_actions)]
         usage = " ".join(command.format_usage().removeprefix("usage: ").replace("[-h]", "").split())
         out += [f"## {name}\n", f"{markdown(command.description)}\n", f"```\n{usage}\n```\n"]
         found = list(_arguments(command))

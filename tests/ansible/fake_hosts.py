@@ -23,7 +23,7 @@ class FakeRun(NamedTuple):
 def run_playbook(folder, inventory, *words, config="", **environment):
     write_script(
         folder / "ssh",
-        f'cd {folder}; exec {sys.executable} -IS "{Path(__file__).with_name("fake_ssh.py")}" "$@"',
+        f'cd {folder}; exec "{sys.executable}" -IS "{Path(__file__).with_name("fake_ssh.py")}" "$@"',
     )
     (folder / "calls").write_text("")
     (folder / "hosts.ini").write_text(inventory)

@@ -54,7 +54,7 @@ class LiveNode(LocalNode):
         self.engine, self.volumes, self.images = _Engine(), self, SimpleNamespace(ensure=self._ensure)
         self._docker = root / "bin/docker"
         self._docker.parent.mkdir()
-        self._docker.write_text(f"#!{sys.executable} -IS" + _DOCKER)
+        self._docker.write_text(f"#!/usr/bin/env -S '{sys.executable}' -IS" + _DOCKER)
         self._docker.chmod(0o755)
         monkeypatch.setenv("PATH", str(self._docker.parent), prepend=":")
         os.chown(self.data, USER, USER)

@@ -12,7 +12,7 @@ from tests.operations.probes import POSTGRES_IMAGE
 SECRETS = ("s3.env", "volumes.password", "state.password", "token")
 # The release's own example builds only with buildx. The operation ``defaults`` adds the deleted line again.
 COPY_EXAMPLE = (
-    f"cp -r {ROOT}/examples/notes/. {ROOT}/tests/operations/compose.override.yaml .; "
+    f"cp -r '{ROOT}'/examples/notes/. '{ROOT}'/tests/operations/compose.override.yaml .; "
     "sed -i /^x-swarm-defaults/d compose.yaml"
 )
 

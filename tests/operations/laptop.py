@@ -37,7 +37,7 @@ class Laptop:
         tools = self.home / "bin"
         tools.mkdir(exist_ok=True)
         main = shlex.quote("import sys; from swarm_agent.cli import main; sys.exit(main())")
-        script = f'#!/bin/sh\nPYTHONPATH=~/swarm-agent exec {sys.executable} -c {main} "$@"\n'
+        script = f'#!/bin/sh\nPYTHONPATH=~/swarm-agent exec "{sys.executable}" -c {main} "$@"\n'
         (tools / "swarmctl").write_text(script)
         (tools / "swarmctl").chmod(0o755)
         (tools / "ansible-playbook").unlink(missing_ok=True)

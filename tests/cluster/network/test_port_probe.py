@@ -54,7 +54,7 @@ class Network:
             host.run("sh", "-ec", f"ip address add 10.92.0.{number}/24 dev eth0; ip link set eth0 up")
             host.run("mount", "-t", "tmpfs", "tmpfs", "/var/lib")
             python = folder / f"python{number}"
-            python.write_text(f'#!/bin/sh\nexec {" ".join(host.enter)} {sys.executable} "$@"\n')
+            python.write_text(f'#!/bin/sh\nexec {" ".join(host.enter)} "{sys.executable}" "$@"\n')
             python.chmod(0o755)
 
     def spawn(self, number, *command):

@@ -55,7 +55,7 @@ class Checkout:
             }}
             swarmctl() {{
                 case $2 in plan|deploy) set -- "$@" --resolve-image=never;; esac
-                {sys.executable} -m swarm_agent.cli --socket {self.host.socket} "$@"
+                "{sys.executable}" -m swarm_agent.cli --socket {self.host.socket} "$@"
             }}
         """
         output = self.station.run("bash", "-ec", commands + script, cwd=self.folder, code=code)

@@ -17,7 +17,7 @@ from swarm_agent.cli.projects.failover import choose_manager
 from swarm_agent.config import AgentConfig
 from tests.unit.api.backend_double import House, play
 
-SSH = f"""#!{sys.executable}
+SSH = f"""#!/usr/bin/env -S '{sys.executable}'
 import os, socket, sys, threading
 open({{log!r}}, "a").write(" ".join(sys.argv[1:]) + "\\n")
 if "nobody" in sys.argv:

@@ -14,7 +14,7 @@ from pathlib import Path
 from types import MappingProxyType
 
 from devtools import reservation
-from devtools.hosts import image, images, isolation, limits, pki, registry
+from devtools.hosts import image, images, isolation, limits, pki, preinstall, registry
 from devtools.hosts.collection import local_engine
 from devtools.hosts.engine import Engine
 from devtools.hosts.shell import Failure, run, say, wait_for
@@ -94,6 +94,9 @@ class HostSet:
             self._await(number)
             self._install_files(number)
         self._write_ssh_files()
+        if preinstall.is_wanted():
+            for number in (number for number in numbers if not kinds.get(number, image.USUAL).bare):
+                preinstall.add_program(self, number)
         if with_registry:
             own = registry.Registry(self.registry_address, registry.OPEN_PORT, self.ca)
             locked = registry.Registry(self.registry_address, registry.LOCKED_PORT, self.ca)

@@ -231,6 +231,7 @@ class HostSet:
                 ["-o", f'UserKnownHostsFile="{known}"', "-o", "IdentitiesOnly=yes"]
             ),
             "swarm_engine_registries": registries,
+            "swarm_agent_index": "none",  # these hosts contact no real index
             "cluster_backup_dir": str(self.directory / "backups"),
         }
         groups = {

@@ -56,6 +56,7 @@ volume_page = DashboardModule("api.dashboard.volume_page")
 
 # Modules with schemas only
 answers = ManagerModule("api.answers")
+compose_inputs = ManagerModule("api.preparation.inputs")
 docker = ManagerModule("api.docker_answers")
 certificate_views = ManagerModule("api.certificate_views")
 diagnostic_views = ManagerModule("api.diagnostic_views")
@@ -254,7 +255,8 @@ ROUTES = add_dry_runs(
           "Fill the recommended defaults into a service's spec", specs.ServiceSpec, takes=specs.ServiceSpec, query=("partial",),
           headers=LOGIN),
     route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
-          "Convert Compose files to a stack spec", answers.ComposeReadView, takes=stacks.ComposeRequest,
+          "Convert Compose files to a stack spec", answers.ComposeReadView,
+          takes=compose_inputs.ComposeRequest,
           query=("build", "mounts", "resolve", "only", "env_file", "cautions")),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks", stacks.list_,
           "List stacks", [answers.StackListedView]),

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections.abc import AsyncIterator, Mapping
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import msgspec
 
 from swarm_agent.access.authentication import AccessRefused
-from swarm_agent.api import image_views, readiness
+from swarm_agent.api import image_views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_image
 from swarm_agent.api.image_views import BlobProgressView, BlobView, FetchedLayersView, MissingBlobsView
@@ -138,16 +138,6 @@ async def commit(backend: Reader, request: Request) -> Response:
 async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveImage:  # noqa: ARG001
     _check_level(backend)
     return RemoveImage(wanted)
-
-
-async def resolve(backend: Reader, reference: str) -> dict[str, Any] | None:
-    """Return an uploaded image's distribution; None if the image is unknown or this is no manager."""
-    await readiness.wait_for_start(backend)
-    if not readiness.is_managing(backend):
-        return None
-    await backend.staleness()
-    is_known = catalog.find_image(backend.store, reference) is not None
-    return image_views.describe_distribution(backend.store, reference) if is_known else None
 
 
 def _list_progress(blobs: Mapping[str, int], found: BlobInventory) -> list[BlobProgressView]:

@@ -3,86 +3,47 @@
 from __future__ import annotations
 
 import asyncio
-import posixpath
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from http import HTTPStatus
 from typing import Annotated, TypeVar
-from urllib.parse import quote
 
 import msgspec
 
-from swarm_agent.access.request_limits import check_spec
-from swarm_agent.agent.engine.engine_client import EngineError
-from swarm_agent.api import readiness, views
+from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
-from swarm_agent.api.extensions.build_platforms import assign_platforms
-from swarm_agent.api.extensions.images import resolve as resolve_uploaded
 from swarm_agent.api.extensions.progress import describe_change, progress_of
-from swarm_agent.api.extensions.project_mounts import resolve_relative_mounts
-from swarm_agent.api.extensions.stack_backups import check_backup
-from swarm_agent.api.extensions.stack_paths import apply_host_paths
-from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_image
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
-from swarm_agent.api.recommended_defaults import add_swarm_state
+from swarm_agent.api.preparation.inputs import ComposeOptions, ComposeRequest
+from swarm_agent.api.preparation.steps import StackPreparation
 from swarm_agent.api.volume_views import describe_stores
-from swarm_agent.compose import blanked_variables, validation
-from swarm_agent.compose.advice import list_volume_notes
-from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.compose.export import compose_file
-from swarm_agent.compose.relative.paths import LocalPath, NeededMounts
-from swarm_agent.compose.relative.sent_files import MountConsent
-from swarm_agent.compose.sources import FilesNeeded, Remark, Sources
-from swarm_agent.compose.stack import Project, read_defaults, read_stack
-from swarm_agent.control.deployments import databases, history, networks, renamed_stacks, stack_warnings
+from swarm_agent.compose.relative.paths import NeededMounts
+from swarm_agent.compose.sources import FilesNeeded
+from swarm_agent.control.deployments import history, networks
 from swarm_agent.control.deployments.failures import find_failure, find_warning
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
-from swarm_agent.control.volumes.stores import stack_labels
-from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import features, limits
 from swarm_agent.objects.commands import ApplyStack, RemoveStack, RollBackStack
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
-from swarm_agent.objects.images import is_uploaded, parse_image
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.http_routes import list_urls
-from swarm_agent.objects.registries import find_config_key, header, login_for
-from swarm_agent.objects.spec import defaults, stack_checks
+from swarm_agent.objects.spec import stack_checks
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.normalise import normalise, parse_json
-from swarm_agent.objects.spec.specs import STACK_LABEL, Placement, Platform, ServiceSpec, StackSpec
+from swarm_agent.objects.spec.specs import STACK_LABEL, StackSpec
 from swarm_agent.objects.stored.deployment_records import Deployment
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service, Stack
 from swarm_agent.recommended import digests
 from swarm_agent.store import Store
 
 T = TypeVar("T")
-_NOT_OFFERED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 
 
 # --- from files to specs -------------------------------------------------------------------------------------------------
-class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True):
-    """The body of ``POST /swarm-agent/compose``. ``contents``: base64 by absolute path; null if there is no such file. ``digests``: whether to ask registries for the digests
-    of tags. ``registries``: logins in the form of Docker's ``X-Registry-Config``.
-
-    The paths in ``allow_empty`` and ``send_files`` begin at the folder of the first file.
-    """
-
-    files: tuple[str, ...]
-    contents: dict[str, bytes | None]
-    environment: dict[str, str] = {}
-    env_files: tuple[str, ...] = ()
-    profiles: tuple[str, ...] = ()
-    name: str = ""
-    digests: bool = True
-    registries: dict[str, Json] = {}
-    mounts: dict[str, LocalPath] = {}
-    allow_empty: tuple[str, ...] = ()
-    send_files: tuple[str, ...] = ()
-
-
 async def read(backend: Reader, request: Request) -> Response:
     """Either the specs, or under ``Needed`` the files to send as well.
 
@@ -92,6 +53,37 @@ async def read(backend: Reader, request: Request) -> Response:
     ``env_file`` is ``read`` or ``missing``: whether ``Environment`` includes a file with variables.
     With ``cautions=1``, warnings that do not fail ``--strict`` are under ``Cautions`` instead of ``Notes``.
     """
+    options = _parse_options(request)
+    try:
+        given = await _parse_body(request, lambda body: msgspec.json.decode(body, type=ComposeRequest))
+    except UNDECODABLE as err:
+        raise HttpError(400, f"not a request for a stack: {err}") from err
+    preparation = StackPreparation(backend, given, options)
+    try:
+        if "only" in request.query:
+            return json_response({"Defaults": await preparation.read_defaults()})
+        prepared = await preparation.prepare()
+    except FilesNeeded as needed:
+        return json_response({"Needed": needed.paths})
+    if isinstance(prepared, NeededMounts):
+        return json_response({"NeededMounts": msgspec.to_builtins(prepared)})
+    project, is_apart = prepared.project, request.query.get("cautions") == "1"
+    return json_response(
+        {
+            "Name": project.name,
+            "Defaults": project.defaults,
+            "Spec": msgspec.to_builtins(prepared.spec),
+            "RegistryAuth": prepared.registry_auth,
+            "Warnings": prepared.warnings,
+            "Notes": [*prepared.notes, *(() if is_apart else prepared.cautions)],
+            **({"Cautions": prepared.cautions} if is_apart else {}),
+            **({"Builds": msgspec.to_builtins(project.builds)} if options.build else {}),
+            **({"BuildVariables": project.build_variables} if options.build and given.env_files else {}),
+        }
+    )
+
+
+def _parse_options(request: Request) -> ComposeOptions:
     build = request.query.get("build", "")
     if build not in ("", "missing", "all"):
         raise HttpError(400, "build must be missing or all")
@@ -100,173 +92,13 @@ async def read(backend: Reader, request: Request) -> Response:
         raise HttpError(400, f"resolve must be one of {', '.join(digests.MODES)}")
     if request.query.get("only", "defaults") != "defaults":
         raise HttpError(400, "only must be defaults")
-    try:
-        given = await _parse_body(request, lambda body: msgspec.json.decode(body, type=ComposeRequest))
-    except UNDECODABLE as err:
-        raise HttpError(400, f"not a request for a stack: {err}") from err
-    deployed = {}
-    await readiness.wait_for_start(backend)
-    if readiness.is_managing(backend):
-        await backend.staleness()  # waits for recent writes
-        deployed = {service.spec.name or "": service.spec for service in backend.store.services.all()}
-    sources = Sources(
-        files=given.files,
-        contents=given.contents,
-        environment=given.environment,
-        env_files=given.env_files,
-        profiles=given.profiles,
+    return ComposeOptions(
+        is_admin=_is_admin(request),
         build=build,
-        max_values=MAX_ADMIN_VALUES if _is_admin(request) else MAX_VALUES,
-        deployed=deployed,
+        resolve=resolve,
+        env_file=request.query.get("env_file", ""),
+        describes_mounts=request.query.get("mounts") == "1",
     )
-    if readiness.is_managing(backend):
-        sources = add_swarm_state(backend, sources)
-    try:
-        if "only" in request.query:
-            return json_response({"Defaults": await asyncio.to_thread(read_defaults, sources, given.name)})
-        project = await _read_project(backend, sources, given)
-        env_file = request.query.get("env_file", "")
-        if not _is_without_env_file(backend, project.name):
-            await asyncio.to_thread(_refuse_blanked, sources, project, given, env_file)
-    except FilesNeeded as needed:
-        return json_response({"Needed": needed.paths})
-    if not _is_admin(request):  # anchors can multiply a small file
-        await asyncio.to_thread(check_spec, project.spec)
-    await asyncio.to_thread(stack_checks.check_size, project.name, project.spec, {})
-    await asyncio.to_thread(validation.check_project, project)
-    if request.query.get("mounts") == "1":
-        folder = posixpath.dirname(given.files[0])
-        consent = MountConsent(_locate(given, given.allow_empty), _locate(given, given.send_files))
-        resolved = await resolve_relative_mounts(
-            backend, project, folder, given.mounts, consent, is_admin=_is_admin(request)
-        )
-        if isinstance(resolved, NeededMounts):
-            return json_response({"NeededMounts": msgspec.to_builtins(resolved)})
-        project = resolved
-    if project.builds:
-        if not backend.is_manager:
-            raise HttpError(
-                503, "this node is not a manager, and only managers accept images: connect to one"
-            )
-        if backend.store.feature_level < features.LEVEL_8:
-            raise HttpError(501, "services with build: need feature level 8: upgrade all managers")
-        project = assign_platforms(project, list(backend.store.nodes.all()))
-    if readiness.is_managing(backend):
-        project = check_backup(backend.store, project, is_admin=_is_admin(request))
-        project = await apply_host_paths(backend, project, is_admin=_is_admin(request))
-    unknown: list[str] = []
-    if given.digests:
-        project, unknown = await _pin_images(backend, project, deployed, resolve, given.registries)
-    spec = project.spec
-    warned = set()
-    unmet = []
-    cautions, is_apart = list(map(str, project.cautions)), request.query.get("cautions") == "1"
-    if readiness.is_managing(backend):
-        unmet = stack_warnings.list_unmet(backend.store, spec)
-        cautions += renamed_stacks.list_warnings(backend.store, project.name, spec)
-        warned = {
-            one.name
-            for one in spec.services
-            if databases.list_warnings(backend.store, StackSpec(services=(one,)))
-        }
-        if backend.store.feature_level >= features.LEVEL_10:
-            spec = msgspec.structs.replace(spec, origins=validation.list_origins(project))
-        if backend.store.feature_level >= features.LEVEL_12:
-            spec = msgspec.structs.replace(spec, env_file=_classify_env_file(given, env_file))
-    labelled = stack_labels.fill_labels(spec).services
-    advice = list_volume_notes(project.name, labelled, project.fields, warned)
-    auth = {service.name: _login(_image(service), given.registries) for service in spec.services}
-    return json_response(
-        {
-            "Name": project.name,
-            "Defaults": project.defaults,
-            "Spec": msgspec.to_builtins(spec),
-            "RegistryAuth": {name: login for name, login in auth.items() if login},
-            "Warnings": [*map(str, project.warnings), *unknown, *unmet],
-            "Notes": [*map(str, project.notes), *map(str, advice), *(() if is_apart else cautions)],
-            **({"Cautions": cautions} if is_apart else {}),
-            **({"Builds": msgspec.to_builtins(project.builds)} if build else {}),
-            **({"BuildVariables": project.build_variables} if build and given.env_files else {}),
-        }
-    )
-
-
-def _locate(given: ComposeRequest, paths: Iterable[str]) -> frozenset[str]:
-    folder = posixpath.dirname(given.files[0])
-    return frozenset(posixpath.normpath(posixpath.join(folder, path)) for path in paths)
-
-
-def _classify_env_file(given: ComposeRequest, reported: str) -> str | None:
-    """Return ``StackSpec.env_file``. A .env that a service or an included project has read counts too."""
-    found = (posixpath.basename(path) for path, content in given.contents.items() if content is not None)
-    if given.env_files or reported == "read" or blanked_variables.ENV_FILE in found:
-        return "read"
-    return "missing" if reported else None
-
-
-def _is_without_env_file(backend: Reader, name: str) -> bool:
-    """Return whether a stack is known to get its variables from elsewhere, so that no .env can be missing."""
-    stack = backend.store.stacks.get(name) if readiness.is_managing(backend) else None
-    return stack is not None and stack.spec.env_file == "missing"
-
-
-def _refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> None:
-    """Raise BadProject if deployed values would be lost for lack of a .env. May raise FilesNeeded."""
-    (path,) = _locate(given, [blanked_variables.ENV_FILE])
-    is_allowed = blanked_variables.ENV_FILE in map(posixpath.basename, given.allow_empty)
-    if is_allowed or given.env_files or env_file == "read":
-        return
-    if not (blanked := blanked_variables.list_blanked(sources, project)):
-        return
-    if not env_file and path not in given.contents:  # a client before 0.10.0
-        raise FilesNeeded((path,))
-    if env_file or given.contents[path] is None:
-        raise blanked_variables.build_refusal(project, blanked)
-
-
-async def _read_project(backend: Reader, sources: Sources, given: ComposeRequest) -> Project:
-    """Read the project, and read it again if a service has to build an image that no registry offers."""
-    project = await asyncio.to_thread(read_stack, sources, given.name)
-    if not (given.digests and project.buildable):
-        return project
-    absent: set[str] = set()
-    await _digests(backend, set(project.buildable), given.registries, absent)
-    sources = msgspec.structs.replace(sources, absent_images=frozenset(absent))
-    return await asyncio.to_thread(read_stack, sources, given.name) if absent else project
-
-
-async def _pin_images(
-    backend: Reader,
-    project: Project,
-    deployed: Mapping[str, ServiceSpec],
-    mode: str,
-    registries: Mapping[str, Json],
-) -> tuple[Project, list[str]]:
-    """Return the project with the digests of the images that it pulls, and the warnings of the lookups."""
-    built = {build.service for build in project.builds}
-    pulled = {one.name or "": one for one in project.spec.services if one.name not in built}
-    fields = {name: project.fields[f"service {name}"] for name in pulled}
-    kept = {
-        name: service_rows.with_known_digest(one, deployed[name])[0]
-        for name, one in pulled.items()
-        if digests.keeps_digest(one, deployed.get(name), mode, fields[name].text("pull_policy"))
-    }
-    (found, warnings), (current, _) = await asyncio.gather(
-        _digests(backend, {_image(one) for name, one in pulled.items() if name not in kept}, registries),
-        _digests(backend, {_image(pulled[name]) for name in kept if mode == "default"}, registries),
-    )
-    notes = list(project.notes)
-    for name, one in kept.items():
-        tag, newest = _image(pulled[name]), current.get(_image(pulled[name]))
-        if newest and _image(one).partition("@")[2] not in ("", newest["Descriptor"]["digest"]):
-            place, path = fields[name].locate([["image"]])
-            advice = "to pull it, use --resolve-image always, or resolve_image: always in Ansible"
-            text = f"{tag} has a new image, but a service with data keeps its digest: {advice}"
-            notes.append(Remark(*place, path, text))
-    pinned = {name: kept.get(name) or _with_digest(one, found[_image(one)]) for name, one in pulled.items()}
-    services = tuple(pinned.get(one.name or "", one) for one in project.spec.services)
-    spec = msgspec.structs.replace(project.spec, services=services)
-    return msgspec.structs.replace(project, spec=spec, notes=tuple(notes)), warnings
 
 
 def _is_admin(request: Request) -> bool:
@@ -281,85 +113,6 @@ async def _parse_body(request: Request, parse: Callable[[bytes], T]) -> T:
         if err.http_status != HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
             raise
         raise HttpError(err.http_status, f"the stack is too large, so divide it: {err}") from err
-
-
-def _image(service: ServiceSpec) -> str:
-    return defaults.container(service.task_template).image or ""
-
-
-async def _digests(
-    backend: Reader, images: set[str], registries: Mapping[str, Json], absent: set[str] | None = None
-) -> tuple[dict[str, Json | None], list[str]]:
-    """Look up each image in its registry. A failed lookup gives None and a warning.
-
-    Clients without a login use the swarm's. ``absent`` receives the images that a registry lacks or denies:
-    Docker Hub does not distinguish the two.
-    """
-    warnings = []
-
-    async def ask(image: str) -> Json | None:
-        if is_uploaded(image):
-            if (uploaded := await resolve_uploaded(backend, image)) is None:
-                warnings.append(
-                    f"image {image} was not found in the swarm: upload it with swarmctl image push"
-                )
-            return uploaded
-        allowed, login = open_for_image(backend, image), _login(image, registries)
-        if isinstance(allowed, ScopedBackend):
-            return {}  # it may not be looked up, and the policy will refuse it
-        if not login and backend.is_manager:
-            login = login_for(image, allowed.store.logins.get)
-        try:
-            found: Json = await allowed.engine.call(
-                "GET",
-                f"/distribution/{quote(image)}/json",
-                headers={"X-Registry-Auth": login} if login else {},
-            )
-        except (EngineError, EngineUnreachable) as err:
-            if absent is not None and err.http_status in _NOT_OFFERED:
-                absent.add(image)
-            result = "was not found" if err.http_status == HTTPStatus.NOT_FOUND else "could not be looked up"
-            warnings.append(
-                f"image {image} {result} in a registry, so hosts may run different images under this tag: {err}"
-            )
-            return None
-        return found
-
-    tags = sorted(image for image in images if (known := parse_image(image)) is not None and not known.digest)
-    answers = await asyncio.gather(*map(ask, tags))
-    return {**{image: {} for image in images}, **dict(zip(tags, answers, strict=True))}, sorted(warnings)
-
-
-def _with_digest(service: ServiceSpec, found: Json | None) -> ServiceSpec:
-    """The service with its image's digest and platforms, as the docker command adds them."""
-    if not found:
-        return service
-    template = service.task_template
-    container = defaults.container(template)
-    placement = template.placement or Placement()
-    platforms = tuple(
-        Platform(architecture=_architecture(p), os=p.get("os")) for p in found.get("Platforms") or ()
-    )
-    template = msgspec.structs.replace(
-        template,
-        container_spec=msgspec.structs.replace(
-            container, image=f"{container.image}@{found['Descriptor']['digest']}"
-        ),
-        placement=msgspec.structs.replace(placement, platforms=placement.platforms or platforms or None),
-    )
-    return msgspec.structs.replace(service, task_template=template)
-
-
-def _architecture(platform: Json) -> str | None:
-    """None for ``arm``, as in the docker command: nodes report its variant, such as ``armv7l``."""
-    name: str | None = platform.get("architecture")
-    return None if name is not None and name.lower() == "arm" else name
-
-
-def _login(image: str, registries: Mapping[str, Json]) -> str:
-    """The header X-Registry-Auth for an image; "" if there is no login for its registry."""
-    key = find_config_key(image, registries)
-    return header(registries[key]) if key and registries[key] else ""
 
 
 # --- changes -------------------------------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@ import subprocess
 import msgspec
 import pytest
 
-from swarm_agent.api.extensions.build_platforms import assign_platforms
+from swarm_agent.api.preparation.build_platforms import assign_platforms
 from swarm_agent.compose.sources import Sources
 from swarm_agent.compose.stack import BadProject, read_stack
 from swarm_agent.images.builds import project as project_module

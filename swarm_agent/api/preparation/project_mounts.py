@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from swarm_agent.api import readiness
 from swarm_agent.api.backend import Reader
-from swarm_agent.api.extensions.stack_backups import resolve_folders
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.leader.stack_draft import list_of_stack
+from swarm_agent.api.preparation.stack_backups import resolve_folders
 from swarm_agent.compose.blanked_variables import ENV_FILE
 from swarm_agent.compose.relative.backed_up import CheckoutCoverage, note_sent
 from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes

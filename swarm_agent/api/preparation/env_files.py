@@ -1,0 +1,40 @@
+"""Keeps a deployment without its .env from blanking the values of a running stack."""
+
+from __future__ import annotations
+
+import posixpath
+
+from swarm_agent.api import readiness
+from swarm_agent.api.backend import Reader
+from swarm_agent.api.preparation.inputs import ComposeRequest
+from swarm_agent.compose import blanked_variables
+from swarm_agent.compose.sources import FilesNeeded, Sources
+from swarm_agent.compose.stack import Project
+
+
+def classify_env_file(given: ComposeRequest, reported: str) -> str | None:
+    """Return ``StackSpec.env_file``. A .env that a service or an included project has read counts too."""
+    found = (posixpath.basename(path) for path, content in given.contents.items() if content is not None)
+    if given.env_files or reported == "read" or blanked_variables.ENV_FILE in found:
+        return "read"
+    return "missing" if reported else None
+
+
+def is_without_env_file(backend: Reader, name: str) -> bool:
+    """Return whether a stack is known to get its variables from elsewhere, so that no .env can be missing."""
+    stack = backend.store.stacks.get(name) if readiness.is_managing(backend) else None
+    return stack is not None and stack.spec.env_file == "missing"
+
+
+def refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> None:
+    """Raise BadProject if deployed values would be lost for lack of a .env. May raise FilesNeeded."""
+    (path,) = given.locate([blanked_variables.ENV_FILE])
+    is_allowed = blanked_variables.ENV_FILE in map(posixpath.basename, given.allow_empty)
+    if is_allowed or given.env_files or env_file == "read":
+        return
+    if not (blanked := blanked_variables.list_blanked(sources, project)):
+        return
+    if not env_file and path not in given.contents:  # a client before 0.10.0
+        raise FilesNeeded((path,))
+    if env_file or given.contents[path] is None:
+        raise blanked_variables.build_refusal(project, blanked)

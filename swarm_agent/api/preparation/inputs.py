@@ -1,0 +1,55 @@
+"""What a client sends for the preparation of a stack."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable
+
+import msgspec
+
+from swarm_agent.compose.relative.paths import LocalPath
+from swarm_agent.objects.json_types import Json
+
+
+class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True):
+    """The body of ``POST /swarm-agent/compose``. ``contents``: base64 by absolute path; null if there is no
+    such file. ``digests``: whether to ask registries for the digests of tags. ``registries``: logins in the
+    form of Docker's ``X-Registry-Config``.
+
+    The paths in ``allow_empty`` and ``send_files`` begin at the folder of the first file.
+    """
+
+    files: tuple[str, ...]
+    contents: dict[str, bytes | None]
+    environment: dict[str, str] = {}
+    env_files: tuple[str, ...] = ()
+    profiles: tuple[str, ...] = ()
+    name: str = ""
+    digests: bool = True
+    registries: dict[str, Json] = {}
+    mounts: dict[str, LocalPath] = {}
+    allow_empty: tuple[str, ...] = ()
+    send_files: tuple[str, ...] = ()
+
+    @property
+    def folder(self) -> str:
+        return posixpath.dirname(self.files[0])
+
+    def locate(self, paths: Iterable[str]) -> frozenset[str]:
+        """Return the absolute form of paths that begin at the folder of the first file."""
+        return frozenset(posixpath.normpath(posixpath.join(self.folder, path)) for path in paths)
+
+
+class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """What the client can do and may do.
+
+    ``build``: ``missing`` or ``all`` for a client that builds images. ``resolve``: which tags keep their
+    digest. ``env_file``: ``read`` or ``missing``, whether the environment includes a file with variables.
+    ``describes_mounts``: the client can respond to ``NeededMounts``.
+    """
+
+    is_admin: bool
+    build: str = ""
+    resolve: str = "always"
+    env_file: str = ""
+    describes_mounts: bool = False

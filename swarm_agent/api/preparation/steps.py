@@ -1,0 +1,181 @@
+"""The steps from a client's Compose files to the spec that it sends to the leader.
+
+``StackPreparation.prepare`` has their order. A step that needs the swarm's state is skipped on a worker and
+outside a swarm, so that files can be checked anywhere.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarm_agent.access.request_limits import check_spec
+from swarm_agent.api import readiness
+from swarm_agent.api.backend import Reader
+from swarm_agent.api.preparation import env_files, image_digests
+from swarm_agent.api.preparation.build_platforms import assign_platforms
+from swarm_agent.api.preparation.inputs import ComposeOptions, ComposeRequest
+from swarm_agent.api.preparation.project_mounts import resolve_relative_mounts
+from swarm_agent.api.preparation.stack_backups import check_backup
+from swarm_agent.api.preparation.stack_paths import apply_host_paths
+from swarm_agent.api.recommended_defaults import add_swarm_state
+from swarm_agent.compose import validation
+from swarm_agent.compose.advice import list_volume_notes
+from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
+from swarm_agent.compose.relative.paths import NeededMounts
+from swarm_agent.compose.relative.sent_files import MountConsent
+from swarm_agent.compose.sources import Sources
+from swarm_agent.compose.stack import Project, read_defaults, read_stack
+from swarm_agent.control.deployments import databases, renamed_stacks, stack_warnings
+from swarm_agent.control.volumes.stores import stack_labels
+from swarm_agent.http.server import HttpError
+from swarm_agent.objects import features
+from swarm_agent.objects.spec import stack_checks
+from swarm_agent.objects.spec.specs import StackSpec
+
+
+class PreparedStack(NamedTuple):
+    """``warnings`` and ``notes`` are about the files. ``cautions`` are warnings that pass ``--strict``."""
+
+    project: Project
+    spec: StackSpec
+    registry_auth: dict[str, str]
+    warnings: list[str]
+    notes: list[str]
+    cautions: list[str]
+
+
+class StackPreparation:
+    """One request to prepare a stack. Its steps raise FilesNeeded if the client has to send more files."""
+
+    def __init__(self, backend: Reader, given: ComposeRequest, options: ComposeOptions) -> None:
+        self._backend = backend
+        self._given = given
+        self._options = options
+
+    async def prepare(self) -> PreparedStack | NeededMounts:
+        sources = await self._gather_sources()
+        project = await self._read_project(sources)
+        await self._check_variables(sources, project)
+        await self._validate(project)
+        mounted = await self._resolve_mounts(project)
+        if isinstance(mounted, NeededMounts):
+            return mounted
+        project = self._assign_platforms(mounted)
+        project = await self._apply_backup_and_host_paths(project)
+        project, lookups = await self._pin_images(sources, project)
+        return self._review(project, lookups)
+
+    async def read_defaults(self) -> str:
+        """Return only the choice of defaults, which decides how the client reads its other options."""
+        return await asyncio.to_thread(read_defaults, await self._gather_sources(), self._given.name)
+
+    @property
+    def _is_managing(self) -> bool:
+        return readiness.is_managing(self._backend)
+
+    async def _gather_sources(self) -> Sources:
+        backend, given = self._backend, self._given
+        sources = Sources(
+            files=given.files,
+            contents=given.contents,
+            environment=given.environment,
+            env_files=given.env_files,
+            profiles=given.profiles,
+            build=self._options.build,
+            max_values=MAX_ADMIN_VALUES if self._options.is_admin else MAX_VALUES,
+        )
+        await readiness.wait_for_start(backend)
+        if not self._is_managing:
+            return sources
+        await backend.staleness()  # waits for recent writes
+        deployed = {service.spec.name or "": service.spec for service in backend.store.services.all()}
+        return add_swarm_state(backend, replace(sources, deployed=deployed))
+
+    async def _read_project(self, sources: Sources) -> Project:
+        """Read the project, and read it again if a service has to build an image that no registry offers."""
+        given = self._given
+        project = await asyncio.to_thread(read_stack, sources, given.name)
+        if not (given.digests and project.buildable):
+            return project
+        absent: set[str] = set()
+        await image_digests.look_up(self._backend, set(project.buildable), given.registries, absent)
+        sources = replace(sources, absent_images=frozenset(absent))
+        return await asyncio.to_thread(read_stack, sources, given.name) if absent else project
+
+    async def _check_variables(self, sources: Sources, project: Project) -> None:
+        if not env_files.is_without_env_file(self._backend, project.name):
+            reported = self._options.env_file
+            await asyncio.to_thread(env_files.refuse_blanked, sources, project, self._given, reported)
+
+    async def _validate(self, project: Project) -> None:
+        if not self._options.is_admin:  # anchors can multiply a small file
+            await asyncio.to_thread(check_spec, project.spec)
+        await asyncio.to_thread(stack_checks.check_size, project.name, project.spec, {})
+        await asyncio.to_thread(validation.check_project, project)
+
+    async def _resolve_mounts(self, project: Project) -> Project | NeededMounts:
+        if not self._options.describes_mounts:
+            return project
+        given = self._given
+        consent = MountConsent(given.locate(given.allow_empty), given.locate(given.send_files))
+        return await resolve_relative_mounts(
+            self._backend, project, given.folder, given.mounts, consent, is_admin=self._options.is_admin
+        )
+
+    def _assign_platforms(self, project: Project) -> Project:
+        if not project.builds:
+            return project
+        if not self._backend.is_manager:
+            raise HttpError(
+                503, "this node is not a manager, and only managers accept images: connect to one"
+            )
+        if self._backend.store.feature_level < features.LEVEL_8:
+            raise HttpError(501, "services with build: need feature level 8: upgrade all managers")
+        return assign_platforms(project, list(self._backend.store.nodes.all()))
+
+    async def _apply_backup_and_host_paths(self, project: Project) -> Project:
+        if not self._is_managing:
+            return project
+        project = check_backup(self._backend.store, project, is_admin=self._options.is_admin)
+        return await apply_host_paths(self._backend, project, is_admin=self._options.is_admin)
+
+    async def _pin_images(self, sources: Sources, project: Project) -> tuple[Project, list[str]]:
+        if not self._given.digests:
+            return project, []
+        return await image_digests.pin_images(
+            self._backend, project, sources.deployed, self._options.resolve, self._given.registries
+        )
+
+    def _review(self, project: Project, lookups: list[str]) -> PreparedStack:
+        """Collect the remarks about the finished project. ``lookups``: the warnings about its images."""
+        spec = project.spec
+        warnings = [*map(str, project.warnings), *lookups]
+        cautions = list(map(str, project.cautions))
+        warned: set[str | None] = set()
+        if self._is_managing:
+            store = self._backend.store
+            warnings += stack_warnings.list_unmet(store, spec)
+            cautions += renamed_stacks.list_warnings(store, project.name, spec)
+            warned = {
+                one.name
+                for one in spec.services
+                if databases.list_warnings(store, StackSpec(services=(one,)))
+            }
+            spec = self._record_sources(project)
+        labelled = stack_labels.fill_labels(spec).services
+        advice = list_volume_notes(project.name, labelled, project.fields, warned)
+        notes = [*map(str, project.notes), *map(str, advice)]
+        logins = image_digests.collect_logins(spec, self._given.registries)
+        return PreparedStack(project, spec, logins, warnings, notes, cautions)
+
+    def _record_sources(self, project: Project) -> StackSpec:
+        """Return the spec with where its parts came from, as far as the leader understands that."""
+        spec, level = project.spec, self._backend.store.feature_level
+        if level >= features.LEVEL_10:
+            spec = replace(spec, origins=validation.list_origins(project))
+        if level >= features.LEVEL_12:
+            spec = replace(spec, env_file=env_files.classify_env_file(self._given, self._options.env_file))
+        return spec

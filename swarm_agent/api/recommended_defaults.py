@@ -24,7 +24,7 @@ from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.objects.spec.stack_errors import name_errors
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.volumes import list_volume_keys
-from swarm_agent.recommended import choice, table
+from swarm_agent.recommended import choice, defaulted, table
 from swarm_agent.recommended.digests import get_image
 from swarm_agent.recommended.image_volumes import get_deployed_image, keep_volumes
 from swarm_agent.recommended.table import ServiceFacts
@@ -143,7 +143,8 @@ async def gather_facts(
 def fill_service(view: View, spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     filled = table.fill(spec, facts)
     check_inheritance(view, filled)
-    return filled
+    level = view.cluster.feature_level if view.cluster else features.FIRST
+    return defaulted.prepare_write(filled, None, level)
 
 
 def check_inheritance(view: View, spec: ServiceSpec) -> None:

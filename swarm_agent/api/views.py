@@ -250,6 +250,7 @@ def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False, level: int
     spec = defaults.with_defaults(spec) if insert_defaults else defaults.with_enum_defaults(spec)
     shown: Json = builtins(spec) | {"TaskTemplate": render_template(spec.task_template, level)}
     shown["TaskTemplate"].setdefault("Runtime", "container")
+    shown.pop("SwarmAgentDefaults", None)  # a client would send it back with other values
     if defaults.is_replicated(spec):
         shown["Mode"] = {"Replicated": {"Replicas": defaults.replicas(spec)}}
     elif spec.mode.replicated_job is not None:  # the docker CLI fails if a number is missing

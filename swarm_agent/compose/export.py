@@ -35,6 +35,7 @@ from swarm_agent.objects.spec.specs import (
     UpdateConfig,
 )
 from swarm_agent.recommended.choice import RECOMMENDED, is_recommended
+from swarm_agent.recommended.defaulted import remove_defaults
 
 _PREDEFINED = ("host", "none", "bridge")
 _RECURSIVE = {
@@ -47,7 +48,7 @@ _RECURSIVE = {
 def compose_file(stack: str, services: Iterable[ServiceSpec], networks: Iterable[NetworkCreate]) -> str:
     """YAML of a stack. ``services`` refer to networks by name. Secrets and configs exist already, and are declared as such."""
     project = _Project(stack, {network.name or "": network for network in networks})
-    services = list(services)
+    services = list(map(remove_defaults, services))
     shown = {project.short("services", spec.name): project.service(spec) for spec in services}
     sections = {
         "networks": project.networks,

@@ -182,6 +182,7 @@ LEVELS: dict[int, Level] = {
         (
             "host names that stay with the data of a slot",
             "the permission shared-volumes in stack policies",
+            "services that record which of their values are defaults",
             "new volumes that wait for an unmounted backup directory",
             "stacks that record whether they are deployed with an env file",
             "mounts that are declared as data, and plans and rollbacks of the files that services have written",

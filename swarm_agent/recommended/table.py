@@ -26,14 +26,16 @@ from swarm_agent.objects.labels.options import (
     options,
 )
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec, UpdateConfig
+from swarm_agent.objects.spec.specs import STACK_LABEL, DefaultedValues, ServiceSpec, UpdateConfig
 from swarm_agent.recommended.choice import is_recommended
 from swarm_agent.recommended.image_volumes import ServiceFacts as ServiceFacts  # noqa: PLC0414
 from swarm_agent.recommended.image_volumes import continue_volumes, keep_volumes
 
 _AFFINITY = f"{PREFIX}volume-affinity"
 _START_FIRST = "start-first"
-LABELS = (DEFAULTS, _AFFINITY, NAMES, START_TIMEOUT, LOGS, readiness.LABEL, ROUTE_ERRORS)
+UPDATE_CONFIG = UpdateConfig(parallelism=1)
+FILLED_LABELS = (_AFFINITY, NAMES, START_TIMEOUT, LOGS, readiness.LABEL, ROUTE_ERRORS)
+LABELS = (DEFAULTS, *FILLED_LABELS)
 """The labels that switching the defaults may change."""
 UNCHANGED = frozenset({(PRIVILEGED, "false"), (PID, "private"), (PROJECT_FILES, "read-only")})
 """The labels and values with which a switch records that a service goes on as before."""
@@ -41,13 +43,25 @@ UNCHANGED = frozenset({(PRIVILEGED, "false"), (PID, "private"), (PROJECT_FILES, 
 
 def fill(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     """Return the spec with the defaults that its label selects. Raises InvalidSpec for an invalid label."""
+    stated = spec
     spec = (keep_volumes if is_recommended(spec) else continue_volumes)(spec, facts)
     if facts.stored is not None and DEFAULTS in spec.labels:
         spec = keep_waiting(spec, facts.stored)
     if is_recommended(spec):
         for row in ROWS:
             spec = row(spec, facts)
+        spec = replace(spec, defaulted=_list_filled(stated, spec))
     return spec
+
+
+def _list_filled(stated: ServiceSpec, filled: ServiceSpec) -> DefaultedValues:
+    earlier = stated.defaulted or DefaultedValues()
+    added = (filled.labels.keys() - stated.labels.keys()).union(earlier.labels)
+    return DefaultedValues(
+        labels=tuple(name for name in FILLED_LABELS if name in added),
+        update_order=earlier.update_order or filled.update_config != stated.update_config,
+        rollback_order=earlier.rollback_order or filled.rollback_config != stated.rollback_config,
+    )
 
 
 def _wait_for_data(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
@@ -81,7 +95,7 @@ def _check_releases(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
 
 def _start_first(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     """A routed service without a ``rollback_config`` rolls back in its update order."""
-    update, rollback = spec.update_config or UpdateConfig(parallelism=1), spec.rollback_config
+    update, rollback = spec.update_config or UPDATE_CONFIG, spec.rollback_config
     if not may_start_first(spec) or _may_have_image_volumes(spec, facts) or update.order == "stop-first":
         return spec
     if rollback is not None and not rollback.order:
@@ -129,25 +143,3 @@ def may_start_first(spec: ServiceSpec) -> bool:
 
 def _add_label(spec: ServiceSpec, label: str, value: str) -> ServiceSpec:
     return spec if label in spec.labels else replace(spec, labels={**spec.labels, label: value})
-
-
-def keep_orders(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
-    """Complete a partial update with the stored orders, except those that the table has chosen.
-
-    ``facts`` describe the stored service. The table then chooses again, so a new mount ends ``start-first``.
-    """
-    stored = facts.stored
-    if stored is None:
-        return spec
-    was_chosen = is_recommended(stored) and facts.image_volumes == () and may_start_first(stored)
-
-    def keep(config: UpdateConfig | None, old: UpdateConfig | None) -> UpdateConfig | None:
-        if config is None or config.order or old is None or (was_chosen and old.order == _START_FIRST):
-            return config
-        return replace(config, order=old.order)
-
-    return replace(
-        spec,
-        update_config=keep(spec.update_config, stored.update_config),
-        rollback_config=keep(spec.rollback_config, stored.rollback_config),
-    )

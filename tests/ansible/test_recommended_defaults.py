@@ -104,6 +104,30 @@ def test_partial_update_keeps_a_stated_order(swarm, order):
     assert list_orders(swarm)[0] == order
 
 
+@pytest.mark.parametrize(("options", "writers"), [({}, 1), ({"update_config": {"order": "start-first"}}, 2)])
+def test_only_a_stated_order_survives_a_volume_from_docker(swarm, options, writers):
+    store = swarm.cluster.store
+    swarm.sim.run(swarm.cluster.until("level 12", lambda: "" if store.feature_level >= 12 else "lower"))
+    declare_twice(swarm, upload(swarm), labels=ROUTE, **options)
+
+    def update(**fields):
+        found = swarm.sim.run(swarm.cluster.api("GET", "/services/web"))
+        assert "SwarmAgentDefaults" not in found["Spec"]
+        found["Spec"]["TaskTemplate"]["ContainerSpec"].update(fields)
+        query = f"version={found['Version']['Index']}"
+        return swarm.sim.run(swarm.cluster.api("POST", "/services/web/update", found["Spec"], query))
+
+    warnings = update(Mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}])["Warnings"] or ()
+    assert any("start-first was a default" in text for text in warnings) == (writers == 1)
+    swarm.sleep(30)
+    update(Env=["A=1"])
+    counts = []
+    for _ in range(200):
+        swarm.sleep(0.05)
+        counts.append(len(swarm.cluster["m1"].engine.running()))
+    assert max(counts) == writers
+
+
 def test_stack_gets_the_defaults(swarm):
     compose = {"services": {"db": {"image": "web:1", "volumes": ["data:/data"]}}, "volumes": {"data": {}}}
     results = [swarm.run("swarm_stack", name="shop", compose=[compose], resolve_image="never") for _ in "12"]

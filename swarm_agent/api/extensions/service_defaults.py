@@ -13,8 +13,7 @@ from swarm_agent.objects.labels.options import DEFAULTS
 from swarm_agent.objects.spec.normalise import normalise, parse_json
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.policy.admission import check_ownership
-from swarm_agent.recommended import choice, table
-from swarm_agent.recommended.digests import get_image
+from swarm_agent.recommended import choice, defaulted
 
 
 async def fill(backend: Reader, request: Request) -> Response:
@@ -34,8 +33,5 @@ async def fill(backend: Reader, request: Request) -> Response:
     login = request.header("x-registry-auth")
     facts = await recommended_defaults.gather_service_facts(backend, spec, login)
     if stored is not None and flag(request, "partial"):
-        before = facts
-        if get_image(stored) != get_image(spec) or not choice.is_recommended(spec):
-            before = await recommended_defaults.gather_service_facts(backend, stored, login)
-        spec = table.keep_orders(spec, before)
+        spec = defaulted.keep_stored(spec, stored)
     return json_response(msgspec.to_builtins(recommended_defaults.fill_service(backend.store, spec, facts)))

@@ -39,7 +39,7 @@ async def plan(backend: Leader, command: PlanService) -> Response:
     spec = service_rows.resolved(store, command.spec)
     now = next(iter(store.services.by("name", (spec.name or "").lower())), None)
     if now is not None:
-        spec = name_servers.keep_stored(spec, now.spec)
+        spec = service_rows.with_defaults_checked(backend, name_servers.keep_stored(spec, now.spec), now.spec)
     service_rows.acceptable(backend, store, spec, now.spec if now is not None else None)
     if max(service_rows.size(store, s) for s in (spec, now.spec if now is not None else spec)) > MAX_TASKS:
         raise HttpError(

@@ -50,7 +50,7 @@ from swarm_agent.objects.stored.records import (
     UpdateStatus,
 )
 from swarm_agent.policy.admission import prefer_violations
-from swarm_agent.recommended import table
+from swarm_agent.recommended import defaulted, table
 from swarm_agent.recommended.start_checks import check_startable
 from swarm_agent.store import Delete, Put, View
 from swarm_agent.store.uniqueness import ingress_network
@@ -73,7 +73,7 @@ def created(
     versions: Mapping[str, int] | None = None,
 ) -> tuple[Service, Revision]:
     """A new service with an ``acceptable`` spec, as it would be stored, and its revision. Raises if it conflicts with other objects."""
-    spec = keep_live_count(spec, None)
+    spec = with_defaults_checked(backend, keep_live_count(spec, None), None)
     contents = resolve_contents(view, spec, chosen=versions)
     number = next_number(view, id_)
     revision = revision_of(id_, spec, network_ids(view, spec), contents.contents, number)
@@ -116,7 +116,7 @@ def updated(
     if backend.store.feature_level >= features.LEVEL_4:
         template = implied.keep_stored(spec.task_template, now.spec.task_template)
         spec = msgspec.structs.replace(spec, task_template=template)
-    spec = keep_live_count(spec, now.spec)
+    spec = with_defaults_checked(backend, keep_live_count(spec, now.spec), now.spec)
     contents = resolve_contents(view, spec, now, versions)
     revision = revise(view, now, spec, network_ids(view, spec), contents.contents)
     goes_on = revision.id == now.revision_id and is_unfinished(now)  # what it replaces stays the way back
@@ -151,7 +151,7 @@ def back_to(
     check_changeable(now)
     must_be_kept(view, revision)
     spec, revision = carry_volumes(view, now, spec, revision)
-    spec = keep_live_count(spec, now.spec, rollback=True)
+    spec = with_defaults_checked(backend, keep_live_count(spec, now.spec, rollback=True), now.spec)
     check_scalable(view, spec)
     known = view.revisions.get(revision.id) is not None
     status = UpdateStatus(state="rollback_started", message=message, started_at=backend.now())
@@ -175,6 +175,10 @@ def back_to(
     return [*(() if known else (Put(revision, 0),)), Put(changed, now.version)]
 
 
+def with_defaults_checked(backend: Leader, spec: ServiceSpec, before: ServiceSpec | None) -> ServiceSpec:
+    return defaulted.prepare_write(spec, before, backend.store.feature_level)
+
+
 def check_changeable(service: Service) -> None:
     if service.one_off is not None:
         raise FailedPrecondition(f"{service.spec.name} is a one-off task, which can only be removed")
@@ -194,7 +198,7 @@ def _before(now: Service, spec: ServiceSpec) -> ServiceSpec | None:
         labels = {key: value for key, value in labels.items() if not key.startswith(http_routes.PREFIX)}
         labels |= {key: value for key, value in before.labels.items() if key.startswith(http_routes.PREFIX)}
     restored = msgspec.structs.replace(spec, labels=labels, task_template=before.task_template)
-    return private_ports.restore_ports(restored, before)
+    return defaulted.check_order(private_ports.restore_ports(restored, before))
 
 
 def _timed(backend: Leader, changed: Service, before: ServiceSpec) -> Service:

@@ -12,6 +12,7 @@ from swarm_agent.api.leader.service_rows import (
     resolved,
     updated,
     warnings,
+    with_defaults_checked,
     with_known_digest,
 )
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
@@ -28,6 +29,7 @@ from swarm_agent.objects.errors import AlreadyExists, FailedPrecondition
 from swarm_agent.objects.spec import name_servers
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.objects.stored.records import Service
+from swarm_agent.recommended import defaulted
 from swarm_agent.store import Delete, Put, Store
 from swarm_agent.store.uniqueness import name_is_taken
 
@@ -55,7 +57,9 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     usage = backend.controllers.usage
     service = resolve(backend.store, Service, command.service)
     spec, notices = with_known_digest(resolved(backend.store, command.spec), service.spec)
-    spec = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
+    requested = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
+    spec = with_defaults_checked(backend, requested, service.spec)
+    notices += defaulted.list_warnings(requested, spec)
     acceptable(backend, backend.store, spec, service.spec)
     # Only ``docker stack deploy`` names networks instead of their ids.
     is_deployment = (

@@ -71,6 +71,7 @@ from swarm_agent.objects.stored.records import (
     UpdateStatus,
 )
 from swarm_agent.policy.quota import list_members
+from swarm_agent.recommended.defaulted import list_defaults
 from swarm_agent.recommended.successors import check_successors
 from swarm_agent.store import PendingView, Put, View
 
@@ -437,6 +438,9 @@ class StackDraft:
                 if registry_auth.is_new(auth, there):
                     there = msgspec.structs.replace(there, registry_auth=auth)
                     self._note("update", "credentials", spec.name)
+                if list_defaults(service.spec) != list_defaults(there.spec):  # a default is now stated
+                    recorded = msgspec.structs.replace(there.spec, defaulted=service.spec.defaulted)
+                    there = msgspec.structs.replace(there, spec=recorded)
                 view.put(there)
                 self.warnings += stack_warnings.name_service(there.spec, volumes.list_warnings(view, there))
                 return False

@@ -16,13 +16,13 @@ from __future__ import annotations
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.causes.codes import Cause
-from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import readiness
-from swarm_agent.objects.labels.options import PREFIX, RECOMMENDED_START_TIMEOUT, options
+from swarm_agent.objects.labels.options import PREFIX, START_TIMEOUT, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.recommended.defaulted import list_defaults
 
 ERRORS_FOR = 30 * defaults.SECOND
 PEERS_FOR = 30 * defaults.SECOND  # its database may have been restarted too
@@ -42,7 +42,7 @@ def shorten_deadline(p: Transaction, service: Service, task: Task, deadline: int
 
 
 def _get_failure_time(service: Service, task: Task) -> int:
-    if task.status.state != TaskState.STARTING or not (chosen := options(service.spec.labels)).routes:
+    if task.status.state != TaskState.STARTING or not options(service.spec.labels).routes:
         return 0
     status = service.update_status
     if (
@@ -54,7 +54,7 @@ def _get_failure_time(service: Service, task: Task) -> int:
     check = defaults.container(service.spec.task_template).healthcheck
     start_period = (check and check.start_period) or 0
     if task.status.cause == Cause.STILL_UNHEALTHY:
-        is_default = chosen.start_timeout == parse_duration(RECOMMENDED_START_TIMEOUT)
+        is_default = START_TIMEOUT in list_defaults(service.spec).labels
         return task.updated_at if start_period and is_default else 0
     has_errors = task.awaits_port and readiness.format_status(500) in task.status.message
     return task.updated_at + max(ERRORS_FOR, start_period) if has_errors else 0

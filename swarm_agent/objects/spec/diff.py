@@ -42,7 +42,7 @@ def changed_paths(before: Any, after: Any) -> list[str]:
 def _plain(spec: ServiceSpec | None) -> Any:
     if spec is None:
         return None
-    spec = msgspec.structs.replace(spec, task_template=implied.fill(spec.task_template))
+    spec = msgspec.structs.replace(spec, task_template=implied.fill(spec.task_template), defaulted=None)
     plain = msgspec.to_builtins(defaults.with_defaults(spec))
     if defaults.is_replicated(spec):
         plain["Mode"] = {"Replicated": {"Replicas": defaults.replicas(spec)}}

@@ -270,6 +270,14 @@ class EndpointSpec(Spec, frozen=True, kw_only=True):
     ports: tuple[PortConfig, ...] | None = None
 
 
+class DefaultedValues(Spec, frozen=True, kw_only=True):
+    """The values of a service's spec that the recommended defaults have filled in."""
+
+    labels: tuple[str, ...] = ()
+    update_order: bool = False
+    rollback_order: bool = False
+
+
 class ServiceSpec(Spec, frozen=True, kw_only=True):
     name: str | None = None
     labels: Labels = always_map()
@@ -279,6 +287,8 @@ class ServiceSpec(Spec, frozen=True, kw_only=True):
     rollback_config: UpdateConfig | None = None
     networks: tuple[NetworkAttachmentConfig, ...] | None = None
     endpoint_spec: EndpointSpec | None = None
+    # Feature level 12. Docker's API does not show it; read it with ``recommended.defaulted``.
+    defaulted: DefaultedValues | None = msgspec.field(default=None, name="SwarmAgentDefaults")
 
 
 # --- nodes, networks, secrets, configs -----------------------------------------------------------------------------

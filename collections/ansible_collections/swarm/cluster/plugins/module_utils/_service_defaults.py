@@ -17,6 +17,7 @@ Json = dict[str, Any]
 
 LEVEL = 11
 LABEL = "swarm-agent.defaults"
+_RECORD = "SwarmAgentDefaults"
 _LABELS = ("Labels",)
 _ORDERS = (("UpdateConfig", "Order"), ("RollbackConfig", "Order"))
 _MOUNTS = ("TaskTemplate", "ContainerSpec", "Mounts")
@@ -30,10 +31,10 @@ def _add_mounts(stated: list[Assignment], after: Json, filled: Json) -> list[Ass
 
 def add(
     client: Any, stated: list[Assignment], before: Json, after: Json, *, is_partial: bool, headers: Json
-) -> list[Assignment]:
-    """Return ``stated`` with the defaults. ``after``: the spec without them.
+) -> tuple[list[Assignment], Json]:
+    """Return ``stated`` with the defaults, and the field that records them.
 
-    ``is_partial``: omitted options keep their values.
+    ``after``: the spec without them. ``is_partial``: omitted options keep their values.
     """
     omitted = [path for path in _ORDERS if all(one.path != path for one in stated)]
     request = apply(after, [Assignment(path, None) for path in omitted if after.get(path[0])])
@@ -43,10 +44,10 @@ def add(
     except ApiError as error:
         if error.status != 404:  # an older agent
             raise
-        return stated
+        return stated, {}
     labels = filled.get("Labels") or {}
     if LABEL not in labels and not list_kept(before):
-        return stated
+        return stated, {}
     stated = _add_mounts(stated, after, filled)
     given = after.get("Labels") or {}
     added = {name: value for name, value in labels.items() if given.get(name) != value}
@@ -62,4 +63,4 @@ def add(
         # A stored stop-first would count as stated from then on.
         if order == "start-first" or (is_partial and old == "start-first"):
             found.append(Assignment(path, order))
-    return found
+    return found, {key: filled[key] for key in filled.keys() & {_RECORD}}

@@ -82,6 +82,7 @@ class ServiceModule:
         # What an earlier task may have created, had this not been check mode.
         self.missing: list[str] = []
         self.created: Json | None = None  # the specification of a new service, with its defaults
+        self.defaulted: Json = {}  # the field that records which values are defaults
         self.revision: int | None = None  # of an unchanged service
         self.level = 1  # the swarm's feature level
         self.recovery = _recovery.Recovery(self.client, self.params["resume"])
@@ -243,7 +244,7 @@ class ServiceModule:
         if changed:
             stale = service.get("UpdateStatus") or {}
             query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec"}
-            self.send("/services/{}/update".format(service["ID"]), query, after)
+            self.send("/services/{}/update".format(service["ID"]), query, after | self.defaulted)
         # The swarm would refuse versions that do not exist yet.
         if predicted := self.versions.predict_labels(after):
             after = dict(after, Labels=dict(after["Labels"], **predicted))
@@ -298,7 +299,7 @@ class ServiceModule:
             self.make_room(spec, replaced)
             if self.module.check_mode:
                 return result
-        answer = self.send("/services/create", None, spec)
+        answer = self.send("/services/create", None, spec | self.defaulted)
         return self.settle(answer.get("ID", ""), result, {})
 
     def make_room(self, spec: Json, replaced: Json) -> None:
@@ -469,9 +470,10 @@ class ServiceModule:
         if self.level < _service_defaults.LEVEL or not (is_new or has_choice):
             return wanted
         is_partial = not (is_new or self.params["exclusive"])
-        return _service_defaults.add(
+        wanted, self.defaulted = _service_defaults.add(
             self.client, wanted, before, after, is_partial=is_partial, headers=self.auth_header()
         )
+        return wanted
 
     def add_omitted(self, wanted: list[Any], before: Json) -> tuple[list[Any], list[str]]:
         """With exclusive, the assignments for the whole specification, and the paths that they reset."""

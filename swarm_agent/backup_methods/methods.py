@@ -18,7 +18,8 @@ from pathlib import PurePosixPath
 from typing import Literal, NamedTuple
 
 from swarm_agent.backup_methods import servers
-from swarm_agent.backup_methods.servers import PRODUCTS, ContainerSettings, DatabaseServer, ImageConfig
+from swarm_agent.backup_methods.catalogue import PRODUCTS
+from swarm_agent.backup_methods.servers import ContainerSettings, DatabaseServer, ImageConfig
 from swarm_agent.objects.labels.volume_options import DATABASES, PREFIX, BackupPolicy
 from swarm_agent.objects.spec.specs import ContainerSpec
 

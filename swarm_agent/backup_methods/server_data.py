@@ -5,17 +5,10 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
-from swarm_agent.backup_methods import servers
+from swarm_agent.backup_methods import catalogue, servers
 from swarm_agent.objects.spec.specs import ContainerSpec, Mount
 
-_IN_VAR_LIB: Final = "postgresql pgsql mysql mongodb cassandra clickhouse cockroach influxdb influxdb2 scylla"
-_DIRECTORIES: Final = (
-    *(f"/var/lib/{name}" for name in _IN_VAR_LIB.split()),
-    *(f"/bitnami/{name}" for name in ("postgresql", "mysql", "mariadb", "mongodb")),
-    *(f"/usr/share/{name}/data" for name in ("elasticsearch", "opensearch")),
-    *("/data/db", "/var/opt/mssql", "/opt/couchdb/data", "/cockroach/cockroach-data"),
-)
-_FORKS: Final = {"mariadb": "mysql", "valkey": "redis"}
+_DIRECTORIES: Final = catalogue.list_paths()
 
 
 class ServerData(NamedTuple):
@@ -37,9 +30,9 @@ def list_server_data(spec: ContainerSpec) -> set[ServerData]:
     server = servers.recognize(spec, None)
     if server is None and (spec.command or spec.args):
         return set()
-    product = _FORKS.get(server.product, server.product) if server else ""
+    product = catalogue.get_origin(server.product) if server else ""
     written = [mount for mount in spec.mounts or () if mount.source and not mount.read_only]
-    if server and servers.PRODUCTS[server.product].option:
+    if server and catalogue.PRODUCTS[server.product].option:
         settings = servers.combine_settings(spec, {})
         source, path = servers.locate(settings.mounts, servers.find_directory(server, settings))
         return {ServerData(product, source, path) for mount in written if mount.source == source}

@@ -12,51 +12,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
+from swarm_agent.backup_methods.catalogue import BY_IMAGE, BY_PROGRAM, PRODUCTS
 from swarm_agent.objects.spec.specs import ContainerSpec, Mount
 
 ImageConfig = Mapping[str, Any]
 """The ``Config`` of an image: ``Env``, ``Entrypoint``, ``Cmd``, ``WorkingDir`` and ``Volumes``."""
 
-
-class DatabaseProduct(NamedTuple):
-    title: str
-    programs: str  # of the server
-    images: str  # last parts of image names
-    directory: str = ""  # in the official image; "": the working directory, or unknown
-    option: str = ""  # a pattern for the server's options that name another directory
-
-
-PRODUCTS = {
-    "postgresql": DatabaseProduct(
-        "PostgreSQL",
-        "postgres",
-        "postgres postgresql postgis pgvector timescaledb timescaledb-ha",
-        "/var/lib/postgresql/data",
-        "-D|--data[-_]directory",
-    ),
-    "mariadb": DatabaseProduct("MariaDB", "mariadbd", "mariadb", "/var/lib/mysql", "--datadir"),
-    "mysql": DatabaseProduct("MySQL", "mysqld", "mysql mysql-server", "/var/lib/mysql", "--datadir"),
-    "redis": DatabaseProduct("Redis", "redis-server", "redis", option="--dir"),
-    "valkey": DatabaseProduct("Valkey", "valkey-server", "valkey", option="--dir"),
-    "cassandra": DatabaseProduct("Cassandra", "cassandra", "cassandra scylla"),
-    "clickhouse": DatabaseProduct("ClickHouse", "clickhouse-server", "clickhouse clickhouse-server"),
-    "cockroachdb": DatabaseProduct("CockroachDB", "cockroach", "cockroach"),
-    "couchdb": DatabaseProduct("CouchDB", "couchdb", "couchdb"),
-    "elasticsearch": DatabaseProduct("Elasticsearch", "elasticsearch", "elasticsearch"),
-    "etcd": DatabaseProduct("etcd", "etcd", "etcd"),
-    "influxdb": DatabaseProduct("InfluxDB", "influxd influxdb3", "influxdb"),
-    "kafka": DatabaseProduct("Kafka", "kafka-server-start.sh", "kafka cp-kafka"),
-    "meilisearch": DatabaseProduct("Meilisearch", "meilisearch", "meilisearch"),
-    "mongodb": DatabaseProduct("MongoDB", "mongod", "mongo mongodb mongodb-community-server"),
-    "neo4j": DatabaseProduct("Neo4j", "neo4j", "neo4j"),
-    "opensearch": DatabaseProduct("OpenSearch", "opensearch", "opensearch"),
-    "prometheus": DatabaseProduct("Prometheus", "prometheus", "prometheus"),
-    "rabbitmq": DatabaseProduct("RabbitMQ", "rabbitmq-server", "rabbitmq"),
-    "sqlserver": DatabaseProduct("SQL Server", "sqlservr", ""),
-    "victoriametrics": DatabaseProduct("VictoriaMetrics", "victoria-metrics-prod", "victoria-metrics"),
-}
-_BY_PROGRAM = {program: name for name, product in PRODUCTS.items() for program in product.programs.split()}
-_BY_IMAGE = {image: name for name, product in PRODUCTS.items() for image in product.images.split()}
 _WRAPPER = re.compile(r".*entrypoint.*|tini|dumb-init|exec|env|(ba|a|da)?sh|--|-g|\w+=.*")
 _SHELL_FLAG = re.compile(r"-[a-z]*c")
 _SUBSTITUTION = re.compile(r"\$\([^()]*\)")
@@ -105,17 +66,22 @@ def locate(mounts: Mapping[PurePosixPath, Mount], directory: PurePosixPath) -> t
     return "", PurePosixPath()
 
 
+def get_image_name(spec: ContainerSpec) -> str:
+    """Return the last part of the image's name, without its tag."""
+    return re.split("[:@]", (spec.image or "").partition("@")[0].rpartition("/")[2])[0]
+
+
 def recognize(spec: ContainerSpec, image: ImageConfig | None) -> DatabaseServer | None:
     """``image`` is None if it is unknown. Its name then stands for the official image."""
     settings = combine_settings(spec, image or {})
-    name = re.split("[:@]", (spec.image or "").partition("@")[0].rpartition("/")[2])[0]
+    name = get_image_name(spec)
     server = _find_program(settings)
     # The official entrypoints put the server's name before options.
     is_default = not spec.command and (not spec.args or re.fullmatch(r"-.*|.*\.conf", spec.args[0]))
     if server is None and is_default:
         server = _find_program(combine_settings(ContainerSpec(), image or {}))
-        if server is None and name in _BY_IMAGE:
-            server = DatabaseServer(_BY_IMAGE[name], is_standard=image is None)
+        if server is None and name in BY_IMAGE:
+            server = DatabaseServer(BY_IMAGE[name], is_standard=image is None)
         server = server and server._replace(arguments=settings.arguments)
     if server is None or "--sentinel" in server.arguments:
         return None
@@ -126,7 +92,7 @@ def recognize(spec: ContainerSpec, image: ImageConfig | None) -> DatabaseServer 
 def _find_program(settings: ContainerSettings) -> DatabaseServer | None:
     for words in ((*settings.entrypoint, *settings.arguments), settings.arguments):
         for program, *arguments in _list_commands(words):
-            if product := _BY_PROGRAM.get(posixpath.basename(program)):
+            if product := BY_PROGRAM.get(posixpath.basename(program)):
                 return DatabaseServer(product, tuple(arguments))
     return None
 

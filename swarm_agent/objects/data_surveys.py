@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterator, Mapping
 from typing import Literal
@@ -13,6 +14,11 @@ from swarm_agent.objects.spec.specs import STACK_LABEL, TaskTemplate
 
 MAX_REPORTED = 200  # writers or folders in one report
 TIMEOUT_S = 4.0  # for a node's check; a search for folders gets twice as long
+_SYSTEM = re.compile(
+    r"/(tmp|etc|var|var/tmp|var/log|var/lib/docker(/volumes|/containers)?)?"
+    r"|/(dev|proc|sys|run(?!/media/)|var/run|lib/modules|usr/bin|usr/share/zoneinfo|etc/ssl/certs)(/.*)?"
+    r"|/etc/(localtime|timezone|hosts|hostname|resolv\.conf|machine-id|passwd|group)"
+)
 
 Relation = Literal["database", "project", "unrelated"]
 """What a container is to a service: a second server of its database, its Compose original, or neither."""
@@ -111,6 +117,11 @@ class DataReport(Part, frozen=True, kw_only=True):
     images: dict[str, ImageFacts] = {}
     seeds: dict[str, SeedPreview] = {}  # by volume
     error: str = ""  # why the node could not check
+
+
+def is_system_path(source: str) -> bool:
+    """Return whether a host path belongs to the operating system, so that writers may share it."""
+    return _SYSTEM.fullmatch(source) is not None
 
 
 def format_stop(container: str, project: str) -> str:

@@ -17,7 +17,6 @@ from swarm_agent.agent.foreign_data.relations import (
     PROJECT_LABEL,
     OutsideContainer,
     PathFacts,
-    is_system_path,
     parse_container,
     relate,
 )
@@ -33,6 +32,7 @@ from swarm_agent.objects.data_surveys import (
     ProjectFolder,
     WritableMount,
     get_bound_path,
+    is_system_path,
     list_writable,
 )
 from swarm_agent.objects.errors import SwarmError, Unavailable

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Protocol
 
 from swarm_agent.agent.foreign_data.relations import PathFacts
+from swarm_agent.backup_methods import catalogue
 from swarm_agent.system.threads import run_detached
 
 MAX_DEPTH = 5
@@ -25,10 +26,7 @@ MAX_BYTES = 1 << 18  # that are read of one file
 SEARCH_S = 3.0
 HUNG_S = 2.0
 _PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".empty", ".placeholder", "lost+found"}
-# SQLite is missing on purpose: its locks work across containers.
-_DATABASE = re.compile(
-    r"PG_VERSION|ibdata1|mysql\.ibd|aria_log_control|WiredTiger|dump\.rdb|appendonly.*|mnesia"
-)
+_DATABASE = re.compile("|".join(catalogue.list_exclusive_names()))
 _COMPOSE_FILE = re.compile(r"(docker-)?compose([.-].*)?\.ya?ml")
 _NAME = re.compile(r"""^(?:name:|(?:export )?COMPOSE_PROJECT_NAME *=) *["']?([\w-]+)""", re.MULTILINE)
 _SKIPPED = re.compile(

@@ -20,21 +20,17 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from swarm_agent.objects.data_surveys import Relation, WritableMount
+from swarm_agent.backup_methods import catalogue
+from swarm_agent.objects.data_surveys import Relation, WritableMount, is_system_path
 from swarm_agent.objects.images import complete_image, parse_image
 from swarm_agent.objects.json_types import Json
 
 PROJECT_LABEL = "com.docker.compose.project"
-_SYSTEM = re.compile(
-    r"/(tmp|etc|var|var/tmp|var/log|var/lib/docker(/volumes|/containers)?)?"
-    r"|/(dev|proc|sys|run(?!/media/)|var/run|lib/modules|usr/bin|usr/share/zoneinfo|etc/ssl/certs)(/.*)?"
-    r"|/etc/(localtime|timezone|hosts|hostname|resolv\.conf|machine-id|passwd|group)"
-)
 _MAX_COMMAND = 300  # characters that are matched
 # A server's program, possibly after an entrypoint script, or an option in its place.
 _SERVER = re.compile(
     r"(?:\S*entrypoint\S* )?(?:\S*/)?"
-    r"(postgres|mysqld|mariadbd|mongod|(?:redis|valkey|rabbitmq)-server)(?: |$)"
+    rf"({'|'.join(map(re.escape, catalogue.list_exclusive_programs()))})(?: |$)"
     r"|\S*docker-entrypoint\.sh -"
 )
 
@@ -92,10 +88,6 @@ def _is_same_server(command: str, other: str) -> bool:
     """The official images start their server if the command has only options, so that matches any server."""
     first, second = _SERVER.match(command[:_MAX_COMMAND]), _SERVER.match(other[:_MAX_COMMAND])
     return bool(first and second and len({first[1], second[1]} - {None}) <= 1)
-
-
-def is_system_path(source: str) -> bool:
-    return _SYSTEM.fullmatch(source) is not None
 
 
 def relate(

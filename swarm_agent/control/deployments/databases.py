@@ -9,7 +9,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from swarm_agent.backup_methods.catalogue import BY_IMAGE
 from swarm_agent.backup_methods.server_data import is_database_path
+from swarm_agent.backup_methods.servers import get_image_name
 from swarm_agent.control.host_names import slots
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
@@ -20,9 +22,6 @@ from swarm_agent.store import View
 
 _LABEL: Final = f"{PREFIX}volume-affinity"
 _MAX_NAMES: Final = 5
-_IMAGE: Final = re.compile(
-    r"(.*/)?(postgres|postgis|timescaledb|mysql|mariadb|mongo|neo4j|redis|valkey)([:@][^/]*)?"
-)
 _PIN: Final = re.compile(r"\s*node\.(id|hostname|labels\.\S+?)\s*==")  # new nodes do not match these
 
 
@@ -60,8 +59,8 @@ def _is_renamed_broker(spec: ServiceSpec) -> bool:
 
 def _has_database(spec: ServiceSpec) -> bool:
     local = [m for m in list_mounts(spec.task_template) if not m.read_only and not classify_mount(m).shared]
-    image = defaults.container(spec.task_template).image or ""
-    return any(map(is_database_path, local)) or bool(local and _IMAGE.fullmatch(image))
+    image = get_image_name(defaults.container(spec.task_template))
+    return any(map(is_database_path, local)) or bool(local and image in BY_IMAGE)
 
 
 def _may_move(view: View, spec: ServiceSpec) -> bool:

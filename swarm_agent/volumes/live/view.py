@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from swarm_agent.backup_methods import exclusions, signatures
+from swarm_agent.backup_methods import catalogue, exclusions
 from swarm_agent.backup_methods.exclusions import PathExclusion
 from swarm_agent.system import syscalls
 from swarm_agent.volumes.live import scan
@@ -83,7 +83,7 @@ def prepare(folder: ViewFolder) -> int:
         excluded.writelines(exclusions.format_for_restic(one, root) + "\n" for one in settings.exclusions)
         for number, file in enumerate(scan.list_files(str(root), is_excluded, inspects=settings.inspects)):
             size += file.status.st_blocks * 512
-            if file.header.startswith(signatures.SQLITE) and sqlite_copies.copy_database(
+            if file.header.startswith(catalogue.SQLITE) and sqlite_copies.copy_database(
                 folder.jail, str(inside / file.path), f"/{number}", file
             ):
                 databases.write(json.dumps([str(number), file.path]) + "\n")

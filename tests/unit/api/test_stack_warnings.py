@@ -220,6 +220,7 @@ def with_volume(image, target, **deploy):
         (with_volume("mysql", "/var/lib/mysql", placement={"constraints": ["node.role==manager"]}), True),
         (with_volume("mysql", "/var/lib/mysql", mode="global"), False),
         (with_volume("mysql", "/var/lib/mysql:ro"), False),
+        (with_volume("a.test/coreos/etcd:3", "/etcd-data"), True),
         (with_volume("redis/exporter", "/data"), False),
     ],
 )

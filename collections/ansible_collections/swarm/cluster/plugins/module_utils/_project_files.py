@@ -24,14 +24,20 @@ _MAX_NAMES = 10
 _IGNORED = (".git", ".hg", ".svn", ".DS_Store", "__pycache__")
 _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".empty", ".placeholder")
 _VARIABLES = re.compile(r".*\.env|\.envrc|\.env\.(?!(example|sample|dist|template)$).*")
-# A folder with one of these belongs to a database server.
+# A folder with a marker belongs to a database server.
+# Generated from swarm_agent/backup_methods/catalogue.py.
+# fmt: off
 _DATABASE_MARKER = re.compile(
-    r"PG_VERSION|ibdata1|mysql\.ibd|aria_log_control|WiredTiger|mongod\.lock|MANIFEST-[0-9]{6}|node\.lock"
-    r"|\.minio\.sys|influxd\.bolt|chunks_head|_dbs\.couch|master\.mdf|neostore|raft_state\.json|data\.mdb"
-    r"|recovery-point-offset-checkpoint|preprocessed_configs|mnesia|.*\.aof\.manifest"
+    r"PG_VERSION|aria_log_control|ibdata1|mysql\.ibd|.*\.aof\.manifest|preprocessed_configs|_dbs\.couch"
+    r"|node\.lock|influxd\.bolt|recovery-point-offset-checkpoint|WiredTiger|mongod\.lock|neostore"
+    r"|chunks_head|mnesia|master\.mdf|MANIFEST-[0-9]{6}|data\.mdb|\.minio\.sys|raft_state\.json"
 )
-_DATABASE_FILE = re.compile(r".*\.(rdb|aof|duckdb|mv\.db|sqlite3?|(db|sqlite3?)-(wal|shm|journal))")
-_DATABASE_HEADER = re.compile(rb"SQLite format 3\0|REDIS00[0-9]{2}|.{16}\xed\xda\x0c\xed", re.DOTALL)  # bbolt
+_DATABASE_FILE = re.compile(
+    r".*\.rdb|.*\.aof|.*\.duckdb|.*\.mv\.db|.*\.sqlite3?|.*\.(db|sqlite3?)-(wal|shm|journal)"
+)
+_DATABASE_HEADER = re.compile(rb"REDIS00[0-9]{2}|.{16}\xed\xda\x0c\xed|SQLite format 3\x00", re.DOTALL)
+# fmt: on
+# End of the generated part.
 _LOG = re.compile(r".*\.log([.-][0-9-]+)?(\.gz)?")
 _PROGRAM = re.compile(r"Dockerfile|Gemfile|package\.json|.*compose.*\.ya?ml|.*\.(py|php|rb|js|ts|go|sh|html)")
 

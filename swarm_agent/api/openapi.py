@@ -83,9 +83,11 @@ def document() -> Json:
         }
         paths.setdefault(call.path, {})[call.method.lower()] = operation
     cause = {"type": "string", "description": "A code for some errors, such as no_leader or out_of_sequence."}
+    fields = {name: {"type": "string"} for name in ("Reason", "Kind", "Name", "Holder")}
+    conflicts = {"type": "array", "items": {"type": "object", "properties": fields}}
     error = {
         "type": "object",
-        "properties": {"message": {"type": "string"}, "cause": cause},
+        "properties": {"message": {"type": "string"}, "cause": cause, "conflicts": conflicts},
         "required": ["message"],
     }
     whole: Json = {

@@ -12,6 +12,7 @@ from swarm_agent.compose.command_line import split_command
 from swarm_agent.compose.nodes import Place, Scalar, YamlNode, scalar_text
 from swarm_agent.compose.sources import Reading, Remark
 from swarm_agent.objects.durations import parse_duration
+from swarm_agent.objects.errors import Conflict
 
 T = TypeVar("T")
 _SIZE = re.compile(r"(\d{1,20}(?:\.\d+)?) ?([kmgtp]?)i?b?", re.IGNORECASE)
@@ -58,8 +59,8 @@ class ComposeFields:
                 return node.place, self._path(".".join(keys))
         return self.place, self.path
 
-    def error(self, key: str, text: str) -> None:
-        self.reading.error(self.place_of(key), self._path(key), text)
+    def error(self, key: str, text: str, *conflicts: Conflict) -> None:
+        self.reading.error(self.place_of(key), self._path(key), text, *conflicts)
 
     def warn(self, key: str, text: str) -> None:
         self.reading.warn(self.place_of(key), self._path(key), text)

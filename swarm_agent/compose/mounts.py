@@ -8,6 +8,7 @@ from swarm_agent.compose.fields import ComposeFields, parse_mode, parse_size
 from swarm_agent.compose.host_paths import note_bind
 from swarm_agent.compose.names import Declared, StackNames
 from swarm_agent.compose.short_forms import SHORT_ABSOLUTE, UNKNOWN_OPTIONS
+from swarm_agent.objects.errors import Conflict
 from swarm_agent.objects.spec.specs import BindOptions, DriverSpec, Mount, TmpfsOptions, VolumeOptions
 from swarm_agent.objects.volumes import TEMPLATED
 
@@ -122,7 +123,11 @@ def _check_exists(volume: Declared) -> None:
                 f"no node has the external volume {name}, or it is not this stack's: "
                 "ask an admin to create it and list it in the policy's volumes"
             )
-        volume.fields.error("external", f"{text}, or remove external: true to start empty")
+        volume.fields.error(
+            "external",
+            f"{text}, or remove external: true to start empty",
+            Conflict("missing", "volume", name),
+        )
 
 
 def _tmpfs(service: ComposeFields, text: str) -> Mount:

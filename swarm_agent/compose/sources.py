@@ -11,6 +11,7 @@ from swarm_agent.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, 
 from swarm_agent.compose.env_file import SharedEnvFile
 from swarm_agent.compose.nodes import ComposeError, Place
 from swarm_agent.compose.used_variables import is_about_unused, list_used
+from swarm_agent.objects.errors import Conflict
 from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.text_files import decode_text
@@ -53,6 +54,7 @@ class Remark(msgspec.Struct, frozen=True, order=True):
     path: str
     text: str
     is_ignored: bool = False  # it is about a field that has no effect
+    conflicts: tuple[Conflict, ...] = ()
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line}: {self.path + ': ' if self.path else ''}{self.text}"
@@ -83,10 +85,10 @@ class Reading:
             sources.max_values
         )  # of the specs, which repeat a volume's options in each mount
 
-    def error(self, place: Place, path: str, text: str) -> None:
+    def error(self, place: Place, path: str, text: str, *conflicts: Conflict) -> None:
         if len(self.errors) >= MAX_ERRORS:
             raise ProjectTooLarge(place, f"stopped after {MAX_ERRORS} errors")
-        self.errors[Remark(place.file, place.line, path, text)] = None
+        self.errors[Remark(place.file, place.line, path, text, conflicts=conflicts)] = None
 
     def warn(self, place: Place, path: str, text: str) -> None:
         self.warnings[Remark(place.file, place.line, path, text)] = None

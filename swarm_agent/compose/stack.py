@@ -50,6 +50,8 @@ class BadProject(InvalidSpec):
     def __init__(self, remarks: tuple[Remark, ...]) -> None:
         super().__init__("\n".join(map(str, remarks)))
         self.remarks = remarks
+        if all(remark.conflicts for remark in remarks):
+            self.conflicts = tuple(one for remark in remarks for one in remark.conflicts)
 
 
 def read_stack(sources: Sources, name: str = "") -> Project:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from swarm_agent.control import http_admission
 from swarm_agent.objects import ports
 from swarm_agent.objects.enums import NodeState
-from swarm_agent.objects.errors import AlreadyInUse, InvalidSpec
+from swarm_agent.objects.errors import AlreadyInUse, Conflict, InvalidSpec
 from swarm_agent.objects.labels import handover
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
@@ -119,5 +119,8 @@ def must_be_free(view: View, service: Service) -> None:
         kind = "an ingress port" if taken.mode == "ingress" else "a host-published port"
         other = taken.holder
         holder = describe_outsider(view, service.spec.labels, other)
+        conflict = Conflict("in_use", "port", str(taken.port[1]), "" if holder else other.spec.name or "")
         holder = holder or f"service '{other.spec.name}' ({other.id})"
-        raise AlreadyInUse(f"port '{taken.port[1]}' is already in use by {holder} as {kind}", holder=other.id)
+        raise AlreadyInUse(
+            f"port '{taken.port[1]}' is already in use by {holder} as {kind}", holder=other.id
+        ).with_conflicts(conflict)

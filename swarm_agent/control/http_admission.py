@@ -6,10 +6,10 @@ import contextlib
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 
-from swarm_agent.control.route_secrets import list_password_errors, protects_route
+from swarm_agent.control.route_secrets import find_secret, list_password_errors, protects_route
 from swarm_agent.objects import features, ports
 from swarm_agent.objects.enums import NodeState
-from swarm_agent.objects.errors import AlreadyInUse, FailedPrecondition, InvalidSpec
+from swarm_agent.objects.errors import AlreadyInUse, Conflict, FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.http_routes import (
     HOSTS_LABEL,
@@ -22,6 +22,7 @@ from swarm_agent.objects.labels.http_routes import (
     is_wildcard,
     list_certificate_labels,
     list_claims,
+    list_secrets,
     needs_new_proxy,
 )
 from swarm_agent.objects.labels.options import options
@@ -41,13 +42,17 @@ def check_service(view: View, service: Service, stored: Service | None) -> None:
         route, holder = taken
         user = _describe_user(view, service, holder)
         conflict = f"route {route} is already in use by {user}"
-        raise AlreadyInUse(conflict, path, holder.id, "choose another host or path")
+        raise AlreadyInUse(conflict, path, holder.id, "choose another host or path").with_conflicts(
+            _build_conflict(view, service, holder, "route", str(route))
+        )
     if exceeds_route_limit(view.services, service, stored):
         raise InvalidSpec(f"a swarm can have at most {MAX_ROUTES} routes", path)
     _check_certificate_source(view, service)
     for label, error in list_password_errors(view, service):
         if stored is None or stored.spec.labels.get(label) != service.spec.labels[label]:
-            raise InvalidSpec(f"label {label}: {error}", f"Labels['{label}']")
+            name = list_secrets(service.spec.labels, "auth")[label]
+            missing = () if find_secret(view, service, name) else (Conflict("missing", "secret", name),)
+            raise InvalidSpec(f"label {label}: {error}", f"Labels['{label}']").with_conflicts(*missing)
     if added := _list_proxy_ports(service) - _list_proxy_ports(stored):
         proxy = next((node for node in view.nodes.all() if is_proxy(node.spec.labels)), None)
         if proxy is not None:
@@ -72,7 +77,12 @@ def _check_certificate_source(view: View, service: Service) -> None:
                     f"label {label}: {_describe_user(view, service, other)} has {value} for "
                     f"{host}, and a host name has one certificate",
                     f"Labels['{label}']",
-                )
+                ).with_conflicts(_build_conflict(view, service, other, "certificate", host))
+
+
+def _build_conflict(view: View, service: Service, other: Service, kind: str, name: str) -> Conflict:
+    is_hidden = describe_outsider(view, service.spec.labels, other)
+    return Conflict("in_use", kind, name, "" if is_hidden else other.spec.name or "")
 
 
 def _describe_user(view: View, service: Service, other: Service) -> str:

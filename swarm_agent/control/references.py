@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.errors import Conflict, InvalidSpec
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ContainerSpec, ServiceSpec
@@ -92,7 +92,8 @@ def _must_exist(view: View, kind: str, refs: list[Reference]) -> None:
             missing.append(ref.name)
     if missing:
         word = kind if len(missing) == 1 else f"{kind}s"
-        raise InvalidSpec(f"{word} not found: {', '.join(missing)}")
+        conflicts = (Conflict("missing", kind, name) for name in missing)
+        raise InvalidSpec(f"{word} not found: {', '.join(missing)}").with_conflicts(*conflicts)
 
 
 def must_be_kept(view: View, revision: Revision) -> None:

@@ -84,7 +84,8 @@ def error_response(err: SwarmError) -> Response:
     if err.code:
         text = f"rpc error: code = {err.code} desc = {text}"
     path = err.path if isinstance(err, InvalidSpec) else ""
-    extras = {key: value for key, value in (("path", path), ("cause", err.cause_code)) if value}
+    details = {"path": path, "cause": err.cause_code, "conflicts": err.conflicts}
+    extras = {key: value for key, value in details.items() if value}
     return json_response({"message": text, **extras}, err.http_status)
 
 

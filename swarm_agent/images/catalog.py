@@ -8,7 +8,7 @@ from swarm_agent.control.scheduler.feasibility import ARCHITECTURES
 from swarm_agent.control.volumes import managed
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.errors import NotFound
+from swarm_agent.objects.errors import Conflict, NotFound
 from swarm_agent.objects.images import UPLOAD_DOMAIN, is_uploaded, parse_image, to_pinned_name
 from swarm_agent.objects.labels.options import KEEP_IMAGES, options, swarm_label
 from swarm_agent.objects.registries import repository
@@ -80,7 +80,8 @@ def check_uploaded(view: View, spec: ServiceSpec, before: ServiceSpec | None) ->
     """Refuse a spec with an unknown uploaded image, unless ``before`` had it: that service stays editable."""
     for reference in filter(is_uploaded, list_images(spec)):
         if find_image(view, reference) is None and (before is None or reference not in list_images(before)):
-            raise HttpError(400, f"service {spec.name}: {UnknownImage(reference)}")
+            conflict = Conflict("missing", "image", reference[:500])
+            raise HttpError(400, f"service {spec.name}: {UnknownImage(reference)}").with_conflicts(conflict)
 
 
 def check_platforms(view: View, name: str, platforms: tuple[ImagePlatform, ...]) -> None:

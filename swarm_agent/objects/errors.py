@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import re
-from typing import Final, Self
+from typing import Final, Literal, Self
 
 import msgspec
 
@@ -22,12 +22,30 @@ def strip_rpc_prefix(message: str) -> str:
     return _RPC_PREFIX.sub("", message)
 
 
+class Conflict(msgspec.Struct, frozen=True, order=True, rename="pascal"):
+    """What stands in the way of a request, for clients that act on it.
+
+    ``kind`` is, for ``missing``: secret, config, network, volume, image or backup target; for ``in_use``:
+    port, route or certificate; otherwise data. ``holder``: the name of the other service, unless it is hidden.
+    """
+
+    reason: Literal["missing", "in_use", "second_writer", "empty_start"]
+    kind: str
+    name: str
+    holder: str = ""
+
+
 class SwarmError(Exception):
     """Base class."""
 
     http_status = 500
     code = "Unknown"  # the gRPC status name; Docker's clients match on it
     cause_code: str = ""  # a ``Cause``, for errors that a client handles specially
+    conflicts: tuple[Conflict, ...] = ()  # all causes of the error, or none
+
+    def with_conflicts(self, *conflicts: Conflict) -> Self:
+        self.conflicts = conflicts
+        return self
 
     def with_cause(self, code: str) -> Self:
         self.cause_code = code

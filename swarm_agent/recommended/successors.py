@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from swarm_agent.objects import kept_volumes
-from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.recommended.digests import get_image
@@ -31,7 +31,8 @@ def check_successors(deployed: Collection[ServiceSpec], wanted: Sequence[Service
                     for path, mount in unmounted.items()
                     if path in paths
                 }
-                raise FailedPrecondition(_describe_refusal(spec, old, volumes))
+                conflicts = (Conflict("empty_start", "data", path, old.name or "") for path in paths)
+                raise FailedPrecondition(_describe_refusal(spec, old, volumes)).with_conflicts(*conflicts)
 
 
 def _list_needed(spec: ServiceSpec, old: ServiceSpec) -> set[str]:

@@ -41,7 +41,7 @@ class Swarm:
             try:
                 status, body = 200, self.sim.run(self.cluster.api(method, path, data, query))
             except ApiError as error:
-                status, body = error.status, {"message": str(error)}
+                status, body = error.status, {"message": str(error)} if self.is_old else error.body
         if self.is_old and isinstance(body, dict):
             body = {key: value for key, value in body.items() if key not in ("Change", "Iteration")}
         data = body if isinstance(body, bytes) else json.dumps(body).encode()

@@ -59,9 +59,10 @@ class Killed(SwarmError):
 class ApiError(SwarmError):
     """The API answered with an error."""
 
-    def __init__(self, status: int, message: str) -> None:
+    def __init__(self, status: int, message: str, body: Any = None) -> None:
         super().__init__(message)
         self.status = status
+        self.body = body or {"message": message}
 
 
 def task_factory(loop: asyncio.AbstractEventLoop, work: Any, **more: Any) -> asyncio.Task[Any]:
@@ -269,7 +270,7 @@ class SimHost:
             return answer
         decoded: Any = msgspec.json.decode(answer) if answer else None
         if status >= 400:
-            raise ApiError(status, str(decoded["message"]))
+            raise ApiError(status, str(decoded["message"]), decoded)
         return decoded
 
     # --- disks ------------------------------------------------------------------------------------------------------------

@@ -24,7 +24,7 @@ from swarm_agent.control.service_logins import assign_logins
 from swarm_agent.control.volumes import admission as volume_admission
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import features, kept_volumes, ports
-from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, Unimplemented
+from swarm_agent.objects.errors import Conflict, FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.objects.images import known_digest_kept
 from swarm_agent.objects.labels import host_paths, http_routes
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options, wants_discovery
@@ -319,7 +319,8 @@ def _network_id(view: View, attachment: NetworkAttachmentConfig) -> str:
     except HttpError as err:
         if err.http_status != 404:
             raise
-        raise HttpError(500, f"network {target} not found") from err
+        conflict = Conflict("missing", "network", target)
+        raise HttpError(500, f"network {target} not found").with_conflicts(conflict) from err
     if found.spec.ingress:
         raise InvalidSpec(f'Service cannot be explicitly attached to the ingress network "{found.spec.name}"')
     return found.id

@@ -13,7 +13,7 @@ from collections.abc import Collection, Sequence
 
 from swarm_agent.backup_methods.server_data import may_be_server
 from swarm_agent.objects import kept_volumes
-from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.volumes import list_binds, list_mounts
@@ -23,23 +23,28 @@ from swarm_agent.recommended.successors import get_repository
 _PER_SERVICE = (".Service.", ".Task.ID", ".Task.Name")  # in templates
 
 
-def check_second_writers(dropped: Collection[ServiceSpec], added: Sequence[ServiceSpec]) -> list[str]:
-    """Return the warnings. Raises FailedPrecondition."""
-    warnings = []
+def check_second_writers(
+    dropped: Collection[ServiceSpec], added: Sequence[ServiceSpec]
+) -> dict[str, list[Conflict]]:
+    """Return the warnings, each with its conflicts. Raises FailedPrecondition."""
+    warnings = {}
     for old in filter(_is_running, dropped):
         for spec in filter(_is_running, added):
-            if not (shared := ", ".join(_list_shared_data(spec, old))):
+            if not (names := _list_shared_data(spec, old)):
                 continue
+            shared = ", ".join(names)
+            conflicts = [Conflict("second_writer", "data", name, old.name or "") for name in names]
             if _is_refused(spec, old):
                 raise FailedPrecondition(
                     f"service {spec.name} would be a second writer: {shared} is already in use by service "
                     f"'{old.name}', which is not in these files. {_describe_pruning(old, dropped)}. "
                     f"Otherwise give {spec.name} a volume of its own"
-                )
-            warnings.append(
+                ).with_conflicts(*conflicts)
+            warning = (
                 f"service {spec.name} shares {shared} with service {old.name}, which is not in these files "
                 f"and keeps running. {_describe_pruning(old, dropped)}"
             )
+            warnings[warning] = conflicts
     return warnings
 
 

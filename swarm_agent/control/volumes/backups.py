@@ -14,7 +14,7 @@ from swarm_agent.control.names import meant
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.objects import features
 from swarm_agent.objects.backup_choice import ORIGINAL, BackupOwner
-from swarm_agent.objects.errors import InvalidSpec, Unimplemented
+from swarm_agent.objects.errors import Conflict, InvalidSpec, Unimplemented
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.kept_volumes import is_kept
 from swarm_agent.objects.labels.backup_scope import EVERYTHING, PER_VOLUME, is_path_volume, name_path_volume
@@ -72,7 +72,7 @@ def build_policy(
             known = ", ".join(sorted(targets)) or "none"
             raise InvalidSpec(
                 f"backup target {name} is not in swarm_backup_targets, which has {known}", "Labels"
-            )
+            ).with_conflicts(Conflict("missing", "backup target", name))
         targets[name].pop(STATE_SECRET, None)
         labels = {f"{PREFIX}backup.{key}": value for key, value in targets[name].items()} | dict(own)
         del labels[TARGET_LABEL]

@@ -34,12 +34,13 @@ PATIENCE_S = 20.0
 
 class ApiError(Exception):
     """The API refused, or did not respond. ``status`` is 0 if there was no HTTP response; ``path`` names the field of the specification that was
-    refused, if it was one."""
+    refused, if it was one. ``_conflicts`` reads ``conflicts``."""
 
-    def __init__(self, message, status=0, path=""):
+    def __init__(self, message, status=0, path="", conflicts=()):
         super().__init__(message)
         self.status = status
         self.path = path
+        self.conflicts = conflicts
 
 
 class Unreachable(ApiError):
@@ -190,7 +191,7 @@ class Client:
                 503,
             )
         if answer.status >= 300:
-            raise ApiError(_message(text), answer.status, _path(text))
+            raise ApiError(_message(text), answer.status, _detail(text, "path") or "", _detail(text, "conflicts") or ())
         if raw:
             return text
         if not text.strip():
@@ -253,11 +254,11 @@ def _message(text):
     return re.sub(r"rpc error: code = \w+ desc = ", "", message).strip()
 
 
-def _path(text):
+def _detail(text, key):
     try:
-        return json.loads(text).get("path") or ""
+        return json.loads(text).get(key)
     except (ValueError, AttributeError):
-        return ""
+        return None
 
 
 def _leaderless(error):

@@ -4,22 +4,15 @@
 from __future__ import annotations
 
 import base64
-import re
 from collections.abc import Callable
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._conflicts import Missing, list_missing
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 Json = dict[str, Any]
-Missing = tuple[str, str]  # kind and name
 
-_REFUSALS = (
-    re.compile(r"(secret|config)s? not found: ([\w.-]+(?:, [\w.-]+)*)"),
-    re.compile(r"(network) (\S+) not found"),
-    re.compile(r"there is no (secret) (\S+) that the service may use"),
-    re.compile(r"(backup target) (\S+) is not in swarm_backup_targets"),
-)
 _BACKUP = "swarm-agent.volume.backup."
 _TARGET = f"{_BACKUP}target"
 # Valid as the password file of a route, too.
@@ -28,17 +21,6 @@ _STAND_IN = base64.b64encode(b"nobody:$2y$05$" + b"." * 53).decode()
 
 class MissingFile(Invalid):
     """A file that an option names does not exist on this host."""
-
-
-def parse_refusal(error: ApiError) -> list[Missing]:
-    """Return the objects whose absence has caused the error."""
-    found = next(filter(None, (pattern.search(str(error)) for pattern in _REFUSALS)), None)
-    return [(found[1], name) for name in found[2].split(", ")] if found else []
-
-
-def lacks_only_volumes(error: ApiError) -> bool:
-    """Return whether a project was refused only for external volumes that no node has."""
-    return all("no node has the external volume" in line for line in str(error).splitlines())
 
 
 def tolerate_missing_file(module: Any, run: Callable[[], Json], empty: Json) -> Json:
@@ -60,7 +42,7 @@ def plan_stack(name: str, spec: Json, plan: Callable[[Json], Json]) -> tuple[Jso
         try:
             answer = plan(spec)
         except ApiError as error:
-            found = parse_refusal(error)
+            found = list_missing(error)
             if not found or set(found) <= set(missing):
                 raise
             missing += found

@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _change,
     _client,
     _compare,
+    _conflicts,
     _content_versions,
     _converge,
     _deprecated,
@@ -326,9 +327,9 @@ class ServiceModule:
         try:
             return {} if self.missing else call("POST", path, query, spec, self.auth_header())
         except ApiError as error:
-            if not self.module.check_mode or not _missing.parse_refusal(error):
+            if not self.module.check_mode or not _conflicts.list_missing(error):
                 raise
-            self.missing += map(" ".join, _missing.parse_refusal(error))
+            self.missing += map(" ".join, _conflicts.list_missing(error))
             return {}
 
     def send(self, path: str, query: Json | None, spec: Json) -> Json:

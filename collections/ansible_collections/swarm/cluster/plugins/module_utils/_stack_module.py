@@ -14,6 +14,7 @@ from urllib.parse import quote
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _change,
     _client,
+    _conflicts,
     _content_versions,
     _missing,
     _recovery,
@@ -155,7 +156,7 @@ class StackModule:
         try:
             project = self.read_project()
         except ApiError as error:
-            if not (self.module.check_mode and _missing.lacks_only_volumes(error)):
+            if not (self.module.check_mode and _conflicts.list_missing(error, ("volume",))):
                 raise
             self.module.warn(MISSING % error)
             return {"changed": True, "changes": [], "services": [], "files": [], "changed_variables": {}}
@@ -181,7 +182,8 @@ class StackModule:
                 else self.client.call("POST", self.path + "/deploy", body=body)
             )
         except ApiError as error:
-            if not self.module.check_mode or not ("not found" in str(error) or _missing.parse_refusal(error)):
+            is_missing = any(one.reason == "missing" for one in _conflicts.list_conflicts(error))
+            if not (self.module.check_mode and is_missing):
                 raise
             self.module.warn(MISSING % error)
             return {"changed": True, "changes": [], "services": [], "files": project["Files"]}

@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _community_options,
     _compare,
+    _conflicts,
     _contents,
     _missing,
     _network_module,
@@ -222,7 +223,9 @@ class _ListedStack(_stack_module.StackModule):
         try:
             self.project = super().read_project()
         except (_missing.MissingFile, _client.ApiError) as error:
-            is_missing = isinstance(error, _missing.MissingFile) or _missing.lacks_only_volumes(error)
+            is_missing = isinstance(error, _missing.MissingFile) or _conflicts.list_missing(
+                error, ("volume",)
+            )
             if self.needs_files and is_missing:
                 raise EntryFailed(str(error)) from error
             raise
@@ -240,6 +243,7 @@ class EntryRun:
         self.warnings: list[str] = []
         self.error = ""
         self.is_refused = False  # by the swarm, and so possibly because of another object
+        self.conflicts: list[_conflicts.Conflict] = []  # of that refusal
         self.project: Json | None = None
         self.created: Json | None = None  # a new service's specification, with its defaults
         self.revision: int | None = None  # of an unchanged service
@@ -269,6 +273,7 @@ class EntryRun:
             self.error = str(error)
         except _client.ApiError as error:
             self.error, self.is_refused = self._name_option(error), bool(error.status)
+            self.conflicts = _conflicts.list_conflicts(error)
         for text in getattr(runner, "missing", ()):
             kind, name = text.rsplit(" ", 1)
             self.missing.add((kind, name.lower()))

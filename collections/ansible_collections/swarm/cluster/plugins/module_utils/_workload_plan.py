@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -19,7 +18,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._workload_record imp
 )
 
 Json = dict[str, Any]
-_CONFLICT = re.compile("is already in use by|a host name has one certificate")
 
 
 class Plan:
@@ -92,9 +90,10 @@ class Plan:
 
     def is_deferred(self, run: EntryRun, pruned: set[Key]) -> bool:
         """Whether an entry was refused while another service still has its port, host name or data."""
-        if not (run.is_refused and _CONFLICT.search(run.error)):
+        reasons = {one.reason for one in run.conflicts}
+        if reasons.isdisjoint(("in_use", "second_writer")):
             return False
-        is_data = "would be a second writer" in run.error
+        is_data = "second_writer" in reasons
         wanted = {
             one for spec in run.specs for one in rules.list_claims(spec) if (one[0] == "data") == is_data
         }

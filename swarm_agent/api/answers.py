@@ -13,6 +13,7 @@ from msgspec import UNSET, UnsetType
 
 from swarm_agent.compose.builds import ServiceBuild
 from swarm_agent.compose.relative.paths import NeededMounts
+from swarm_agent.control.diagnostics.service_state import ServiceSummary
 from swarm_agent.manager.overview import TaskFact
 from swarm_agent.objects.spec.diff import FieldChange
 from swarm_agent.objects.spec.specs import (
@@ -181,8 +182,11 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class StackListedView(ApiAnswer, frozen=True, kw_only=True):
+    """``removed``: Docker's API has removed all its objects, and only its history is left."""
+
     name: str
     services: int
+    removed: Maybe[bool] = UNSET
 
 
 class JobProgressView(ApiAnswer, frozen=True, kw_only=True):
@@ -244,6 +248,7 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     revision: int
     outdated: int
     serving: bool
+    status: ServiceSummary
     outcome: Maybe[OutcomeView] = UNSET
 
 
@@ -298,6 +303,7 @@ class StackView(ApiAnswer, frozen=True, kw_only=True):
     deployments: list[DeploymentView]
     urls: dict[str, list[str]] = msgspec.field(name="URLs")
     drift: list[DriftedView]
+    removed: Maybe[bool] = UNSET  # as in the list of stacks
     backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
     outcome: Maybe[OutcomeView] = UNSET
 

@@ -33,7 +33,7 @@ SORTS: Final = {"c": "Cpu", "m": "Memory"}
 USAGE_EVERY_S: Final = 5.0
 WORST_FIRST: Final = (
     *("crash loop", "down", "failed", "rejected", "lost", "impaired", "degraded", "paused", "pending"),
-    *("restarting", "unknown", "disconnected", "updating", "starting"),
+    *("restarting", "unknown", "disconnected", "rolling back", "updating", "starting"),
 )
 """States, which come before all others."""
 MAX_WIDTHS: Final = {"IMAGE": 32, "PORTS": 30}
@@ -96,7 +96,13 @@ def _list_rows(facts: dict[str, Any], view: TopView) -> list[tuple[str, Row]]:
     else:
         head = ("SERVICE", "STATE", "TASKS", *usage, "IMAGE", "PORTS", "MESSAGE")
         for one in facts["Services"]:
-            status = one["Name"], one.get("Summary") or one["Word"], f"{one['Running']}/{one['Wanted']}"
+            older = {
+                "State": one.get("Summary") or one["Word"],
+                "Done": one["Running"],
+                "Total": one["Wanted"],
+            }
+            shown = one.get("Status") or older
+            status = one["Name"], shown["State"], f"{shown['Done']}/{shown['Total']}"
             found.append(build(one, status, (one["Image"], one["Ports"], one.get("Cause") or one["Why"])))
     found.sort(key=lambda pair: _rank_state(pair[1][head.index("STATE")].partition(",")[0]))
     if view.sort:

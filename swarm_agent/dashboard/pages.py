@@ -97,7 +97,7 @@ def render_services(facts: SwarmFacts, usage: PageUsage, query: str, sort: str) 
     services, notice = filter_rows(
         _sort_services(facts, usage, sort),
         query,
-        lambda one: (one.name, one.summary, one.word, one.image),
+        lambda one: (one.name, one.status.state, one.word, one.image),
         is_healthy,
     )
     return render(

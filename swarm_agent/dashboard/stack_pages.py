@@ -13,7 +13,7 @@ from swarm_agent.objects.spec import hidden_values
 
 
 def render_stacks(facts: SwarmFacts, stacks: Sequence[Json]) -> bytes:
-    return render("stacks", facts, stacks=stacks, failing=_find_failing(facts))
+    return render("stacks", facts, stacks=stacks)
 
 
 def render_stack(facts: SwarmFacts, stack: Json, *, is_recorded: bool, read_only: bool) -> bytes:
@@ -22,14 +22,9 @@ def render_stack(facts: SwarmFacts, stack: Json, *, is_recorded: bool, read_only
         "stack",
         facts,
         stack=stack,
-        failing=_find_failing(facts),
         is_recorded=is_recorded,
         read_only=read_only,
     )
-
-
-def _find_failing(facts: SwarmFacts) -> dict[str, str]:
-    return {one.name: one.summary for one in facts.services if one.cause}
 
 
 def describe_fields(change: Json) -> Iterator[str]:

@@ -6,7 +6,7 @@ from swarm_agent.manager.overview import NodeFact, ServiceFact
 from swarm_agent.manager.past import PastNode
 
 _TONES = {
-    "good": ("healthy", "running", "ready", "reachable", "converged", "complete", "valid", "succeeded"),
+    "good": ("healthy", "running", "ready", "reachable", "complete", "completed", "valid", "succeeded"),
     "busy": ("updating", "starting", "rolling back"),
     "warn": (
         "degraded",

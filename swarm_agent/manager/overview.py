@@ -10,7 +10,13 @@ import msgspec
 from msgspec.structs import astuple
 
 from swarm_agent.control.diagnostics import mutes
-from swarm_agent.control.diagnostics.service_state import ServiceState, classify_service, find_culprit
+from swarm_agent.control.diagnostics.service_state import (
+    ServiceState,
+    ServiceSummary,
+    classify_service,
+    find_culprit,
+    summarize_service,
+)
 from swarm_agent.control.diagnostics.slots import CRASH_LOOP, StateReason, count_failures
 from swarm_agent.control.impairment import is_impaired
 from swarm_agent.control.scheduler.usage import ClusterUsage
@@ -78,7 +84,8 @@ class NodeFact(Fact, frozen=True):
 
 
 class ServiceFact(Fact, frozen=True):
-    """``word``: healthy, updating, paused, degraded or down; of a job: working, done or failed."""
+    """``status`` is what our views show. ``word`` (healthy, updating, paused, degraded or down; of a job:
+    working, done or failed) and ``summary`` are coarser forms of it."""
 
     id: str
     name: str
@@ -92,8 +99,10 @@ class ServiceFact(Fact, frozen=True):
     crash_looping: int = 0  # tasks
     cause: str = ""  # of missing or crashing tasks, with details that ``why`` lacks
     warning: str = ""
-    summary: str = ""  # the state as our views show it, such as "crash loop"
+    summary: str = ""
     reason: str = ""  # a ``StateReason``
+    status: ServiceSummary = ServiceSummary()
+    resting: int = 0  # of the ``wanted`` tasks, those that have succeeded and need not run
 
     @property
     def is_good(self) -> bool:
@@ -291,12 +300,14 @@ def service_fact(store: Store, service: Service, tasks: list[Task], now: int) ->
         crash_looping,
         _find_cause(store, service, state) if unhealthy else "",
         next((_get_warning(s.running) for s in state.slots if s.running and s.running.reasons), ""),
-        _summarize_service(word, running, wanted, crash_looping),
+        _format_summary(word, running, wanted, crash_looping),
         state.reason.value,
+        summarize_service(service, state, now),
+        good - running,
     )
 
 
-def _summarize_service(word: str, running: int, wanted: int, crash_looping: int) -> str:
+def _format_summary(word: str, running: int, wanted: int, crash_looping: int) -> str:
     if crash_looping and word not in ("updating", "paused"):
         return "crash loop" if crash_looping >= wanted else "degraded"
     if word == "healthy" and not running:

@@ -20,6 +20,7 @@ from swarm_agent.api.dashboard.serving import (
 from swarm_agent.api.extensions import stacks, what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.diagnostics.explain import history
 from swarm_agent.dashboard import details, operations, pages, stack_pages
 from swarm_agent.dashboard.events import summarize_events
 from swarm_agent.dashboard.layout import get_access, render
@@ -27,6 +28,7 @@ from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.manager.overview import SwarmFacts
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import Examine
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import strip_rpc_prefix
 from swarm_agent.objects.samples import ALL_TASKS
 from swarm_agent.objects.stored.records import Node, Service, Task
@@ -96,7 +98,11 @@ async def service(backend: Reader, request: Request, facts: SwarmFacts, wanted: 
 async def task(backend: Reader, request: Request, facts: SwarmFacts, wanted: str) -> Response:  # noqa: ARG001
     found = resolve(backend.store, Task, wanted)
     story = details.task(backend.store, found, backend.now())
-    lines = await fetch_recent_logs(backend, found.id, (found,))
+    # A task of a crash loop mostly waits for its start, and its predecessor has the error.
+    is_waiting = found.failures and found.status.state < TaskState.STARTING
+    earlier = [one.task for one in history(backend.store, found) if one.task.id != found.id][-1:]
+    shown = earlier[0] if is_waiting and earlier else found
+    lines = await fetch_recent_logs(backend, shown.id, (shown,))
     usage = await fetch_resources(backend, found.id)
     return headed(await asyncio.to_thread(render, "task", facts, story=story, usage=usage, lines=lines))
 

@@ -26,6 +26,7 @@ from swarm_agent.control.diagnostics.service_state import (
     find_culprit,
     is_serving,
     is_slot_settled,
+    summarize_service,
 )
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
@@ -147,6 +148,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         "Outdated": running.count(False),
         "Wanted": wanted,
         "State": state,
+        "Status": msgspec.to_builtins(summarize_service(service, found, now or store.now)),
         "Reason": found.reason,
         "Serving": is_serving(store, service, found, now or store.now),
         "Message": failure or (message if state != "converged" else ""),

@@ -199,7 +199,17 @@ async def parse_remove(backend: Reader, request: Request, wanted: str) -> Remove
 
 # --- what there is ---------------------------------------------------------------------------------------------------------
 async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
-    return json_response([{"Name": name, "Services": count} for name, count in known(backend.store).items()])
+    counts = known(backend.store).items()
+    return json_response(
+        [{"Name": name, "Services": count, **_mark_removed(backend.store, name)} for name, count in counts]
+    )
+
+
+def _mark_removed(store: Store, name: str) -> Json:
+    """``docker stack rm`` removes a stack's objects one by one, and leaves its history."""
+    stack = store.stacks.get(name)
+    has_objects = any(list_of_stack(store, kind, name) for kind in (Service, Network, Secret, Config))
+    return {"Removed": True} if stack is not None and stack.spec.services and not has_objects else {}
 
 
 def known(store: Store) -> dict[str, int]:
@@ -252,6 +262,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
         "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
         **({"Backups": stores} if (stores := describe_stores(store, wanted)) else {}),
         "Drift": _drift(store, stack, services) if stack is not None else [],
+        **_mark_removed(store, wanted),
     }
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
 
 from swarm_agent.cli.client import call
 from swarm_agent.cli.progress import count_old, summarize
@@ -21,6 +22,11 @@ def list_stacks(path: str, arguments: argparse.Namespace) -> None:
         print(json.dumps(stacks, indent=2))
     else:
         print_table(("NAME", "SERVICES"), ((one["Name"], one["Services"]) for one in stacks))
+        for name in (one["Name"] for one in stacks if one.get("Removed")):
+            print(
+                plain(f"{name} was removed with the docker CLI, and only its history is left"),
+                file=sys.stderr,
+            )
 
 
 def list_services(path: str, arguments: argparse.Namespace) -> None:
@@ -60,7 +66,8 @@ def _find_nodes(path: str, stack: str) -> dict[str, list[str]]:
 
 
 def _format_row(service: Json) -> tuple[str, ...]:
-    state, done, total = summarize(service)
+    status = service.get("Status")  # older agents have none
+    state, done, total = (status["State"], status["Done"], status["Total"]) if status else summarize(service)
     nodes = service["Nodes"]
     where = ", ".join(nodes) if len(nodes) <= _MAX_NODES else f"{len(nodes)} nodes"
     tasks = f"{done}/{total}{count_old(service)}"

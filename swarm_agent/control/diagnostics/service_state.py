@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+import msgspec
+
 from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.diagnostics.slots import SlotState, StateReason, classify_slot, count_failures
 from swarm_agent.control.orchestrator import dependencies, jobs
@@ -24,6 +26,7 @@ from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.tasks import group_by_slot
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View
@@ -34,6 +37,34 @@ _UPDATES = {
     "rollback_started": StateReason.ROLLING_BACK,
     "rollback_completed": StateReason.ROLLED_BACK,
 }
+_UPDATE_WORDS: dict[StateReason | None, str] = {
+    StateReason.UPDATING: "updating",
+    StateReason.ROLLING_BACK: "rolling back",
+    StateReason.PAUSED: "paused",
+    StateReason.UPDATE_FAILED: "paused",
+}
+_STARTS = frozenset(
+    (
+        StateReason.STARTING,
+        StateReason.NOT_LISTENING,
+        StateReason.STOPPING,
+        StateReason.DEPENDENCY,
+        StateReason.NO_TASK,
+    )
+)
+
+
+class ServiceSummary(msgspec.Struct, frozen=True, rename="pascal"):
+    """A service's state as all views show it.
+
+    ``state``: ``healthy``, ``starting``, ``updating``, ``rolling back``, ``paused``, ``degraded``,
+    ``crash loop``, ``down``, ``completed``, ``idle`` or ``stopped``; of a job also ``running``, ``scheduled``
+    or ``failed``. ``done`` of ``total`` slots run or have completed; of a job, have completed.
+    """
+
+    state: str = ""
+    done: int = 0
+    total: int = 0
 
 
 class ServiceState(NamedTuple):
@@ -90,6 +121,43 @@ def classify_service(view: View, service: Service, now: int) -> ServiceState:
         obstacle = volume_data.describe_decision(view, service)
         reason = StateReason.VOLUME_DECISION if obstacle else reason
     return ServiceState(reason, update, slots, desired, is_settled, obstacle, failure)
+
+
+def summarize_service(service: Service, state: ServiceState, now: int) -> ServiceSummary:
+    looping = sum(slot.is_in_crash_loop for slot in state.slots)
+    if service.job is not None:
+        return ServiceSummary(_name_job_state(service, state, looping, now), state.resting, state.desired)
+    completed = sum(slot.reason == StateReason.COMPLETED for slot in state.slots)
+    total = state.desired + (completed if defaults.is_global(service.spec) else 0)
+    good = state.running + state.resting
+    if state.update in _UPDATE_WORDS:
+        word = _UPDATE_WORDS[state.update]
+    elif looping:
+        word = "crash loop" if looping >= state.desired else "degraded"
+    elif good < total:
+        word = "starting" if _is_starting(state, now) else "degraded" if good else "down"
+    elif state.running:
+        word = "healthy"
+    else:
+        word = "stopped" if not total else "completed" if completed >= total else "idle"
+    return ServiceSummary(word, state.running + completed, total)
+
+
+def _name_job_state(service: Service, state: ServiceState, looping: int, now: int) -> str:
+    if state.failure is not None or state.obstacle:
+        return "failed"
+    if state.is_settled:
+        return "completed" if options(service.spec.labels).schedule is None else "scheduled"
+    if looping:
+        return "crash loop"
+    return "running" if state.running else "starting" if _is_starting(state, now) else "down"
+
+
+def _is_starting(state: ServiceState, now: int) -> bool:
+    """Return whether the missing tasks are on their way, and none has taken too long."""
+    missing = [slot for slot in state.slots if slot.running is None and not slot.is_resting]
+    is_late = any(slot.fault is not None and slot.fault.is_due(now) for slot in missing)
+    return not (state.obstacle or is_late) and all(slot.reason in _STARTS for slot in missing)
 
 
 def classify_update(service: Service) -> StateReason | None:

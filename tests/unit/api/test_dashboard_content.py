@@ -56,6 +56,18 @@ def test_crash_loop_is_red_and_the_overview_has_its_cause(tmp_path):
     play(tmp_path, scenario)
 
 
+def test_waiting_task_of_a_crash_loop_shows_the_previous_log(tmp_path):
+    async def scenario(home):
+        await create(home, {**SPEC, "Mode": {"Replicated": {"Replicas": 1}}})
+        crash(home.backend, "web", "task: non-zero exit (3)")
+        failed, waiting = sorted(home.backend.store.tasks.all(), key=lambda task: -task.status.state)
+        home.backend.lines = [LogLine(failed, 1, b"2026-01-01T00:00:00Z", b"", b"no database\n")]
+        page = await read(home, f"tasks/{waiting.id}")
+        assert re.search("from the previous one.*no database", page)
+
+    play(tmp_path, scenario)
+
+
 def test_node_rows_have_no_migration_label_and_full_bars_are_red(tmp_path):
     async def scenario(home):
         await create(home, {**SPEC, "TaskTemplate": {**SPEC["TaskTemplate"], "Resources": RESOURCES}})

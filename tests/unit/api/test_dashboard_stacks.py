@@ -208,3 +208,20 @@ def test_stack_of_the_docker_cli_has_no_history(shop):  # noqa: F811
         assert "stack gone not found" in await read(s, "stacks?stack=gone", 404)
 
     shop(story)
+
+
+def test_stack_that_docker_removed_is_no_drift(shop):  # noqa: F811
+    async def story(s):
+        await s.deploy()
+        assert "Removed" not in await s.home.get(STACK)
+        store = s.home.backend.store
+        for kind in ("services", "secrets", "configs", "networks"):
+            for row in list(getattr(store, kind).all()):
+                if row.spec.name.startswith("shop_"):
+                    await s.home.ask("DELETE", f"/{kind}/{row.id}")
+        assert await s.home.get("/swarm-agent/stacks") == [{"Name": "shop", "Services": 0, "Removed": True}]
+        for page in (PAGE, "stacks"):
+            text = await read(s, page)
+            assert ("only its history is left" in text, "drift" in text) == (True, False)
+
+    shop(story)

@@ -154,22 +154,27 @@ def test_errors_have_no_rpc_prefix(tmp_path, capsys, words):
 
 
 @pytest.mark.parametrize(
-    ("policy", "state", "summary"),
+    ("policy", "state", "summary", "status"),
     [
-        ({"Delay": 3600 * 10**9}, TaskState.COMPLETE, "idle"),
-        ({"Condition": "none"}, TaskState.COMPLETE, "idle"),
-        ({"Delay": 3600 * 10**9}, TaskState.FAILED, "crash loop"),
-        ({"Delay": 10**9}, TaskState.COMPLETE, "crash loop"),
+        ({"Delay": 3600 * 10**9}, TaskState.COMPLETE, "idle", "idle 0/1"),
+        ({"Condition": "none"}, TaskState.COMPLETE, "idle", "completed 1/1"),
+        ({"Condition": "none"}, TaskState.FAILED, "down", "down 0/1"),
+        ({"Delay": 3600 * 10**9}, TaskState.FAILED, "crash loop", "crash loop 0/1"),
+        ({"Delay": 10**9}, TaskState.COMPLETE, "crash loop", "crash loop 0/1"),
     ],
 )
-def test_service_that_exits_on_purpose_is_idle(tmp_path, policy, state, summary):
+def test_all_views_agree_on_a_service_that_exits(tmp_path, policy, state, summary, status):
     async def scenario(home):
         template = {**SPEC["TaskTemplate"], "RestartPolicy": policy}
-        await create(home, {**SPEC, "Mode": {"Replicated": {"Replicas": 1}}, "TaskTemplate": template})
+        own = {"Mode": {"Replicated": {"Replicas": 1}}, "Labels": {"com.docker.stack.namespace": "shop"}}
+        await create(home, {**SPEC, **own, "TaskTemplate": template})
         (task,) = home.backend.store.tasks.all()
         home.backend.put(replace(task, failures=5))
         end_task(home, "web", state)
         (fact,) = (await home.get("/swarm-agent/overview"))["Services"]
         assert (fact["Summary"], bool(fact["Cause"])) == (summary, summary != "idle")
+        assert "{State} {Done}/{Total}".format(**fact["Status"]) == status
+        assert (fact["Wanted"] - fact["Resting"] == fact["Running"]) == (summary == "idle")
+        assert (await home.get("/swarm-agent/stacks/shop"))["Services"][0]["Status"] == fact["Status"]
 
     play(tmp_path, scenario)

@@ -46,10 +46,12 @@ services:
     - The services, ordered by name. C(tasks) are those of the current specification.
     - C(converged) is true if all tasks run that specification, none is in a crash loop, and no update is in progress or paused.
     - C(serving) is true if all tasks, of any specification, have run steadily for ten seconds. With older agents it equals C(converged).
+    - C(status) is the state that C(swarmctl stack ps) and the dashboard show, such as V(healthy) or V(crash loop). Agents before 0.10.0 provide none.
   returned: success
   type: list
   elements: dict
-  sample: [{"service": {"ID": "k55byvyv9qp3vxxh3m1tlyhdz"}, "tasks": [], "converged": true, "serving": true, "state_text": "3 of 3 tasks run"}]
+  sample: [{"service": {"ID": "k55byvyv9qp3vxxh3m1tlyhdz"}, "tasks": [], "converged": true, "serving": true, "status": "healthy",
+    "state_text": "3 of 3 tasks run"}]
 """
 
 from ansible.module_utils.basic import AnsibleModule
@@ -102,6 +104,8 @@ def look(client, name):
         tasks = client.get("/tasks", {"filters": wanted}) or []
         own = progress.get(service["Spec"]["Name"])
         state = describe(own) if own else judge(service, tasks, nodes)
+        if own and "Status" in own:
+            state["status"] = own["Status"]["State"]
         found.append(dict(state, service=service, tasks=[dict(task, NodeName=names.get(task.get("NodeID"))) for task in tasks]))
     return found
 

@@ -15,6 +15,7 @@ from swarm_agent.compose.builds import ServiceBuild
 from swarm_agent.compose.relative.paths import NeededMounts
 from swarm_agent.control.diagnostics.service_state import ServiceSummary
 from swarm_agent.manager.overview import TaskFact
+from swarm_agent.objects.errors import Conflict
 from swarm_agent.objects.spec.diff import FieldChange
 from swarm_agent.objects.spec.specs import (
     StackSpec,
@@ -344,6 +345,8 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     change: Maybe[str] = UNSET  # for the query that gets its outcome
     fingerprint: Maybe[str] = UNSET  # only in the plan of a rollback
     files: Maybe[list[LiveFileView]] = UNSET  # those that the change deletes, replaces or brings back
+    conflicts: Maybe[list[Conflict]] = UNSET  # those that cause only a warning
+    retried: Maybe[list[str]] = UNSET  # unchanged services; only with Retry, from feature level 12
 
 
 class StackRemovedView(ApiAnswer, frozen=True, kw_only=True):

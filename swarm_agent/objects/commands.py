@@ -184,6 +184,7 @@ class ApplyStack(Command, frozen=True):
     registry_auth: dict[str, str] = {}
     dry_run: bool = False
     rollback_on_failure: bool = False  # feature level 8
+    remove: tuple[str, ...] = ()  # services that go even without ``prune``; feature level 12
 
 
 class RollBackStack(Command, frozen=True):

@@ -125,7 +125,10 @@ async def parse_deploy(backend: Reader, request: Request, wanted: str) -> ApplyS
 
 
 async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
-    """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them."""
+    """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them.
+
+    ``Remove`` names services of the stack that go even without ``Prune``.
+    """
     command = await _parse_body(request, lambda body: _decode(body, name))
     if backend.store.feature_level < features.LEVEL_10:
         if len(await request.body()) > limits.API_BODY:  # an older leader takes no larger command
@@ -135,6 +138,8 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
             )
         command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, origins=None))
     if backend.store.feature_level < features.LEVEL_12:
+        if command.remove:  # the leader might ignore it
+            raise HttpError(501, "Remove needs feature level 12: upgrade all managers")
         command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, env_file=None))
     if command.spec.backup and backend.store.feature_level < features.LEVEL_11:  # the leader might ignore it
         raise HttpError(501, "x-swarm-backup needs feature level 11: upgrade all managers")
@@ -150,10 +155,15 @@ def _decode(body: bytes, name: str) -> ApplyStack:
     auth = raw.get("RegistryAuth") or {}
     if not isinstance(auth, dict) or not all(isinstance(value, str) for value in auth.values()):
         raise HttpError(400, "RegistryAuth must have a text for each service")
+    remove = raw.get("Remove") or []
+    if not isinstance(remove, list) or not all(isinstance(name, str) for name in remove):
+        raise HttpError(400, "Remove must be a list with the names of services")
     guarded = bool(raw.get("RollbackOnFailure"))
     spec = normalise(raw["Spec"], StackSpec)
     stack_checks.check_size(name, spec, auth)  # before it is forwarded to the leader
-    return ApplyStack(name, spec, bool(raw.get("Prune")), auth, rollback_on_failure=guarded)
+    return ApplyStack(
+        name, spec, bool(raw.get("Prune")), auth, rollback_on_failure=guarded, remove=tuple(remove)
+    )
 
 
 class StackRollbackRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):

@@ -34,12 +34,14 @@ from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.control.references import dealt_with, references
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.restore import migrations
+from swarm_agent.control.scheduler.predecessors import record_predecessors
 from swarm_agent.objects import features, kept_volumes
 from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import (
     AlreadyExists,
     AlreadyInUse,
+    Conflict,
     FailedPrecondition,
     InvalidSpec,
     UserError,
@@ -105,6 +107,7 @@ class StackDraft:
         self.services: list[tuple[Service, Revision]] = []  # that change
         self.networks: list[Network] = []  # new ones
         self.removed: list[Service] = []
+        self._conflicts: list[Conflict] = []  # that only cause warnings
         self._number = 0  # of the new deployment
         self._change = ""  # with which the client asks for the outcome
 
@@ -112,20 +115,17 @@ class StackDraft:
         """``early``: changes of this deployment that were made before."""
         spec, store = command.spec, self._backend.store
         wanted = {(service.name or "").lower() for service in spec.services}
-        kept = [one.spec for name, one in self.before.items() if name.lower() not in wanted]
-        stack_checks.check_size(self._name, spec, command.registry_auth, () if command.prune else kept)
+        removed = self._list_removed(command, wanted)
+        kept = [
+            one.spec
+            for name, one in self.before.items()
+            if name.lower() not in wanted and name not in removed
+        ]
+        stack_checks.check_size(self._name, spec, command.registry_auth, kept)
         stack_checks.check_names(spec)
         spec = stack_checks.drop_repeats(spec)
-        for network in spec.networks:
-            with name_errors("network", network):
-                self._network(network)
-        for secret in spec.secrets:
-            with name_errors("secret", secret):
-                self.content(Secret, secret)
-        for config in spec.configs:
-            with name_errors("config", config):
-                self.content(Config, config)
-        self._release(wanted, self.before if command.prune else ())
+        self._deploy_resources(spec)
+        self._release(wanted, removed)
         stored = store.stacks.get(self._name)
         last = stored.deployments[-1] if stored is not None and stored.deployments else None
         after_rollback = last is not None and last.state == "rollback"
@@ -136,7 +136,9 @@ class StackDraft:
         # Before conflicts of ports and routes, which a client may resolve by removing the old service.
         check_successors([one.spec for one in self.before.values()], spec.services)
         added = [one for one in spec.services if one.name not in self.before]
-        self.warnings += check_second_writers(() if command.prune else kept, added)
+        for warning, conflicts in check_second_writers(kept, added).items():
+            self.warnings.append(warning)
+            self._conflicts += conflicts
         given = []
         for one in spec.services:
             with name_errors("service", one), self._suggest_pruning(wanted):
@@ -238,12 +240,32 @@ class StackDraft:
             "Changes": changes,
             "Warnings": list(dict.fromkeys(self.warnings)),
             "Deployment": self._number,
+            **({"Conflicts": msgspec.to_builtins(self._conflicts)} if self._conflicts else {}),
             **({"Backups": stores} if (stores := describe_stores(self.view, self._name, images)) else {}),
             **({"Change": self._change} if self._change else {}),
         }
 
     def count_tasks(self) -> int:
         return sum(service_rows.size(self.view, service.spec) for service, _ in self.services)
+
+    def _deploy_resources(self, spec: StackSpec) -> None:
+        for network in spec.networks:
+            with name_errors("network", network):
+                self._network(network)
+        for secret in spec.secrets:
+            with name_errors("secret", secret):
+                self.content(Secret, secret)
+        for config in spec.configs:
+            with name_errors("config", config):
+                self.content(Config, config)
+
+    def _list_removed(self, command: ApplyStack, wanted: set[str]) -> set[str]:
+        """Return the stack's services that the deployment removes. ``wanted``: names in lower case."""
+        listed = {name.lower() for name in command.remove}
+        if both := sorted(listed & wanted):
+            raise InvalidSpec(f"service {both[0]} is in the stack's spec, so it cannot be removed", "Remove")
+        dropped = (name for name in self.before if name.lower() not in wanted)
+        return {name for name in dropped if command.prune or name.lower() in listed}
 
     def _release(self, wanted: Container[str], removed: Container[str]) -> None:
         """Prepare for the ``wanted`` names, which are in lower case, and delete others in ``removed``."""
@@ -456,6 +478,7 @@ class StackDraft:
                 self.changes[-1]["Changes"] += _list_version_changes(present, revision)
         if view.revisions.get(revision.id) is None:
             view.put(revision)
+        service = record_predecessors(view, service, self.removed)
         view.put(service)
         self.services.append((service, revision))
         return True

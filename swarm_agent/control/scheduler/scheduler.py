@@ -14,7 +14,7 @@ from swarm_agent.control import rehearsal
 from swarm_agent.control.allocator import allocate_task
 from swarm_agent.control.host_names.assignment import name_task
 from swarm_agent.control.names import names_itself
-from swarm_agent.control.scheduler import host_paths, volume_affinity
+from swarm_agent.control.scheduler import host_paths, predecessors, volume_affinity
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -102,10 +102,15 @@ def _can_wait(task: Task) -> bool:
 
 
 # --- tasks without a preset node ------------------------------------------------------------------------------------------
+def _has_data(p: Transaction, service: Service | None, revision: Revision) -> bool:
+    return uses_volumes(service, revision.template) or bool(predecessors.describe_running(p.view, service))
+
+
 def _place_with_data(p: Transaction, task: Task, avoid: str, left: list[Task]) -> bool:
     """Assign a task to the node that has its data, or let it wait for that node. False if neither applies."""
     revision = p.view.revisions.get(task.revision_id)
-    if revision is None or not uses_volumes(p.view.services.get(task.service_id), revision.template):
+    service = p.view.services.get(task.service_id)
+    if revision is None or not _has_data(p, service, revision):
         return False
     if not p.room_for(task):
         left.append(task)
@@ -113,7 +118,7 @@ def _place_with_data(p: Transaction, task: Task, avoid: str, left: list[Task]) -
     p.charge(1)
     p.view.group(task.service_id)
     requirements = p.memory.rankings.requirements(revision, p.view)
-    preferences = preferences_of(revision, p.view.services.get(task.service_id), p.view, p.usage, avoid)
+    preferences = preferences_of(revision, service, p.view, p.usage, avoid)
     node, wait = volume_affinity.choose_node(p.view, p.usage, task, requirements, preferences)
     if wait:
         p.memory.rankings.awaited.update(preferences.with_hard)
@@ -235,7 +240,7 @@ def _confirm(p: Transaction, task: Task, left: list[Task]) -> None:
     requirements = p.memory.rankings.requirements(revision, p.view)
     service = p.view.services.get(task.service_id)
     preferences = preferences_of(revision, service, p.view, p.usage, preset=True)
-    if uses_volumes(service, revision.template) and (wait := volume_affinity.confirm(p.view, p.usage, task)):
+    if _has_data(p, service, revision) and (wait := volume_affinity.confirm(p.view, p.usage, task)):
         _pend(p, task, wait)
         return
     node = p.usage.rows.get(task.preset)

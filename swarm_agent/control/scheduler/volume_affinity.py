@@ -1,6 +1,6 @@
 """Keeps a task on the node that has its data. This overrides spreading and every soft preference.
 
-The first rule that applies decides:
+A task first waits for its service's ``predecessors``. Then the first rule that applies decides:
 
 1. A new volume is replicated and has no owner yet, or its repository may have backups: the task waits.
 2. A volume is pinned (by labels, the pool or an operation), or is managed and has never been used. Its record
@@ -23,6 +23,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.control import impairment
+from swarm_agent.control.scheduler import predecessors
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -60,6 +61,8 @@ def choose_node(
     service = view.services.get(task.service_id)
     if service is None or not claims.is_enabled(view):
         return VolumePlacement()
+    if text := predecessors.describe_running(view, service):
+        return _wait(usage, text)
     if name := find_uncreated(view, usage, service, task):
         return _wait(usage, f'volume "{name}" needs a suitable node with a btrfs pool')
     if obstacle := lookups.find_obstacle(view, _get_committed(view), usage, service, task):
@@ -80,6 +83,8 @@ def confirm(view: View, usage: ClusterUsage, task: Task) -> tuple[Reason, ...]:
     service, store = view.services.get(task.service_id), _get_committed(view)
     if service is None or not claims.is_enabled(view):
         return ()
+    if text := predecessors.describe_running(view, service):
+        return _wait(usage, text).wait
     mounts = claims.get_mounts(view, task)
     writes = [
         name for name, mount in mounts.items() if not mount.read_only and managed.find_policy(view, name)

@@ -331,6 +331,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     route_errors: RouteErrors | None = None  # feature level 11; read it with ``control.route_errors``
     had_addresses: bool = False  # a spec has limited ports to some host addresses; feature level 11
     unproven_revisions: tuple[str, ...] = ()  # rotations replaced them before they worked; feature level 11
+    predecessors: tuple[str, ...] = ()  # ids of the removed services whose data it took; feature level 12
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

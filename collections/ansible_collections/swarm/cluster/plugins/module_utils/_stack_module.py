@@ -173,8 +173,7 @@ class StackModule:
             if self.params["project_dir"]:
                 raise Invalid("resolve_image", "must be always or never with project_dir")
             spec = _stack.keep_digests(spec, self.list_live())
-        body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
-        body["RollbackOnFailure"] = self.params["rollback_on_failure"]
+        body = self.build_request(spec, project)
         try:
             answer = (
                 self.plan(body)
@@ -197,6 +196,13 @@ class StackModule:
         return self.report(
             answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"]
         )
+
+    def build_request(self, spec: Json, project: Json) -> Json:
+        body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
+        body["RollbackOnFailure"] = self.params["rollback_on_failure"]
+        if self.params.get("remove"):  # only an entry of swarm_workloads has it
+            body["Remove"] = self.params["remove"]
+        return body
 
     def plan(self, body: Json) -> Json:
         answer, missing = _missing.plan_stack(

@@ -88,6 +88,11 @@ class Entry(NamedTuple):
         return bool(self.params["state"] == "absent")
 
     @property
+    def removes(self) -> list[Key]:
+        """The services that a stack's deployment removes."""
+        return [("service", name) for name in self.params.get("remove", ())]
+
+    @property
     def has_tasks(self) -> bool:
         return self.kind in ("service", "stack")
 
@@ -233,6 +238,11 @@ class _ListedStack(_stack_module.StackModule):
             self.params["secret_variables"] = secret
         return self.project
 
+    def report(self, answer: Json, *arguments: Any, **more: Any) -> Json:
+        """Leave out removed services, which the lists report like other pruned objects."""
+        changes = [one for one in answer["Changes"] if one["Action"] != "remove"]
+        return super().report({**answer, "Changes": changes}, *arguments, **more)
+
 
 class EntryRun:
     """One run of an entry's module. ``options`` override the entry's, and include the connection."""
@@ -251,7 +261,7 @@ class EntryRun:
         self.specs: list[Json] = []  # of the services that the entry declares, with names for ids
         params = {**copy.deepcopy(entry.params), **options}
         if entry.kind == "stack":
-            params["prune"] = False  # the module would delete anonymous volumes
+            params["prune"] = False  # it would also remove foreign services, and anonymous volumes
         self._module = _EntryModule(params, check_mode, self.warnings.append)
 
     def run(

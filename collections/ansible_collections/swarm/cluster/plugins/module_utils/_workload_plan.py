@@ -36,7 +36,9 @@ class Plan:
                 renewed |= {(entry.kind, entry.name)}
             self.runs.append(run)
             self.members[entry.key] = self._list_members(run)
-        self.is_unchanged = not any(run.error or run.result["changed"] for run in self.runs)
+        self.is_unchanged = not any(
+            run.error or run.result["changed"] or run.entry.removes for run in self.runs
+        )
         self.declared = set().union(*self.members.values())
         self.removed = set().union(*(self.members[entry.key] for entry in entries if entry.is_absent))
 
@@ -51,10 +53,10 @@ class Plan:
         """Return the specifications of the declared services."""
         return [spec for run in self.runs for spec in run.specs]
 
-    def list_new_claims(self) -> set[tuple[str, str]]:
+    def list_new_claims(self, without: Entry | None = None) -> set[tuple[str, str]]:
         """Return the ports, host names and data that declared services do not have yet."""
         claims = set()
-        for run in self.runs:
+        for run in (run for run in self.runs if run.entry is not without):
             for spec in run.specs:
                 # A refused service may need another path of a host name that it has.
                 old = None if run.is_refused else self.objects.get(("service", spec["Name"].lower()))

@@ -3,7 +3,8 @@
 
 The record is a config in the swarm. Unlike a label, it also covers logins and networks, and leaves
 specifications as they were declared. It has each object's id, so an object that somebody else has created
-under the same name is not owned. An empty id marks an object that a run is about to create.
+under the same name is not owned. An empty id marks an object that a run is about to create. The id
+``restorable`` marks a removed service that its stack's rollback may create again.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ Json = dict[str, Any]
 Key = tuple[str, str]
 STACK_LABEL = "com.docker.stack.namespace"
 RECORD_PREFIX = "swarm-workloads-"
+_RESTORABLE = "restorable"
 
 
 class SwarmObject(NamedTuple):
@@ -70,7 +72,7 @@ def _map_existing(rows: list[list[str]], objects: Objects) -> dict[Key, str]:
     return {
         (kind, name): source
         for kind, name, id_, source in rows
-        if (kind, name) in objects and objects[kind, name].id == id_
+        if (kind, name) in objects and id_ in (objects[kind, name].id, _RESTORABLE)
     }
 
 
@@ -91,6 +93,7 @@ class Record:
         self._rows = _parse_rows(stored) if stored else []
         self.owned = _map_existing(self._rows, objects)
         self.begun = {(kind, name) for kind, name, id_, _source in self._rows if not id_}
+        self.restorable = {(kind, name) for kind, name, id_, _source in self._rows if id_ == _RESTORABLE}
         self.shared: dict[Key, str] = {}
         for one in objects.values():
             if one.kind == "config" and one.name.startswith(RECORD_PREFIX) and one is not stored:
@@ -101,9 +104,13 @@ class Record:
         self, client: Client, objects: Objects, added: Mapping[Key, str], begun: Iterable[Key] = ()
     ) -> None:
         """Add objects, and drop those that no longer exist. Writes nothing if the record stays the same."""
-        self.owned = {key: source for key, source in {**self.owned, **added}.items() if key in objects}
+        restored = dict.fromkeys(self.restorable & objects.keys(), "stack")
+        self.owned = {
+            key: source for key, source in {**restored, **self.owned, **added}.items() if key in objects
+        }
         rows = [[*key, objects[key].id, source] for key, source in sorted(self.owned.items())]
         rows += [[kind, name, "", kind] for kind, name in sorted(begun)]
+        rows += [[*key, _RESTORABLE, "stack"] for key in sorted(self.restorable.difference(objects))]
         if rows == self._rows:
             return
         data = base64.b64encode(json.dumps({"objects": rows}).encode()).decode()

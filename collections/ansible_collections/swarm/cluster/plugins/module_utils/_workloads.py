@@ -4,8 +4,9 @@
 1. A dry run of all entries finds what the swarm would refuse. Nothing changes unless all pass.
 2. New logins, networks, secrets and configs are created. Only now can the swarm check the services that need
    them, so the dry run is repeated.
-3. Services that are declared absent are removed, and undeclared ones that are in the way.
-4. All other entries are applied without waiting, and recorded as owned.
+3. Services that are declared absent are removed, and undeclared ones that are in the way of another entry.
+4. All other entries are applied without waiting, and recorded as owned. A stack's deployment also removes
+   the services that it no longer declares, so that a rollback brings them back.
    If no entry differs, services whose revision has succeeded skip this step and the next.
 5. The services and stacks are awaited. A long wait is divided between several runs of the module.
 6. If all have succeeded, the remaining objects that are absent or were undeclared at the start are removed.
@@ -16,7 +17,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _older_agents
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import LISTS, Entry, EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_plan import Plan
@@ -68,6 +69,9 @@ class Workloads:
         record = Record(self._params["owner"], objects)
         plan = Plan(self._entries, self._connection, objects, is_final=not self._check_mode)
         undeclared = self._list_undeclared(plan, record)
+        self._entries = [self._add_removals(entry, plan, undeclared) for entry in self._entries]
+        if self._list_deployed_away():
+            plan = Plan(self._entries, self._connection, objects, is_final=not self._check_mode)
         obstacles = self._list_obstacles(plan, undeclared)
         if not self._check(plan, record, undeclared, obstacles, "nothing was changed"):
             return None
@@ -96,6 +100,25 @@ class Workloads:
             del record.owned[one.key]
         return [one for one in found if one.key in record.owned]
 
+    def _add_removals(self, entry: Entry, plan: Plan, undeclared: list[SwarmObject]) -> Entry:
+        """Return a stack's entry with the undeclared services that its own deployment removes."""
+        is_deployed = entry.kind == "stack" and not entry.is_absent
+        own = [one for one in undeclared if is_deployed and one.kind == "service" and one.stack == entry.name]
+        if not own or not _older_agents.is_current(self._client):
+            return entry
+        claims = plan.list_new_claims(without=entry)
+        names = [
+            one.key[1]
+            for one in own
+            if self._is_pruned(one)
+            and not claims & rules.list_claims(one.spec)
+            and not self._pruner.find_data_problem(one)
+        ]
+        return entry._replace(params={**entry.params, "remove": names})
+
+    def _list_deployed_away(self) -> set[Key]:
+        return {key for entry in self._entries for key in entry.removes}
+
     def _check(
         self,
         plan: Plan,
@@ -106,7 +129,8 @@ class Workloads:
     ) -> bool:
         """Report the plan's problems, and return whether it has none."""
         problems = list(plan.list_problems(record, {one.key for one in obstacles}))
-        problems += plan.list_second_writers([one for one in undeclared if one not in obstacles])
+        gone = self._list_deployed_away().union(one.key for one in obstacles)
+        problems += plan.list_second_writers([one for one in undeclared if one.key not in gone])
         problems += plan.list_empty_starts(undeclared)
         if problems:
             self.report.errors += [*problems, summary]
@@ -139,6 +163,8 @@ class Workloads:
         owned: dict[Key, str] = {}
         try:
             for planned in runs:
+                if planned.entry.params.get("rollback_on_failure"):
+                    record.restorable.update(planned.entry.removes)
                 owned.update(dict.fromkeys(self._apply(planned, plan, state), planned.entry.kind))
                 if state["errors"] and not planned.entry.has_tasks:
                     break  # services would start without it
@@ -146,11 +172,12 @@ class Workloads:
             record.store(self._client, fetch_objects(self._client), owned)
 
     def _list_obstacles(self, plan: Plan, undeclared: list[SwarmObject]) -> list[SwarmObject]:
-        claims = plan.list_new_claims()
+        claims, deployed_away = plan.list_new_claims(), self._list_deployed_away()
         return [
             one
             for one in undeclared
             if one.kind == "service"
+            and one.key not in deployed_away
             and self._is_pruned(one)
             and claims & rules.list_claims(one.spec)
             and not self._pruner.find_data_problem(one)
@@ -162,9 +189,9 @@ class Workloads:
         for one in obstacles:
             self._prune(one)
         for run in [*plan.list_removals(), *plan.list_updates()]:
-            self.report.add_run(run, is_new=plan.members[run.entry.key].isdisjoint(plan.objects))
+            self._report_run(run, plan)
         gone = {one.key for one in obstacles}.union(
-            *(plan.members[run.entry.key] for run in plan.list_removals())
+            self._list_deployed_away(), *(plan.members[run.entry.key] for run in plan.list_removals())
         )
         objects = {key: one for key, one in plan.objects.items() if key not in gone}
         others = [
@@ -181,10 +208,16 @@ class Workloads:
         if run.error:
             state["errors"].append(f"{entry.label}: {run.error}")
             return plan.members[entry.key].difference(plan.objects)  # it may have failed after its effect
-        self.report.add_run(run, is_new=plan.members[entry.key].isdisjoint(plan.objects))
+        self._report_run(run, plan)
         if "resume" in run.result:
             state["pending"][entry.label] = run.result["resume"]
         return plan.list_owned(planned)
+
+    def _report_run(self, run: EntryRun, plan: Plan) -> None:
+        for key in run.entry.removes:
+            if key in plan.objects:
+                self.report.add_removal(plan.objects[key])
+        self.report.add_run(run, is_new=plan.members[run.entry.key].isdisjoint(plan.objects))
 
     def _has_succeeded(self, planned: EntryRun) -> bool:
         """Whether waiting for an unchanged service would end at once, and without a warning."""
@@ -243,7 +276,8 @@ class Workloads:
         for entry in self._entries:
             if entry.is_absent and not entry.has_tasks:
                 self._remove_absent(entry, users.get(entry.key, ""))
-        if not self._check_mode and self.report.changes:
+        if not self._check_mode and (self.report.changes or record.restorable):
+            record.restorable.clear()  # all deployments have succeeded
             remaining = fetch_objects(self._client)
             self._pruner.forget_empty_stacks({one.stack for one in undeclared if one.stack}, remaining)
             record.store(self._client, remaining, {})

@@ -1,0 +1,74 @@
+"""A listed stack is one deployment, which also removes the services that it no longer declares."""
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents
+
+from swarm_agent.objects import features
+from tests.ansible import test_outcomes, test_workloads
+from tests.ansible.test_workloads import stack
+from tests.lib.fake_engine import Program
+from tests.lib.sim_host import ApiError
+
+swarm, lists = test_outcomes.swarm, test_workloads.lists
+
+
+@pytest.fixture(autouse=True)
+def latest_level(swarm):
+    store = swarm.cluster.store
+    swarm.sim.run(swarm.cluster.until("level", lambda: "lower" * (store.feature_level < features.latest())))
+
+
+def declare(name, image="web:1", **options):
+    services = {name: {"image": image, "ports": ["8080:80"], **options}, "db": {"image": "web:1"}}
+    return {"stacks": [stack(services) | {"prune": True, "rollback_on_failure": True}]}
+
+
+def list_running(swarm):
+    return sorted(one.name.split(".")[0] for one in swarm.cluster["m1"].engine.running())
+
+
+def test_failed_rename_is_rolled_back_and_can_be_repeated(swarm, lists):
+    lists.converge(**declare("old"))
+    assert "was rolled back" in lists.run(**declare("new", "crashes:1"))["msg"]
+    assert list_running(swarm) == ["shop_db", "shop_old"]
+    changes = lists.converge(**declare("new"))["changes"]
+    assert changes == ["remove service shop_old", "update stack shop: create service shop_new"]
+    assert list_running(swarm) == ["shop_db", "shop_new"]
+
+
+def test_foreign_service_of_the_stack_stays(swarm, lists):
+    lists.converge(**declare("old"))
+    swarm.deploy({"foreign": "web:1"})
+    lists.converge(**declare("new"))
+    assert lists.list_names("services") == ["shop_db", "shop_foreign", "shop_new"]
+
+
+def test_rename_on_an_older_swarm_removes_the_service_first(lists, monkeypatch):
+    monkeypatch.setattr(_older_agents, "is_current", lambda _client: False)
+    lists.converge(**declare("old"))
+    assert lists.run(**declare("new")).get("msg") is None
+    assert lists.list_names("services") == ["shop_db", "shop_new"]
+
+
+@pytest.mark.parametrize("deploy", [{}, {"mode": "global"}], ids=["replicated", "global"])
+def test_successor_waits_for_the_writer_of_its_host_path(swarm, deploy):
+    engine = swarm.cluster["m1"].engine
+    engine.registry["slow:1"] = Program(stop_s=8.0)
+    service = {"image": "slow:1", "volumes": ["/srv/data:/data"], "deploy": deploy}
+    swarm.deploy({}, compose=[{"services": {"old": service}}])
+    swarm.deploy({}, compose=[{"services": {"new": service}}], prune=True, detach=True)
+    seen = set()
+    for _ in range(60):
+        swarm.sleep(0.5)
+        seen.add(tuple(list_running(swarm)))
+    assert seen - {()} == {("shop_old",), ("shop_new",)}
+
+
+@pytest.mark.parametrize(
+    ("remove", "error"), [("web", "must be a list"), (["Shop_Web"], "cannot be removed")]
+)
+def test_invalid_removal_is_refused(swarm, lists, remove, error):
+    swarm.deploy({"web": "web:1"}, detach=True)
+    spec = {"Services": [lists.call("GET", "/services/shop_web")["Spec"]]}
+    with pytest.raises(ApiError, match=error):
+        lists.call("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": spec, "Remove": remove})

@@ -175,6 +175,7 @@ class FakeEngine:
         self.live_restore = True
         self.generic: list[dict[str, Any]] = []  # GenericResources of /info
         self.on_call: Callable[[str, str], None] = lambda method, path: None
+        self.on_start: Callable[[Container], None] = lambda container: None
         self.now: Callable[[], int] = lambda: 0  # the host's clock, nanoseconds since the epoch
         self._serial = 0
         self._listeners: dict[int, tuple[dict[str, list[str]], asyncio.Queue[bytes | None]]] = {}
@@ -491,6 +492,7 @@ class FakeEngine:
         container.run += 1
         self.starts += 1
         self._emit(container, "start")
+        self.on_start(container)
         if program.runs_s is not None:
             self._later(program.runs_s, container, lambda: self._end(container, program.exit_code))
         if container.body.get("Healthcheck"):

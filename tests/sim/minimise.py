@@ -14,7 +14,7 @@ import msgspec
 from tests.lib.raft_chaos import ChaosPlan, Failure, attempt
 
 Plan = TypeVar("Plan")
-Numbers = tuple[int, ...]
+Part = TypeVar("Part")
 
 
 def shrink(plan: Plan, smaller: Callable[[Plan], Iterator[Plan]], fails: Callable[[Plan], bool]) -> Plan:
@@ -51,16 +51,16 @@ def minimise_raft(seed: int, failure: Failure, plan: ChaosPlan, *, attempts: int
         if plan.clients > 1:
             yield change(plan, clients=plan.clients // 2)
         deeds = newest.deeds if plan.only is None else plan.only
-        for fewer in _without_a_part(deeds):
+        for fewer in without_a_part(deeds):
             yield change(plan, only=fewer)
 
     return shrink(plan, smaller, fails)
 
 
-def _without_a_part(numbers: Numbers) -> Iterator[Numbers]:
+def without_a_part(parts: tuple[Part, ...]) -> Iterator[tuple[Part, ...]]:
     """Without one half, one quarter, ... one of them."""
-    size = (len(numbers) + 1) // 2
+    size = (len(parts) + 1) // 2
     while size:
-        for start in range(0, len(numbers), size):
-            yield numbers[:start] + numbers[start + size :]
+        for start in range(0, len(parts), size):
+            yield parts[:start] + parts[start + size :]
         size //= 2

@@ -1,9 +1,11 @@
-"""Simulate with fresh seeds until stopped: raft clusters and whole clusters in turn, totals every minute.
+"""Simulate with fresh seeds until stopped: raft clusters, whole clusters and deployments in turn, totals every minute.
 
     python -m tests.sim.soak                      # until Ctrl-C
     python -m tests.sim.soak --minutes 60         # for an hour
     python -m tests.sim.soak --raft 4711          # replay one story and, if it fails, make it small
     python -m tests.sim.soak --cluster 4711
+    python -m tests.sim.soak --deployments 4711
+    python -m tests.sim.soak --deployments 4711 --count 300    # and the following seeds
 
 A failure is told with the line that replays it, made small, and told again as an entry for ``once_failed.toml``. The exit code is 1 if there was one.
 """
@@ -22,6 +24,7 @@ from collections.abc import Iterator
 import msgspec
 
 from tests.lib import raft_chaos, sim_chaos
+from tests.lib.deployments import judge
 from tests.lib.raft_chaos import Failure, Totals
 from tests.lib.transitions import SEEN
 from tests.sim.minimise import minimise_raft, shrink
@@ -31,6 +34,7 @@ class Soak:
     def __init__(self) -> None:
         self.raft = Totals()
         self.raft_stories = self.cluster_stories = self.acknowledged = self.deeds = self.failures = 0
+        self.deployment_stories = 0
         self._began = self._told = time.monotonic()
 
     def run(self, seeds: Iterator[int], minutes: float | None) -> None:
@@ -38,6 +42,7 @@ class Soak:
             seed = next(seeds)
             self.raft_story(seed)
             self.cluster_story(seed)
+            self.judge_deployments(seed)
             if time.monotonic() >= self._told + 60:
                 self._told += 60
                 self.tell()
@@ -46,7 +51,8 @@ class Soak:
         print(
             f"{(time.monotonic() - self._began) / 60:.0f} min, {self.failures} failures;"
             f" {self.raft_stories} raft stories: {self.raft};"
-            f" {self.cluster_stories} whole clusters: {self.acknowledged} acknowledged changes, {self.deeds} deeds\n{SEEN}",
+            f" {self.cluster_stories} whole clusters: {self.acknowledged} acknowledged changes, {self.deeds} deeds;"
+            f" {self.deployment_stories} stories of deployments\n{SEEN}",
             flush=True,
         )
 
@@ -79,6 +85,12 @@ class Soak:
         else:
             self.acknowledged += result.acknowledged
             self.deeds += result.deeds
+
+    def judge_deployments(self, seed: int) -> None:
+        self.deployment_stories += 1
+        if report := judge.check_seed(seed):
+            self.failures += 1
+            print(f"== a story failed\n{report}", flush=True)
 
     def _failed(self, error: BaseException) -> None:
         self.failures += 1
@@ -142,6 +154,8 @@ def main() -> int:
     parser.add_argument("--first", type=int, help="the first seed; by default nobody has seen it before")
     parser.add_argument("--raft", type=int, metavar="SEED", help="this raft story only")
     parser.add_argument("--cluster", type=int, metavar="SEED", help="this story of a whole cluster only")
+    parser.add_argument("--deployments", type=int, metavar="SEED", help="this story of deployments only")
+    parser.add_argument("--count", type=int, default=1, help="with --deployments: the number of seeds")
     args = parser.parse_args()
     logging.disable(logging.CRITICAL)  # members that end are part of the story
     soak = Soak()
@@ -150,6 +164,11 @@ def main() -> int:
             soak.raft_story(args.raft)
         if args.cluster is not None:
             soak.cluster_story(args.cluster)
+        if args.deployments is not None:
+            for seed in range(args.deployments, args.deployments + args.count):
+                soak.judge_deployments(seed)
+            print(f"{soak.failures} of {soak.deployment_stories} stories of deployments failed")
+            return 1 if soak.failures else 0
         if args.raft is None and args.cluster is None:
             first = args.first if args.first is not None else random.SystemRandom().randrange(1 << 32)
             print(f"seeds from {first}", flush=True)

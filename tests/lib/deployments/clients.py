@@ -1,0 +1,230 @@
+"""The real swarmctl and the real modules, run in this process against a simulated swarm."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import importlib
+import inspect
+import io
+import json
+import os
+import re
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, NamedTuple
+from unittest import mock
+
+from swarm_agent import cli
+from tests.lib.ansible_modules import COLLECTIONS, run_module
+from tests.lib.deployments.stories import Service, Services, Story
+from tests.lib.deployments.swarm import DATA, HOSTS, LOCALTIME, PREFIX, STACK, Json, Swarm
+
+PLUGINS = "ansible_collections.swarm.cluster.plugins"
+POLL_S = 2.0  # clients poll at most this often, which saves much of a story's CPU time
+TIMEOUT_S = 120
+_MONOTONIC, _SLEEP = time.monotonic, time.sleep
+_running: list[Swarmctl] = []
+
+
+class Result(NamedTuple):
+    is_ok: bool
+    text: str  # all that the user reads
+    changes: frozenset[tuple[str, str]] = frozenset()  # of a plan: each action, with its service
+
+
+def _monotonic() -> float:
+    return _running[-1].swarm.sim.loop.time() if _running else _MONOTONIC()
+
+
+def _sleep(seconds: float) -> None:
+    (_running[-1].pause if _running else _SLEEP)(seconds)
+
+
+@functools.cache
+def _list_clock_defaults() -> list[tuple[Any, str, Any]]:
+    """Return the clients' functions that have the real clock as a default, with their new defaults."""
+    if COLLECTIONS not in sys.path:
+        sys.path.insert(0, COLLECTIONS)
+    for name in ("swarm_agent.cli.stacks", f"{PLUGINS}.modules.swarm_workloads"):
+        importlib.import_module(name)
+    virtual = {id(_MONOTONIC): _monotonic, id(_SLEEP): _sleep}
+    modules = [one for name, one in sys.modules.items() if name.startswith(("swarm_agent.cli", PLUGINS))]
+    found = []
+    for function in {one for module in modules for one in vars(module).values() if inspect.isfunction(one)}:
+        defaults, named = function.__defaults__ or (), function.__kwdefaults__ or {}
+        if virtual.keys() & map(id, defaults):
+            found.append((function, "__defaults__", tuple(virtual.get(id(one), one) for one in defaults)))
+        if virtual.keys() & map(id, named.values()):
+            found.append((function, "__kwdefaults__", {k: virtual.get(id(v), v) for k, v in named.items()}))
+    return found
+
+
+def build_service(service: Service, story: Story) -> Json:
+    """Return a service of a Compose file."""
+    labels = {HOSTS: service.host, "swarm-agent.http.port": "8000"} if service.host else {}
+    if service.has_token:
+        labels["swarm-agent.secret.token"] = "track"
+    volumes = [f"{service.volume}:{DATA}"] if service.volume else []
+    if service.has_localtime:  # a policy allows only read-only host paths
+        volumes.append(f"{LOCALTIME}:{LOCALTIME}{':ro' * story.has_policy}")
+    deploy = {"replicas": service.replicas, "labels": labels, "restart_policy": {"delay": "1s"}}
+    if service.order:
+        deploy["update_config"] = {"order": service.order}
+    return {
+        "image": service.image,
+        "environment": {"RELEASE": str(service.release)},
+        "ports": [f"{service.port}:80"] if service.port else [],
+        "volumes": volumes,
+        "secrets": ["password"] * bool(service.password) + ["token"] * service.has_token,
+        "deploy": deploy,
+    }
+
+
+def _parse_changes(lines: list[str]) -> frozenset[tuple[str, str]]:
+    return frozenset(re.findall(rf"(create|update|remove) service {PREFIX}(\w+)", "\n".join(lines)))
+
+
+class Swarmctl:
+    """One way to deploy. ``meanwhile`` happens during the client's next pause."""
+
+    name = "swarmctl"
+
+    def __init__(self, swarm: Swarm, folder: Path) -> None:
+        self.swarm, self.folder = swarm, folder
+        self.file = str(folder / "compose.yaml")
+        self.socket = str(folder / "unused")
+        self.services: Services = {}
+        self.meanwhile: Callable[[], None] | None = None
+
+    @contextlib.contextmanager
+    def connect(self) -> Iterator[None]:
+        """Replace the clients' sockets and clocks."""
+
+        def exchange(method: str, target: str, body: bytes | None) -> tuple[Any, bytes]:
+            status, content = self.swarm.exchange(method, target, body)
+            return SimpleNamespace(status=status, getheader=lambda _name: None), content
+
+        replaced = {
+            "time.monotonic": _monotonic,
+            "time.sleep": _sleep,
+            "asyncio.to_thread": _call_without_thread,
+            "swarm_agent.cli.client.send_request": lambda _, line, body, *_a, **_k: exchange(*line, body),
+            f"{PLUGINS}.module_utils._client.Client.exchange": lambda _, *request: exchange(*request[:3]),
+            "ansible.module_utils.basic.AnsibleModule.log": lambda *_a, **_k: None,
+            "sys.stdin": io.StringIO(),
+        }
+        with contextlib.ExitStack() as stack:
+            for function, name, defaults in _list_clock_defaults():
+                stack.callback(setattr, function, name, getattr(function, name))
+                setattr(function, name, defaults)
+            for name, value in replaced.items():
+                stack.enter_context(mock.patch(name, value))
+            stack.enter_context(mock.patch.dict(os.environ, {"HOME": str(self.folder)}, clear=True))
+            stack.enter_context(contextlib.chdir(self.folder))
+            _running.append(self)
+            stack.callback(_running.pop)
+            yield
+
+    def pause(self, seconds: float) -> None:
+        self.swarm.sleep(max(seconds, POLL_S))
+        action, self.meanwhile = self.meanwhile, None
+        if action:
+            action()
+
+    def run_command(self, *words: str) -> tuple[Result, str]:
+        """Also return the standard output."""
+        out, err, code = io.StringIO(), io.StringIO(), 0
+        with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
+            try:
+                cli.main(["--socket", self.socket, *words])
+            except SystemExit as end:
+                code = end.code
+        return Result(not code, out.getvalue() + err.getvalue()), out.getvalue()
+
+    def run_module(self, name: str, /, **options: Any) -> Result:
+        with contextlib.redirect_stdout(io.StringIO()) as out:
+            capture = SimpleNamespace(readouterr=lambda: SimpleNamespace(out=out.getvalue()))
+            result = run_module(capture, self.socket, name, **options)
+        changes = result.get("changes", [])
+        if f"create stack {STACK}" in changes:
+            changes = [f"create service {PREFIX}{name}" for name in self.services]
+        text = "\n".join(
+            [*changes, *(f"warning: {one}" for one in result["warnings"]), result.get("msg", "")]
+        )
+        return Result(not result.get("failed"), text, _parse_changes(changes))
+
+    def write_files(self, services: Services) -> None:
+        self.services, story = services, self.swarm.story
+        project: Json = {
+            "services": {name: build_service(one, story) for name, one in services.items()},
+            "volumes": {one.volume: {} for one in services.values() if one.volume},
+            "secrets": {"token": {"external": True}},
+        }
+        if password := max(one.password for one in services.values()):
+            project["secrets"]["password"] = {"file": "./password.txt"}
+            (self.folder / "password.txt").write_text(password)
+        if story.is_recommended:
+            project["x-swarm-defaults"] = "recommended"
+        Path(self.file).write_text(json.dumps(project))
+
+    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False) -> Result:
+        words = ["-c", self.file, "--resolve-image", "never", *["--prune"] * prune, STACK]
+        if not is_plan:
+            guard = ["--rollback-on-failure"] * is_guarded
+            return self.run_command("stack", "deploy", "--timeout", str(TIMEOUT_S), *guard, *words)[0]
+        result, out = self.run_command("stack", "plan", "--json", *words)
+        changes = json.loads(out)["Changes"] if result.is_ok else []
+        return result._replace(
+            changes=_parse_changes(["{Action} {Kind} {Name}".format(**c) for c in changes])
+        )
+
+    def roll_back(self, number: int) -> Result:
+        """Only swarmctl chooses the deployment itself, which 0 asks for."""
+        words = ["--to", str(number)] if number else []
+        return self.run_command("stack", "rollback", "--timeout", str(TIMEOUT_S), *words, STACK)[0]
+
+    def set_token(self, text: str) -> Result:
+        (self.folder / "token.txt").write_text(text)
+        return self.run_command("secret", "set", "--create", "token", str(self.folder / "token.txt"))[0]
+
+
+class StackModule(Swarmctl):
+    name = "swarm_stack"
+
+    def build_options(self, *, prune: bool, is_guarded: bool) -> Json:
+        options = {"name": STACK, "compose": [self.file], "resolve_image": "never", "wait_timeout": TIMEOUT_S}
+        return {**options, "prune": prune, "rollback_on_failure": is_guarded}
+
+    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False) -> Result:
+        options = self.build_options(prune=prune, is_guarded=is_guarded)
+        return self.run_module("swarm_stack", check=is_plan, **options)
+
+    def roll_back(self, number: int) -> Result:
+        if not number:
+            return super().roll_back(number)
+        options = {"state": "rolled_back", "deployment": number, "wait_timeout": TIMEOUT_S}
+        return self.run_module("swarm_stack", name=STACK, **options)
+
+    def set_token(self, text: str) -> Result:
+        return self.run_module("swarm_secret", name="token", data=text)
+
+
+class ListedStack(StackModule):
+    name = "swarm_stacks"
+
+    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False) -> Result:
+        prunes_all = prune and self.swarm.story.prunes_all_lists
+        entry = self.build_options(prune=prune and not prunes_all, is_guarded=is_guarded)
+        options = {"owner": "inventory", "stacks": [entry], "prune": prunes_all}
+        return self.run_module("swarm_workloads", check=is_plan, **options)
+
+
+async def _call_without_thread(function: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+    return function(*arguments, **options)
+
+
+WAYS = (Swarmctl, StackModule, ListedStack)

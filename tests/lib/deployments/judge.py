@@ -1,0 +1,126 @@
+"""Plays a story in every way, compares the ways, and minimises a story that fails."""
+
+from __future__ import annotations
+
+import tempfile
+import traceback
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from tests.lib.deployments.clients import WAYS, Swarmctl
+from tests.lib.deployments.model import BrokenPromise, Model, Step, require
+from tests.lib.deployments.stories import PLAIN, Edit, Story, edit, write_story
+from tests.lib.deployments.swarm import Swarm
+from tests.lib.sim_cluster import simulation
+from tests.sim.minimise import shrink, without_a_part
+
+Ways = Sequence[type[Swarmctl]]
+# These differ between any two swarms, or count retries.
+_UNSTABLE_FIELDS = ("SecretID", "Networks", "ForceUpdate")
+
+
+class Verdict(NamedTuple):
+    """Why a story fails, and the ways that show it."""
+
+    error: BrokenPromise
+    ways: Ways
+
+
+def play(story: Story, way: type[Swarmctl]) -> list[Step]:
+    with tempfile.TemporaryDirectory() as folder, simulation(story.seed) as sim:
+        client = way(Swarm(sim, story), Path(folder))
+        with client.connect():
+            client.swarm.start()
+            model = Model(client)
+            model.play()
+    return model.steps
+
+
+def _strip(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _strip(one) for key, one in value.items() if key not in _UNSTABLE_FIELDS}
+    return list(map(_strip, value)) if isinstance(value, list) else value
+
+
+def compare(steps: list[Step], others: list[Step]) -> None:
+    for one, other in zip(steps, others, strict=False):
+        if one.exception or other.exception:
+            return
+        details = f"after {one.edit}\n{one.services}\n{one.text}\n--\n{other.services}\n{other.text}"
+        require(one.is_ok == other.is_ok, "all ways report the same result", details)
+        require(one.services == other.services, "all ways reach the same state", details)
+        specs = _strip(one.specs), _strip(other.specs)
+        require(specs[0] == specs[1], "all ways store the same specs", "{}\n{}".format(*specs))
+
+
+def judge(story: Story, ways: Ways = WAYS) -> Verdict | None:
+    first: list[Step] = []
+    for way in ways:
+        blamed = [way]
+        try:
+            steps = play(story, way)
+            first, blamed = first or steps, [ways[0], way]
+            compare(first, steps)
+        except BrokenPromise as error:
+            return Verdict(error, blamed)
+        except Exception as error:  # noqa: BLE001 - a crash of the product needs a short story too
+            return Verdict(
+                BrokenPromise(f"no {type(error).__name__} is raised", traceback.format_exc()), blamed
+            )
+    return None
+
+
+def _list_simpler(change: Edit) -> Iterator[Edit]:
+    if change.verb == "deploy":
+        yield from (Edit("deploy", fewer) for fewer in without_a_part(change.arguments))
+    elif change.verb == "add":
+        name, service = change.arguments
+        plainer = (service._replace(**{field: value}) for field, value in PLAIN._asdict().items())
+        yield from (edit("add", name, one) for one in plainer if one != service)
+
+
+def _list_smaller(story: Story) -> Iterator[Story]:
+    for field, value in Story._field_defaults.items():
+        if field != "seed" and getattr(story, field) != value:
+            yield story._replace(**{field: value})
+    yield from (story._replace(edits=fewer) for fewer in without_a_part(story.edits))
+    for index, change in enumerate(story.edits):
+        for simpler in _list_simpler(change):
+            yield story._replace(edits=(*story.edits[:index], simpler, *story.edits[index + 1 :]))
+
+
+def minimise(story: Story, verdict: Verdict, attempts: int = 150) -> tuple[Story, Verdict]:
+    """Return the smallest story found that breaks the same promise."""
+    tried: set[Story] = set()
+
+    def fails(candidate: Story) -> bool:
+        nonlocal verdict
+        if len(tried) >= attempts or candidate in tried:
+            return False
+        tried.add(candidate)
+        found = judge(candidate, verdict.ways)
+        if found is None or found.error.rule != verdict.error.rule:
+            return False
+        verdict = found
+        return True
+
+    return shrink(story, _list_smaller, fails), verdict
+
+
+def describe(story: Story, verdict: Verdict) -> str:
+    settings = ", ".join(f"{field}={value}" for field, value in story._asdict().items() if field != "edits")
+    lines = [
+        f"through {' and '.join(way.name for way in verdict.ways)}, with {settings}:",
+        *(f"    {one}" for one in story.edits),
+        f"broken: {verdict.error}",
+        f"replay: python -m tests.sim.soak --deployments {story.seed}",
+    ]
+    return "\n".join(lines)
+
+
+def check_seed(seed: int) -> str:
+    """Return the report of a seed that fails, or ""."""
+    story = write_story(seed)
+    verdict = judge(story)
+    return describe(*minimise(story, verdict)) if verdict else ""

@@ -1,0 +1,349 @@
+"""Plays a story in one way, and checks each step against what the manual promises.
+
+The model knows what the user has declared, and which of those states have worked. It uses no code of the
+product, and names each exception to a promise where it checks that promise.
+"""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections import Counter
+from collections.abc import Set as AbstractSet
+from itertools import combinations
+from typing import Any, NamedTuple
+
+from tests.lib.deployments.clients import ListedStack, Result, Swarmctl
+from tests.lib.deployments.stories import STORE_IMAGES, Edit, Project, Service, Services
+from tests.lib.deployments.swarm import DATA, PREFIX, Json, Process, hide_unseen, read_spec
+
+KEPT_DEPLOYMENTS = 6
+SETTLE_S = 20  # for what no client waits for
+
+
+class BrokenPromise(AssertionError):
+    """``rule`` names the promise, and stays the same while a story is minimised."""
+
+    def __init__(self, rule: str, details: str) -> None:
+        super().__init__(f"{rule}: {details}")
+        self.rule = rule
+
+
+def require(is_kept: object, rule: str, details: object) -> None:
+    if not is_kept:
+        raise BrokenPromise(rule, str(details))
+
+
+class Deployment(NamedTuple):
+    services: Services
+    has_worked: bool  # it was reported as a success, and all its services ran
+    is_rollback: bool = False
+
+
+class Step(NamedTuple):
+    """The state after an edit, which all ways must share. ``exception``: why this way may differ."""
+
+    edit: Edit
+    is_ok: bool
+    services: Services
+    specs: dict[str, Json]
+    text: str
+    exception: str
+
+
+class Model:
+    def __init__(self, client: Swarmctl) -> None:
+        self.client, self.swarm, self.story = client, client.swarm, client.swarm.story
+        self.project = Project()
+        self.live: Services = {}  # what the swarm should have, with leftovers and changes by hand
+        self.token = "first"
+        self.history: dict[int, Deployment] = {}
+        self.worked: list[Services] = []  # each state in which all services ran
+        self.sharers: set[tuple[str, frozenset[str]]] = set()  # the writers that the user has asked for
+        self.exception = ""
+        self.steps: list[Step] = []
+
+    def play(self) -> None:
+        self.set_token(self.token)
+        for edit in self.story.edits:
+            if self.project.apply(edit) or not (
+                self.live or (edit.verb == "deploy" and self.project.services)
+            ):
+                continue
+            before = self.live
+            result = getattr(self, edit.verb.replace("-", "_"))(*edit.arguments) or Result(True, "")
+            specs = {name: one["Spec"] for name, one in self.swarm.inspect_services().items()}
+            self.steps.append(Step(edit, result.is_ok, self.live, specs, result.text, self.exception))
+            self.check_volumes(before)
+            if not self.list_failing(self.live):
+                self.worked.append(self.live)
+
+    # Observations
+
+    def list_processes(self, services: Services) -> Counter[Process]:
+        return Counter(
+            {
+                Process(name, one.image, one.release, one.volume, one.password, self.token * one.has_token): n
+                for name, one in services.items()
+                if (n := one.replicas)
+            }
+        )
+
+    def list_failing(self, services: Services) -> set[str]:
+        """Return the services whose healthy containers are not exactly the declared ones."""
+        wanted, found = self.list_processes(services), self.swarm.count_healthy()
+        return {one.service for one in (wanted - found) + (found - wanted)}
+
+    def settle(self, names: AbstractSet[str]) -> set[str]:
+        """Wait until these services run as declared, or have stopped. Return those that still fail."""
+        for _ in range(SETTLE_S * 2):
+            if not (failing := self.list_failing(self.live) & names):
+                break
+            self.swarm.sleep(0.5)
+        return failing
+
+    def read_specs(self) -> Services:
+        return {name: read_spec(one["Spec"]) for name, one in self.swarm.inspect_services().items()}
+
+    def has_specs(self, services: Services) -> bool:
+        return self.read_specs() == {name: hide_unseen(one) for name, one in services.items()}
+
+    def read_state(self) -> tuple[int, dict[str, Json]]:
+        number = self.swarm.read_deployment()
+        return number, {name: one["Spec"] for name, one in self.swarm.inspect_services().items()}
+
+    def describe(self, result: Result) -> str:
+        running = [" ".join(map(str, filter(None, one))) for one in self.swarm.list_healthy().values()]
+        return f"\n  expected: {self.live}\n  specs: {self.read_specs()}\n  running: {running}\n{result.text}"
+
+    # Deployments
+
+    def deploy(self, *options: str) -> Result:
+        declared, before = self.project.services, self.live
+        flags = {"prune": "prune" in options, "is_guarded": "rollback-on-failure" in options}
+        wanted = self.predict(declared, prune=flags["prune"])
+        self.client.write_files(declared)
+        state, healthy, failing = self.read_state(), self.swarm.list_healthy(), self.list_failing(before)
+        plan = self.client.deploy(**flags, is_plan=True)
+        require(self.read_state() == state, "a plan changes nothing", plan.text)
+        self.client.meanwhile = self.swarm.change_leader if "elect" in options else None
+        self.swarm.spared = set(self.list_processes(before)) if "outage" in options else None
+        result = self.client.deploy(**flags)
+        self.client.meanwhile = self.swarm.spared = None
+        if not plan.is_ok:
+            require(not result.is_ok and self.read_state() == state, "a plan predicts a refusal", plan.text)
+            require(self.may_refuse(declared, wanted), "a valid file is a valid update", plan.text)
+            return result
+        self.allow_sharing(wanted)
+        self.live = wanted
+        if result.is_ok:
+            self.check_success(result, {name for name in failing if before.get(name) == wanted.get(name)})
+        else:
+            has_cause = "outage" in options or any(one.is_broken for one in wanted.values())
+            require(has_cause, "a good release succeeds", self.describe(result))
+        if not result.is_ok and flags["is_guarded"] and state[0]:
+            self.check_undone(result, before, failing)
+        else:
+            self.check_applied(result, before)
+            self.check_plan(
+                plan, result, before, {i: one for i, one in healthy.items() if one.service not in failing}
+            )
+        self.record(state[0], result, wanted)
+        return result
+
+    def predict(self, declared: Services, *, prune: bool) -> Services:
+        """Return the services after a deployment. A new password also reaches the undeclared ones."""
+        left = {name: one for name, one in self.live.items() if name not in declared}
+        if prune:
+            left = {name: one for name, one in left.items() if self.is_kept_by_lists(one)}
+            if left:
+                self.exception = "the lists never prune a service with an anonymous volume"
+        password = max(one.password for one in declared.values())
+        if password:
+            left = {name: one._replace(password=one.password and password) for name, one in left.items()}
+        return left | declared
+
+    def is_kept_by_lists(self, service: Service) -> bool:
+        is_anonymous = service.image in STORE_IMAGES and not self.story.is_recommended
+        return isinstance(self.client, ListedStack) and is_anonymous and service.replicas > 0
+
+    def may_refuse(self, declared: Services, wanted: Services) -> bool:
+        """Return whether the update would need what another service keeps, or would endanger data."""
+        for one, other in combinations(wanted.values(), 2):
+            if (one.port and one.port == other.port) or (one.host and one.host == other.host):
+                return True
+        added = [one for name, one in declared.items() if name not in self.live]
+        dropped = {name: one for name, one in self.live.items() if name not in declared}
+        for name, old in dropped.items():
+            for new in added:
+                if self.story.is_recommended and old.image in STORE_IMAGES and new.image in STORE_IMAGES:
+                    return True  # the data in the image's volume would stay behind
+                is_alike = old.image.partition(":")[0] == new.image.partition(":")[0]
+                if name in wanted and is_alike and old.volume and old.volume == new.volume:
+                    return True  # the renamed service would write beside its predecessor
+        return False
+
+    def check_success(self, result: Result, failing_before: set[str]) -> None:
+        """A failing service that the deployment does not change is only a warning."""
+        warnings = "\n".join(re.findall(r"(?m)^warning: .*", result.text))
+        excused = {name for name in failing_before if PREFIX + name in warnings}
+        self.check_running(
+            self.project.services.keys() - excused, "success means that the services run", result
+        )
+
+    def check_running(self, names: AbstractSet[str], rule: str, result: Result) -> None:
+        """The declared tasks run as soon as the client ends. Former ones may still be stopping."""
+        missing = self.list_processes(self.live) - self.swarm.count_healthy()
+        require(names.isdisjoint(one.service for one in missing), rule, self.describe(result))
+        require(not self.settle(names), rule, self.describe(result))
+
+    def check_applied(self, result: Result, before: Services) -> None:
+        if isinstance(self.client, ListedStack) and not result.is_ok and not self.has_specs(self.live):
+            self.exception = "the lists prune only once all declared services run"
+            present = self.read_specs()
+            kept = self.predict(self.project.services, prune=False)
+            self.live = {name: one for name, one in (before | kept).items() if name in present} | self.live
+        require(self.has_specs(self.live), "a deployment stores what was declared", self.describe(result))
+        removed = before.keys() - self.live.keys()
+        require(not self.settle(removed), "a pruned service stops", self.describe(result))
+
+    def check_plan(self, plan: Result, result: Result, before: Services, healthy: dict[str, Process]) -> None:
+        after, rule = self.live, "the plan predicts the deployment"
+        needed = {("create", name) for name in after.keys() - before.keys()}
+        needed |= {("remove", name) for name in before.keys() - after.keys()}
+        needed |= {("update", name) for name in before.keys() & after.keys() if before[name] != after[name]}
+        details = f"planned {sorted(plan.changes)}, needed {sorted(needed)}{self.describe(result)}"
+        # To state the order that applies anyway need not be a change.
+        same = {
+            ("update", n)
+            for n, one in after.items()
+            if one._replace(order="") == before.get(n, one)._replace(order="")
+        }
+        require(needed - same <= plan.changes and (plan.changes <= needed or self.exception), rule, details)
+        untouched = {id_ for id_, one in healthy.items() if before[one.service] == after.get(one.service)}
+        require(
+            untouched <= self.swarm.list_healthy().keys(), "an unchanged service keeps its tasks", details
+        )
+
+    def check_undone(self, result: Result, before: Services, failing: set[str]) -> None:
+        """A service whose last update had failed may return to the release that still served."""
+        rule, specs = "a failed deployment is undone", self.read_specs()
+        self.live = dict(before)
+        for name in failing & specs.keys() & before.keys():
+            earlier = (one.services.get(name) for one in reversed(self.history.values()))
+            choices = [one for one in (before[name], *earlier) if one and hide_unseen(one) == specs[name]]
+            serving = (one for one in choices if name not in self.list_failing({name: one}))
+            self.live[name] = next(serving, next(iter(choices), before[name]))
+        require(self.has_specs(self.live), rule, self.describe(result))
+        self.check_running((before.keys() | self.project.services.keys()) - failing, rule, result)
+
+    def record(self, previous: int, result: Result, wanted: Services, *, is_rollback: bool = False) -> None:
+        """Note the entries that the history has gained. An automatic rollback is the second of two."""
+        latest, runs = self.swarm.read_deployment(), not self.list_failing(self.live)
+        if latest > previous + 1:
+            self.history[latest - 1] = Deployment(wanted, has_worked=False)
+            self.history[latest] = Deployment(self.live, runs, is_rollback=True)
+        elif latest > previous:
+            self.history[latest] = Deployment(self.live, runs and result.is_ok, is_rollback)
+
+    # Rollbacks
+
+    def list_good(self) -> list[int]:
+        """Return the earlier deployments that worked and must still be kept, the latest first."""
+        latest = max(self.history)
+        good = [number for number, one in reversed(self.history.items()) if one.has_worked]
+        return [n for n in good if n != latest and (n == good[0] or n > latest - KEPT_DEPLOYMENTS)]
+
+    def rollback(self) -> Result:
+        return self.roll_back(0)
+
+    def rollback_to(self, age: int) -> Result | None:
+        good = self.list_good()
+        return self.roll_back(good[min(age, len(good)) - 1]) if good else None
+
+    def roll_back(self, number: int) -> Result:
+        state, good = self.read_state(), self.list_good()
+        result = self.client.roll_back(number)
+        chosen = re.search(r"rollback of stack \w+ to deployment (\d+)", result.text)
+        if not result.is_ok and not chosen and self.read_state() == state:
+            # A second rollback would undo the first, and asks for a number if that failed.
+            must_choose = not number and self.history[state[0]].is_rollback and state[0] - 1 not in good
+            details = f"deployments {good} worked\n{result.text}"
+            require(not good or must_choose, "the last good deployment can be restored", details)
+            return result
+        target = number or int(chosen[1])
+        self.live = self.history[target].services
+        details = f"to deployment {target}{self.describe(result)}"
+        require(self.live in self.worked, "a rollback chooses a state that once worked", details)
+        require(number or target >= max(good, default=0), "a rollback skips no good deployment", details)
+        require(result.is_ok and self.has_specs(self.live), "a rollback restores its target exactly", details)
+        self.check_running(self.live.keys() | state[1].keys(), "a rollback's services run", result)
+        self.record(state[0], result, self.live, is_rollback=True)
+        return result
+
+    # Changes outside deployments
+
+    def set_token(self, text: str) -> Result:
+        result = self.client.set_token(text)
+        require(result.is_ok, "a secret can be rotated", result.text)
+        self.token = text
+        return result
+
+    def rotate(self, text: str) -> Result:
+        running = self.live.keys() - self.list_failing(self.live)
+        result = self.set_token(text)
+        require(not self.settle(running), "a rotation reaches the tasks", self.describe(result))
+        return result
+
+    def elect(self) -> None:
+        healthy = self.swarm.list_healthy()
+        running = self.live.keys() - self.list_failing(self.live)
+        self.swarm.change_leader()
+        self.swarm.sleep(5)
+        kept = {id_ for id_, one in healthy.items() if one.service in running}
+        require(kept <= self.swarm.list_healthy().keys(), "a change of leader stops no task", healthy)
+
+    def docker_update(self, name: str, field: str, value: Any) -> Result | None:
+        if name not in self.live or (service := self.live[name].change(field, value)) == self.live[name]:
+            return None
+        found = self.swarm.inspect_services()[name]
+        spec = copy.deepcopy(found["Spec"])
+        container = spec["TaskTemplate"]["ContainerSpec"]
+        mounts = [one for one in container.get("Mounts") or () if one["Target"] != DATA]
+        if field == "volume":
+            container["Mounts"] = [*mounts, {"Type": "volume", "Source": PREFIX + value, "Target": DATA}]
+        container |= {"Image": service.image, "Env": [f"RELEASE={service.release}"]}
+        spec["Mode"] = {"Replicated": {"Replicas": service.replicas}}
+        target = f"/services/{found['ID']}/update?version={found['Version']['Index']}"
+        result = Result(True, "\n".join(self.swarm.call("POST", target, spec)["Warnings"] or ()))
+        self.live = self.live | {name: service}
+        self.allow_sharing(self.live)
+        if service.is_broken:
+            self.swarm.sleep(10)
+        else:
+            require(not self.settle({name}), "an update by hand reaches the tasks", self.describe(result))
+        return result
+
+    # Volumes
+
+    def allow_sharing(self, services: Services) -> None:
+        for (name, one), (other_name, other) in combinations(services.items(), 2):
+            if one.volume and one.volume == other.volume:
+                self.sharers.add((PREFIX + one.volume, frozenset((name, other_name))))
+
+    def check_volumes(self, before: Services) -> None:
+        swarm = self.swarm
+        states = (before, self.project.services, self.live)
+        for overlap in swarm.overlaps:
+            if overlap.earlier == overlap.later:
+                is_asked = any(one.get(overlap.later, Service()).order == "start-first" for one in states)
+            else:
+                is_asked = (overlap.volume, frozenset((overlap.earlier, overlap.later))) in self.sharers
+            require(is_asked, "a volume gets no writer that the user did not ask for", overlap)
+        swarm.overlaps.clear()
+        lost = swarm.written - swarm.list_volumes()
+        require(not lost, "no volume is deleted", lost)
+        copies = Counter(name for _, name in swarm.written)
+        require(max(copies.values(), default=1) == 1, "no task starts on an empty copy", swarm.written)
+        for name, volumes in swarm.stores.items():
+            require(len(volumes) <= 2, "a replica keeps its image's volume", f"{name}: {volumes}")

@@ -1,0 +1,216 @@
+"""A simulated swarm with the stack ``shop``, seen only through its API and its engines."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import json
+import re
+from collections import Counter
+from typing import Any, NamedTuple
+
+import h11
+
+from swarm_agent.http.server import Request
+from tests.lib.deployments.stories import BAD_IMAGES, GOOD_IMAGES, STORE_IMAGES, WRONG, Service, Story
+from tests.lib.fake_engine import Container, Program
+from tests.lib.sim_cluster import Simulation
+from tests.lib.sim_host import SimHost, _serve
+
+STACK = "shop"
+PREFIX = f"{STACK}_"
+DATA, STORE, LOCALTIME = "/data", "/var/lib/store", "/etc/localtime"
+HOSTS = "swarm-agent.http.hosts"
+PORTS = (8080, 8081, 8082)
+POLICY = {
+    "images": sorted({image.partition(":")[0] for image in (*GOOD_IMAGES, *STORE_IMAGES, *BAD_IMAGES)}),
+    "hosts": ["*.shop.internal"],
+    "ports": list(map(str, PORTS)),
+    "secrets": ["token"],
+    "bind_mounts": [LOCALTIME],
+}
+# A slow stop gives a successor the time to become a second writer.
+PROGRAMS = {
+    **dict.fromkeys((*GOOD_IMAGES, "crash:1", "late-crash:1"), Program(stop_s=1.0)),
+    **dict.fromkeys(STORE_IMAGES, Program(stop_s=1.0, config={"Volumes": {STORE: {}}})),
+}
+Json = dict[str, Any]
+
+
+class Process(NamedTuple):
+    """What a container runs with."""
+
+    service: str
+    image: str
+    release: int
+    volume: str
+    password: str
+    token: str
+
+
+class Overlap(NamedTuple):
+    """A container has started on a volume to which another was writing."""
+
+    volume: str
+    earlier: str
+    later: str
+
+
+class Swarm:
+    def __init__(self, sim: Simulation, story: Story) -> None:
+        self.sim, self.cluster, self.story = sim, sim.cluster, story
+        self.overlaps: list[Overlap] = []
+        self.written: set[tuple[str, str]] = set()  # the host and name of each named volume with data
+        self.stores: dict[str, set[str]] = {}  # the named volumes at the image's path, by service
+        self.spared: set[Process] | None = None  # during an outage, all other processes crash
+        self._healthy: dict[Container, Process] = {}
+        self._services: dict[str, Json] | None = None  # valid until the simulation runs again
+
+    def start(self) -> None:
+        self.cluster.prepare_host = self._prepare
+        self.sim.run(self.cluster.start(self.story.managers, 0))
+        self.sleep(2)
+        if self.story.has_policy:
+            self.call("POST", "/swarm-agent/policies", {"Policies": {STACK: POLICY}})
+
+    def _prepare(self, host: SimHost) -> None:
+        host.engine.registry = dict(PROGRAMS)
+        host.engine.on_start = lambda container: self._observe_start(host, container)
+        host.settings["source_guard"] = self.story.has_policy
+        host.paths.add(LOCALTIME)
+
+    def _observe_start(self, host: SimHost, container: Container) -> None:
+        process = _read_process(host, container)
+        for volume, target in _list_written(container).items():
+            self.written.add((host.name, volume))
+            if target == STORE:
+                self.stores.setdefault(process.service, set()).add(volume)
+            others = (one for one in host.engine.running() if one is not container)
+            self.overlaps += [
+                Overlap(volume, _read_name(one), process.service)
+                for one in others
+                if volume in _list_written(one)
+            ]
+        is_hit = self.spared is not None and process not in self.spared
+        if is_hit or process.image in BAD_IMAGES or process.password.startswith(WRONG):
+            lifetime = 3.0 if process.image == "late-crash:1" else 0.5
+            self.sim.loop.call_later(lifetime, host.engine.fail, container, 3, context=contextvars.Context())
+        else:
+            self._healthy[container] = process
+
+    def sleep(self, seconds: float) -> None:
+        self._services = None
+        self.sim.run(asyncio.sleep(seconds))
+
+    def change_leader(self) -> None:
+        """Kill the leader's daemon, and start it again. With several managers, another one leads by then."""
+
+        async def restart() -> None:
+            old = await self.cluster.any_leader()
+            await old.kill()
+            if self.story.managers > 1:
+                await self.cluster.any_leader(besides=old.name)
+            old.start()
+            await self.cluster.any_leader()
+
+        self._services = None
+        self.sim.run(restart())
+
+    def exchange(self, method: str, target: str, body: bytes | None) -> tuple[int, bytes]:
+        self._services = None
+        return self.sim.run(self._exchange(method, target, body or b""))
+
+    async def _exchange(self, method: str, target: str, body: bytes) -> tuple[int, bytes]:
+        if match := re.match(r"/swarm-agent/nodes/(\w+)/engine/containers\?", target):
+            # The simulated API passes no raw streams to engines.
+            engine = self.cluster.host_of(match[1]).engine
+            response = await engine.answer("GET", "/containers/json", {"all": "1"}, None)
+            return response.status, response.body
+        process = (await self.cluster.any_leader()).process
+        head = h11.Request(method=method, target=target, headers=[("Host", "swarm")])
+        return await process.run(_serve(process.daemon, Request(head, None, body)))
+
+    def call(self, method: str, target: str, body: Any = None) -> Any:
+        status, content = self.exchange(method, target, None if body is None else json.dumps(body).encode())
+        assert status < 400, f"{method} {target}: {content.decode()}"
+        return json.loads(content or "null")
+
+    def inspect_services(self) -> dict[str, Json]:
+        if self._services is None:
+            found = self.call("GET", "/services")
+            self._services = {one["Spec"]["Name"].removeprefix(PREFIX): one for one in found}
+        return self._services
+
+    def read_deployment(self) -> int:
+        """Return the number of the latest deployment, or 0."""
+        status, content = self.exchange("GET", f"/swarm-agent/stacks/{STACK}", None)
+        deployments = json.loads(content)["Deployments"] if status == 200 else []
+        return deployments[-1]["Number"] if deployments else 0
+
+    def list_healthy(self) -> dict[str, Process]:
+        """Return the running containers that are not about to crash, by their ids."""
+        return {one.id: process for one, process in self._healthy.items() if one.running}
+
+    def count_healthy(self) -> Counter[Process]:
+        return Counter(self.list_healthy().values())
+
+    def list_volumes(self) -> set[tuple[str, str]]:
+        return {(host.name, name) for host in self.cluster.hosts.values() for name in host.engine.volumes}
+
+
+def _read_name(container: Container) -> str:
+    return container.labels["com.docker.swarm.service.name"].removeprefix(PREFIX)
+
+
+def _list_written(container: Container) -> dict[str, str]:
+    """Return the targets of its writable named volumes, by their names."""
+    mounts = (one for one in container.mounts if one["Type"] == "volume" and not one.get("ReadOnly"))
+    return {one["Source"]: one["Target"] for one in mounts if not container.volumes[one["Source"]]}
+
+
+def _read_release(environment: list[str] | None) -> int:
+    return int(dict(one.split("=", 1) for one in environment or ()).get("RELEASE", 0))
+
+
+def _read_volume(mounts: list[Json]) -> str:
+    return next((one["Source"].removeprefix(PREFIX) for one in mounts if one["Target"] == DATA), "")
+
+
+def _read_process(host: SimHost, container: Container) -> Process:
+    files = host.files.held.get(container.task_id, {})
+    secrets = {
+        one["Target"].removeprefix("/run/secrets/"): files[one["Source"].rpartition("/")[2]].data.decode()
+        for one in container.mounts
+        if one["Target"].startswith("/run/secrets/")
+    }
+    return Process(
+        _read_name(container),
+        container.body["Image"],
+        _read_release(container.body.get("Env")),
+        _read_volume(container.mounts),
+        secrets.get("password", ""),
+        secrets.get("token", ""),
+    )
+
+
+def read_spec(spec: Json) -> Service:
+    """Return a service as ``docker service inspect`` shows it, which is as ``hide_unseen`` leaves it."""
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    mounts = container.get("Mounts") or []
+    secrets = {one["File"]["Name"].rpartition("/")[2] for one in container.get("Secrets") or ()}
+    return Service(
+        image=container["Image"],
+        release=_read_release(container.get("Env")),
+        replicas=spec["Mode"]["Replicated"]["Replicas"],
+        port=sum(one["PublishedPort"] for one in (spec.get("EndpointSpec") or {}).get("Ports") or ()),
+        host=spec["Labels"].get(HOSTS, ""),
+        volume=_read_volume(mounts),
+        has_localtime=any(one["Target"] == LOCALTIME for one in mounts),
+        has_token="token" in secrets,
+        password="***" * ("password" in secrets),
+    )
+
+
+def hide_unseen(service: Service) -> Service:
+    """Leave out what a spec does not show: a secret's content, and whether the user has stated the order."""
+    return service._replace(order="", password=service.password and "***")

@@ -1,0 +1,31 @@
+"""Random stories of deployments keep the manual's promises through swarmctl, swarm_stack and the lists."""
+
+import hashlib
+import os
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests.lib.deployments import judge
+from tests.lib.deployments.stories import write_story
+from tests.tiers import split_seeds
+
+SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "12")) * 10
+ONCE_FAILED = [
+    entry["seed"]
+    for entry in tomllib.loads((Path(__file__).parent / "once_failed.toml").read_text())["deployments"]
+]
+IN_CI = 4
+
+
+@pytest.mark.parametrize("seed", split_seeds([*ONCE_FAILED, *range(1000, 1000 + SEEDS)], "sim-long", IN_CI))
+def test_story_keeps_all_promises(seed):
+    if report := judge.check_seed(seed):
+        pytest.fail(report, pytrace=False)
+
+
+def test_seeds_that_failed_once_keep_their_stories():
+    """After a change to the choice of edits, look for seeds that tell these stories again."""
+    stories = repr([write_story(seed) for seed in ONCE_FAILED[:IN_CI]])
+    assert hashlib.sha256(stories.encode()).hexdigest()[:12] == "ec4ead64ae8c"

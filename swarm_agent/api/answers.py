@@ -46,6 +46,12 @@ class RetriedView(ApiAnswer, frozen=True, kw_only=True):
     retried: int
 
 
+class RecoveredView(ApiAnswer, frozen=True, kw_only=True):
+    """``Recovered``: whether the service had failed, and is being tried again."""
+
+    recovered: bool
+
+
 class JobStartedView(ApiAnswer, frozen=True, kw_only=True):
     """``Iteration``: the new run's ``JobIteration``. A warning names an active run that it has replaced."""
 

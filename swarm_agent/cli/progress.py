@@ -13,7 +13,7 @@ from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_ROLLED_BACK, MOST_RO
 from swarm_agent.objects.json_types import Json
 
 SETTLED_S = 5.0  # so long all services must stay as declared before a change has succeeded
-_MOVING: Final = frozenset(("starting", "updating", "rolling back", "rebalancing"))
+MOVING: Final = frozenset(("starting", "updating", "rolling back", "rebalancing"))
 LOG_EVERY_S = 5.0
 _SETTLED: Final = ("converged", "rolled back")
 _EXIT_CODES: Final = {"pending": 0, "succeeded": 0, "rolled back": EXIT_ROLLED_BACK}
@@ -42,7 +42,7 @@ def wait_for_change(
     if not watcher.response.get("Outcome"):
         return False
     try:
-        _watch_and_warn(watcher.see, timeout, watcher.warnings, known)
+        watch_and_warn(watcher.see, timeout, watcher.warnings, known)
     except Failed as err:
         if watcher.log and err.code != EXIT_INTERRUPTED:
             print("\n".join(map(escape_controls, watcher.log)), file=sys.stderr)
@@ -72,7 +72,7 @@ class _ChangeWatcher:
             self.log = []
         own = [_accept_rollback(one) if goes_well else one for one in services if one["Name"] in names]
         others = [one for one in services if one["Name"] not in names and one["State"] not in _SETTLED]
-        self.warnings[:] = _list_warnings(own) + [f"not part of this change: {step_of(s)}" for s in others]
+        self.warnings[:] = list_warnings(own) + [f"not part of this change: {step_of(s)}" for s in others]
         if state == "succeeded":
             self.warnings += (
                 f"{s['Name']} has no task: see swarmctl why {s['Name']}"
@@ -146,7 +146,7 @@ def wait_for_services(
     def see(elapsed: float) -> Sight:
         nonlocal steady_since, hint
         services = [one if one["Name"] in changed else _accept_rollback(one) for one in look()]
-        warnings[:] = _list_warnings(services)
+        warnings[:] = list_warnings(services)
         waiting = [service for service in services if service["State"] != "converged"]
         hint = describe_delay(waiting) if waiting else hint  # a crashing service converges now and then
         steady_since = None if waiting else elapsed if steady_since is None else steady_since
@@ -161,14 +161,14 @@ def wait_for_services(
             code,
         )
 
-    _watch_and_warn(see, timeout, warnings)
+    watch_and_warn(see, timeout, warnings)
 
 
-def _list_warnings(services: list[Json]) -> list[str]:
+def list_warnings(services: list[Json]) -> list[str]:
     return [warning for service in services for warning in service.get("Warnings", ())]
 
 
-def _watch_and_warn(
+def watch_and_warn(
     see: Callable[[float], Sight], timeout: float, warnings: list[str], known: Sequence[str] = ()
 ) -> None:
     """``warnings``: filled by ``see``. They are known only once tasks start, so they come last."""
@@ -183,7 +183,7 @@ def _watch_and_warn(
 def outcome(services: list[Json], what: str) -> tuple[str, int]:
     """Which services will not get any further, in one sentence, and the exit code; "" and 0 while there is hope."""
     ended = [service for service in services if service["State"] in ("paused", "rolled back", "failed")]
-    if not ended or any(service["State"] in _MOVING for service in services):
+    if not ended or any(service["State"] in MOVING for service in services):
         return "", 0
     ended.sort(key=lambda service: not service.get("Job"))  # other services may have failed because of it
     if (job := ended[0]).get("Job") and job["State"] == "failed":
@@ -200,7 +200,7 @@ def describe_delay(waiting: list[Json]) -> str:
     """Name the most likely cause: a service with an error first, one that waits for another service last."""
 
     def rank(service: Json) -> tuple[bool, bool]:
-        has_error = service["State"] not in _MOVING or any(task["Why"] for task in service["Tasks"])
+        has_error = service["State"] not in MOVING or any(task["Why"] for task in service["Tasks"])
         return bool(service.get("WaitsFor")), not has_error
 
     first, *others = (service["Name"] for service in sorted(waiting, key=rank))
@@ -256,11 +256,11 @@ def _pace(service: Json, elapsed: float) -> str:
     if service["State"] in ("updating", "rolling back"):
         at_a_time = f"{service['Parallelism']} at a time" if service["Parallelism"] else "all at once"
         return f"{service['Order']}, {at_a_time}, {elapsed:.0f} s"
-    return f"{elapsed:.0f} s" if service["State"] in _MOVING else ""
+    return f"{elapsed:.0f} s" if service["State"] in MOVING else ""
 
 
 def _tasks(service: Json) -> Iterator[ProgressRow]:
-    if service["Message"] and service["State"] not in _MOVING:
+    if service["Message"] and service["State"] not in MOVING:
         yield ProgressRow(f"  {service['Message']}", "red")
     if service.get("WaitsFor"):
         yield ProgressRow(f"  {service['WaitsFor']}")
@@ -270,63 +270,6 @@ def _tasks(service: Json) -> Iterator[ProgressRow]:
         state = "stopping" if ends else task["State"]
         slot = f".{task['Slot']}" if task["Slot"] else ""  # tasks of a global service are known by their node
         yield ProgressRow(f"  {slot:4} {task['Node'] or '-':{width}}  {state}  {task['Why']}".rstrip())
-
-
-# --- stacks, on older agents -----------------------------------------------------------------------------------------------
-def wait_for_rollback(look: Callable[[], Json], changed: Collection[str], done: str, timeout: float) -> None:
-    """Wait for the services that a rollback changed; a failed job may remain. ``look`` inspects the stack."""
-
-    def list_changed() -> list[Json]:
-        return [service for service in look()["Services"] if service["Name"] in changed]
-
-    wait_for_services(list_changed, done=done, timeout=timeout, what="rollback")
-
-
-def wait_for_deployment(look: Callable[[], Json], number: int, timeout: float) -> None:
-    """Show progress until the leader has judged a deployment, and any rollback is over.
-
-    Raises:
-        Failed: it did not succeed, or took longer than ``timeout`` seconds.
-    """
-    warnings: list[str] = []
-
-    def see(elapsed: float) -> Sight:
-        stack = look()
-        services = stack["Services"]
-        warnings[:] = _list_warnings(services)
-        steps = {service["Name"]: step_of(service) for service in services}
-        waiting = [service for service in services if service["State"] in _MOVING]
-        hint = f"{describe_delay(waiting)}; " if waiting else ""
-        hint += "the swarm still rolls the deployment back if it fails"
-        return Sight(rows_of(services, elapsed), steps, hint, *judge_deployment(stack, number))
-
-    _watch_and_warn(see, timeout, warnings)
-
-
-def judge_deployment(stack: Json, number: int) -> tuple[str, int]:
-    """Return how a deployment has ended, and the exit code; "" and 0 until it has."""
-    deployments = {one["Number"]: one for one in stack["Deployments"]}
-    deployment = deployments.get(number) or {"State": "superseded"}
-    state, subject = deployment["State"], f"deployment {number} of stack {stack['Name']}"
-    if state == "running":
-        return "", 0
-    if state == "succeeded":
-        return f"{subject} has succeeded", 0
-    if state == "superseded":
-        return f"{subject} was superseded by a later one", EXIT_FAILED
-    if state == "failed":
-        return f"{subject} failed: {deployment['Message']}", EXIT_FAILED
-    undone = {change.split()[1] for change in deployments[number + 1]["Changes"]}
-    # Services that have rolled themselves back are not among the changes.
-    services = [s for s in stack["Services"] if s["Name"] in undone or s["State"] == "rolling back"]
-    if any(service["State"] in _MOVING for service in services):
-        return "", 0
-    if stuck := [service["Name"] for service in services if service["State"] in ("paused", "failed")]:
-        return (
-            f"{subject} failed ({deployment['Message']}), and so did the rollback of {', '.join(stuck)}",
-            EXIT_FAILED,
-        )
-    return f"{subject} was rolled back: {deployment['Message']}", EXIT_ROLLED_BACK
 
 
 # --- nodes -----------------------------------------------------------------------------------------------------------------

@@ -116,6 +116,13 @@ class RetryService(Command, frozen=True):
     service: str
 
 
+class RecoverService(Command, frozen=True):
+    """Try a failed service again, as a repeated deployment of its stack does (feature level 12)."""
+
+    service: str
+    dry_run: bool = False
+
+
 class RunJob(Command, frozen=True):
     """Start another run of a job now. ``force``: despite ``overlap=forbid`` (feature level 10)."""
 
@@ -185,6 +192,7 @@ class ApplyStack(Command, frozen=True):
     dry_run: bool = False
     rollback_on_failure: bool = False  # feature level 8
     remove: tuple[str, ...] = ()  # services that go even without ``prune``; feature level 12
+    retry: bool = False  # also recover unchanged services that have failed; feature level 12
 
 
 class RollBackStack(Command, frozen=True):
@@ -507,6 +515,7 @@ AnyCommand = (
     | SetRegistryAuth
     | PauseUpdate
     | RetryService
+    | RecoverService
     | RunJob
     | CreateOneOff
     | RenewOneOff

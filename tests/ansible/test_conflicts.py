@@ -61,3 +61,9 @@ def test_refusals_name_their_conflicts():
             send("plan", {"new": {"image": "web:1", **service}}, **more)
         assert [tuple(one.values()) for one in refusal.value.conflicts] == [expected], refusal.value
         assert _conflicts.list_conflicts(ApiError(str(refusal.value))) == [expected]
+
+
+def test_plan_has_the_conflicts_of_its_warnings():
+    plan = send("plan", {"worker": {"image": "web:1", "command": "work", "volumes": ["data:/data"]}})
+    expected = {"Reason": "second_writer", "Kind": "data", "Name": "shop_data", "Holder": "shop_old"}
+    assert plan["Conflicts"] == [expected]

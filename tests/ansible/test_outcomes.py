@@ -9,9 +9,8 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _change,
     _converge,
-    _recovery,
+    _older_agents,
     _service_module,
-    _stack_module,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 
@@ -80,9 +79,8 @@ def swarm(monkeypatch, capsys, tmp_path):
         clock = SimpleNamespace(monotonic=sim.loop.time, sleep=found.sleep)
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
         monkeypatch.setattr(_change, "time", clock)
-        monkeypatch.setattr(_recovery, "time", clock)
+        monkeypatch.setattr(_older_agents, "time", clock)
         monkeypatch.setattr(_service_module, "time", clock)
-        monkeypatch.setattr(_stack_module, "time", clock)
         wait = functools.partial(_converge.wait, clock=sim.loop.time, sleep=found.sleep)
         monkeypatch.setattr(_converge, "wait", wait)
         yield found

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from swarm_agent.cli.progress import judge_deployment
+from swarm_agent.cli.stacks.older_agents import judge_deployment
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import service_spec, simulation
 

@@ -127,7 +127,8 @@ async def parse_deploy(backend: Reader, request: Request, wanted: str) -> ApplyS
 async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them.
 
-    ``Remove`` names services of the stack that go even without ``Prune``.
+    ``Remove`` names services of the stack that go even without ``Prune``. With ``Retry``, unchanged services
+    that have failed are tried again, and the response has ``Retried``. Below feature level 12, it lacks that key.
     """
     command = await _parse_body(request, lambda body: _decode(body, name))
     if backend.store.feature_level < features.LEVEL_10:
@@ -140,7 +141,9 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     if backend.store.feature_level < features.LEVEL_12:
         if command.remove:  # the leader might ignore it
             raise HttpError(501, "Remove needs feature level 12: upgrade all managers")
-        command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, env_file=None))
+        command = msgspec.structs.replace(
+            command, retry=False, spec=msgspec.structs.replace(command.spec, env_file=None)
+        )
     if command.spec.backup and backend.store.feature_level < features.LEVEL_11:  # the leader might ignore it
         raise HttpError(501, "x-swarm-backup needs feature level 11: upgrade all managers")
     if command.rollback_on_failure:
@@ -162,7 +165,13 @@ def _decode(body: bytes, name: str) -> ApplyStack:
     spec = normalise(raw["Spec"], StackSpec)
     stack_checks.check_size(name, spec, auth)  # before it is forwarded to the leader
     return ApplyStack(
-        name, spec, bool(raw.get("Prune")), auth, rollback_on_failure=guarded, remove=tuple(remove)
+        name,
+        spec,
+        bool(raw.get("Prune")),
+        auth,
+        rollback_on_failure=guarded,
+        remove=tuple(remove),
+        retry=bool(raw.get("Retry")),
     )
 
 

@@ -4,18 +4,46 @@ from __future__ import annotations
 
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control import takeover_guard
+from swarm_agent.control.deployments.retries import mark_retried
 from swarm_agent.control.orchestrator.retry import retry_slot
 from swarm_agent.control.transaction import Transaction
 from swarm_agent.http.server import Response, json_response
-from swarm_agent.objects.commands import RetryService
+from swarm_agent.objects.commands import RecoverService, RetryService
+from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.stored.records import Service
-from swarm_agent.store import Group
+from swarm_agent.store import Group, Put
 
 
 async def retry(backend: Leader, command: RetryService) -> Response:
-    """Retry each slot at most once. A slot whose write loses against another one is decided again."""
     await backend.read_barrier()
     service = resolve(backend.store, Service, command.service)
+    return json_response({"Retried": await retry_slots(backend, service)})
+
+
+async def recover(backend: Leader, command: RecoverService) -> Response:
+    await backend.read_barrier()
+    while marked := mark(backend, resolve(backend.store, Service, command.service), backend.now()):
+        if command.dry_run:
+            break
+        if (await backend.propose((Group(marked.id, (Put(marked, marked.version),)),))).accepted[0]:
+            await retry_slots(backend, marked)
+            break
+    return json_response({"Recovered": marked is not None})
+
+
+def mark(backend: Leader, service: Service, now: int) -> Service | None:
+    """Return what ``retries.mark_retried`` does, unless the service may not start tasks here yet."""
+    marked = mark_retried(backend.store, service, now) if service.one_off is None else None
+    try:
+        takeover_guard.check_change(backend.store, service, marked or service)
+    except FailedPrecondition:
+        return None
+    return marked
+
+
+async def retry_slots(backend: Leader, service: Service) -> int:
+    """Retry each slot at most once. A slot whose write loses against another one is decided again."""
     tasks = backend.store.tasks.by("service", service.id)
     left = {f"{service.id}/{task.slot_key}": task.slot_key for task in tasks if not task.ready}
     did = f"retried tasks of service {service.spec.name}"  # the audit log does not list changes of tasks
@@ -26,7 +54,7 @@ async def retry(backend: Leader, command: RetryService) -> Response:
             if done:
                 del left[group.key]
                 retried += 1
-    return json_response({"Retried": retried})
+    return retried
 
 
 def _decide(backend: Leader, service_id: str, left: dict[str, int | str]) -> tuple[Group, ...]:

@@ -84,11 +84,13 @@ async def pause(backend: Leader, command: PauseUpdate) -> Response:
 
     def change(now: Service) -> list[Put | Delete]:
         status = now.update_status
-        if status is None or not going(now):
+        if status is None or not (going(now) or status.is_retried):
             raise FailedPrecondition(f"service {now.spec.name} is not being updated")
         state = "rollback_paused" if status.state.startswith("rollback") else "paused"
         cause = UpdateCause(code=Cause.REQUESTED) if stores_causes(backend.store) else None
-        status = msgspec.structs.replace(status, state=state, message=PAUSED_ON_REQUEST, stored_cause=cause)
+        status = msgspec.structs.replace(
+            status, state=state, message=PAUSED_ON_REQUEST, stored_cause=cause, is_retried=False
+        )
         return [Put(msgspec.structs.replace(now, update_status=status), now.version)]
 
     await write_spec(backend, Service, service.id, service.version, service.id, change)

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.api.backend import Leader
-from swarm_agent.api.leader import network_writes, registry_auth, service_rows
+from swarm_agent.api.leader import network_writes, registry_auth, retry_writes, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
@@ -107,6 +107,7 @@ class StackDraft:
         self.services: list[tuple[Service, Revision]] = []  # that change
         self.networks: list[Network] = []  # new ones
         self.removed: list[Service] = []
+        self.retried: list[Service] | None = None  # unchanged ones; None if no retry was requested
         self._conflicts: list[Conflict] = []  # that only cause warnings
         self._number = 0  # of the new deployment
         self._change = ""  # with which the client asks for the outcome
@@ -173,8 +174,19 @@ class StackDraft:
                 f"nothing changes, and deployment {last.number} was made without rollback on failure: "
                 f"if it fails, run swarmctl stack rollback {self._name}"
             )
-        self._follow(stack)
+        asked_at = self._follow(stack)
         self.view.put(stack)
+        if command.retry:
+            self._retry_unchanged(wanted, asked_at)
+
+    def _retry_unchanged(self, wanted: Container[str], asked_at: int) -> None:
+        changed = {service.id for service, _ in self.services}
+        self.retried = []
+        for service in history.list_services(self.view, self._name):
+            is_unchanged = (service.spec.name or "").lower() in wanted and service.id not in changed
+            if is_unchanged and (marked := retry_writes.mark(self._backend, service, asked_at)):
+                self.view.put(marked)
+                self.retried.append(marked)
 
     def restore(self, stack: Stack, plan: StackRestoration, message: str, *, always: bool = False) -> None:
         """``always``: record the rollback even if it changes no service."""
@@ -240,6 +252,7 @@ class StackDraft:
             "Changes": changes,
             "Warnings": list(dict.fromkeys(self.warnings)),
             "Deployment": self._number,
+            **({} if self.retried is None else {"Retried": sorted(s.spec.name or "" for s in self.retried)}),
             **({"Conflicts": msgspec.to_builtins(self._conflicts)} if self._conflicts else {}),
             **({"Backups": stores} if (stores := describe_stores(self.view, self._name, images)) else {}),
             **({"Change": self._change} if self._change else {}),
@@ -293,10 +306,15 @@ class StackDraft:
                 error.args = (f"{error.conflict}: {advice}",)
             raise
 
-    def _follow(self, stack: Stack) -> None:
-        """Have the client wait for the latest deployment, which a request without changes repeats."""
+    def _follow(self, stack: Stack) -> int:
+        """Have the client wait for the latest deployment, which a request without changes repeats.
+
+        Return the time of the request.
+        """
         last = stack.deployments[-1]
-        self._change = f"{last.number}-{last.at if self._number else max(self._backend.now(), last.at + 1)}"
+        asked_at = last.at if self._number else max(self._backend.now(), last.at + 1)
+        self._change = f"{last.number}-{asked_at}"
+        return asked_at
 
     def _warn(self) -> None:
         """Call this at the end, because one service may free what another needs."""

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from swarm_agent.api.backend import Leader
-from swarm_agent.api.leader import network_writes
+from swarm_agent.api.leader import network_writes, retry_writes
 from swarm_agent.api.leader.attachment_writes import release_networks
 from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
 from swarm_agent.api.leader.secret_writes import removal, version_of
@@ -85,7 +85,17 @@ async def _apply(backend: Leader, command: ApplyStack, warnings: list[str]) -> R
     except SwarmError:
         await _take_back(backend, early)
         raise
+    await _restart_retried(backend, draft)
     return json_response(live.add_to(draft.describe({})))
+
+
+async def _restart_retried(backend: Leader, draft: StackDraft) -> None:
+    """The deployment is committed, so an error is only a warning."""
+    for service in draft.retried or ():
+        try:
+            await retry_writes.retry_slots(backend, service)
+        except SwarmError as err:
+            draft.warnings.append(f"service {service.spec.name} was not retried, so deploy again: {err}")
 
 
 async def survey_live_files(backend: Leader, name: str, draft: StackDraft, *, is_rollback: bool) -> LiveFiles:

@@ -37,6 +37,13 @@ def print_changes(
                     if (line := f"    {reason['Code']}: {reason['Text']}") not in printed:
                         printed.add(line)
                         print(line)
+    _print_retries(answer, would=would)
+
+
+def _print_retries(answer: Json, *, would: bool) -> None:
+    sys.stdout.flush()
+    for name in answer.get("Retried", ()):
+        print(f"service {name} has failed, and {'would be' if would else 'is'} retried", file=sys.stderr)
 
 
 def print_warnings(answer: Json, known: Container[str]) -> None:

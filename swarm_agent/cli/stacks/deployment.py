@@ -9,13 +9,9 @@ import time
 from http import HTTPStatus
 
 from swarm_agent.cli.client import Failed, call
-from swarm_agent.cli.progress import (
-    wait_for_change,
-    wait_for_deployment,
-    wait_for_rollback,
-    wait_for_services,
-)
+from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.services import hide_in_change
+from swarm_agent.cli.stacks import older_agents
 from swarm_agent.cli.stacks.changes import print_backups, print_changes, print_files, print_warnings
 from swarm_agent.cli.stacks.files import STACK_PATIENCE_S, load_project
 from swarm_agent.cli.stacks.paths import to_stack_path
@@ -97,12 +93,9 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     done = f"stack {name} is as declared"
     if not _wait(reader, answer, "" if is_watched else done, arguments.timeout):
         if is_watched:
-            wait_for_deployment(reader.read, answer["Deployment"], arguments.timeout)
+            older_agents.wait_for_deployment(reader.read, answer["Deployment"], arguments.timeout)
         else:
-            changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
-            wait_for_services(
-                lambda: reader.read()["Services"], done=done, timeout=arguments.timeout, changed=changed
-            )
+            older_agents.wait_for_stack(reader.read, answer, done, arguments.timeout)
     reader.warn_of_dropped(project)
     reader.print_summary(began)
 
@@ -166,7 +159,7 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
         return
     if not _wait(reader, answer, done, arguments.timeout):
         changed = {change["Name"] for change in answer["Changes"]}
-        wait_for_rollback(reader.read, changed, done, arguments.timeout)
+        older_agents.wait_for_rollback(reader.read, changed, done, arguments.timeout)
     reader.print_summary(began)
 
 
@@ -182,7 +175,12 @@ def _wait(reader: _StackReader, response: Json, done: str, timeout: float) -> bo
 
 
 def _body(project: Json, arguments: argparse.Namespace) -> Json:
-    return {"Spec": project["Spec"], "RegistryAuth": project["RegistryAuth"], "Prune": arguments.prune}
+    return {
+        "Spec": project["Spec"],
+        "RegistryAuth": project["RegistryAuth"],
+        "Prune": arguments.prune,
+        "Retry": True,
+    }
 
 
 def remove(path: str, arguments: argparse.Namespace) -> None:

@@ -163,6 +163,8 @@ def _is_starting(state: ServiceState, now: int) -> bool:
 def classify_update(service: Service) -> StateReason | None:
     """Return None if there was no update, or if it has completed."""
     status = service.update_status
+    if status is not None and status.is_retried:
+        return StateReason.UPDATING
     if status is not None and status.state in PAUSED:
         return StateReason.PAUSED if status.cause.code == Cause.REQUESTED else StateReason.UPDATE_FAILED
     return None if status is None else _UPDATES.get(status.state)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from swarm_agent.control.allocator import allocate
 from swarm_agent.control.controller import Controller, Later, PerServiceController, Wanted
 from swarm_agent.control.memory import Memory
-from swarm_agent.control.orchestrator import dependencies, global_, jobs, replicated, update
+from swarm_agent.control.orchestrator import dependencies, global_, jobs, replicated, update, update_trial
 from swarm_agent.control.orchestrator.slot import is_current, reconcile_tasks
 from swarm_agent.control.orchestrator.slot_index import PORTION, survey
 from swarm_agent.control.orchestrator.task_reaper import forget_removed, reap_revisions, reap_slot
@@ -245,6 +245,7 @@ def _asks_anew(change: Change) -> bool:
         return new is None
     return bool(
         old.revision_id != new.revision_id
+        or old.retried_at != new.retried_at
         or old.spec.labels != new.spec.labels
         or old.spec.update_config != new.spec.update_config
         or (going(old) and not going(new))  # tasks that the update would have replaced must start after all
@@ -260,7 +261,7 @@ def reconcile_service(p: Transaction, service_id: str) -> None:
     if defaults.is_job(stored.spec):
         jobs.reconcile(p, stored)
         return
-    stored = update.resume_with_volume(p, stored)
+    stored = update_trial.review_trial(p, update.resume_with_volume(p, stored))
     service = dependencies.apply_fallback(p, stored)
     seen = survey(p, service)
     if seen is None:

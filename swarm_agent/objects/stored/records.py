@@ -297,6 +297,7 @@ class UpdateStatus(Part, frozen=True, kw_only=True):
     completed_at: int = 0
     awaits_volume: bool = False  # level 10: it is paused until the service's volumes are available
     stored_cause: UpdateCause | None = None  # level 11
+    is_retried: bool = False  # level 12: it is paused until its failed slots run
 
     @property
     def cause(self) -> UpdateCause:
@@ -332,6 +333,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     had_addresses: bool = False  # a spec has limited ports to some host addresses; feature level 11
     unproven_revisions: tuple[str, ...] = ()  # rotations replaced them before they worked; feature level 11
     predecessors: tuple[str, ...] = ()  # ids of the removed services whose data it took; feature level 12
+    retried_at: int = 0  # when a client last repeated its failed release; feature level 12
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

@@ -426,6 +426,18 @@ def test_a_service_that_runs_once_is_done_when_it_has_completed(
     shop(story)
 
 
+def test_repeated_deployment_retries_a_paused_update(shop: Run) -> None:
+    async def story(s: Shop) -> None:
+        await s.deploy()
+        backend = s.home.backend
+        db = next(backend.store.services.by("name", "shop_db"))
+        backend.put(replace(db, update_status=UpdateStatus(state="paused", message="", started_at=1)))
+        assert "service shop_db has failed, and would be retried" in await s.ctl("plan", "shop")
+        assert await s.deploy() == ["nothing has changed", "service shop_db has failed, and is retried"]
+
+    shop(story)
+
+
 def test_an_old_rollback_is_no_failure_of_this_deployment(shop: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("swarm_agent.control.deployments.verdict._is_steady", lambda *_: True)
 

@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterable
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
@@ -121,3 +121,11 @@ def format_state(progress: Json) -> str:
     if not cause and progress["State"] == "converged":
         cause = "they are still being monitored"
     return f"{count}; {cause}" if cause else count
+
+
+def format_progress(services: Iterable[Json]) -> str:
+    return "; ".join(
+        f"{one['Name']} is {one['State']}, {format_running(one, one['Running'])}"
+        + (f": {one['Message']}" if one["Message"] else "")
+        for one in services
+    )

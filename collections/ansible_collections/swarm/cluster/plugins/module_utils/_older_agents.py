@@ -3,11 +3,15 @@
 
 from __future__ import annotations
 
+import functools
+import json
 import re
+import time
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
-from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 
 Json = dict[str, Any]
 CURRENT_LEVEL = 12
@@ -48,3 +52,243 @@ def parse_conflicts(message: str) -> list[tuple[str, str, str, str]]:
             return [(reason, kind, name, holder[1] if holder else "") for name in found[1].split(", ")]
     found = next(filter(None, (pattern.search(message) for pattern in _MISSING)), None)
     return [("missing", found[1], name, "") for name in found[2].split(", ")] if found else []
+
+
+# --- retries, below feature level 12 ----------------------------------------------------------------------
+STEADY_S = 10.0  # as long as the manager needs to report a task as serving
+START_TIMEOUT_S = 5.0  # for the leader to begin a resumed update
+_PAUSED = "update_failed"
+_FAILED = ("failed", "rejected")
+
+
+def _is_failed_job(progress: Json) -> bool:
+    job = progress.get("Job")
+    return bool(job and not job["Scheduled"] and progress.get("Reason") == "given_up")
+
+
+def _needs_retry(client: Client, progress: Json) -> bool:
+    """Return whether a service stays failed, or for minutes, even if the cause has been repaired."""
+    if progress.get("Job"):
+        return _is_failed_job(progress)
+    if progress.get("Reason") != _PAUSED:
+        return progress.get("Reason") in ("given_up", "crash_loop")
+    service = client.get(f"/services/{progress['Name']}")
+    message = (service.get("UpdateStatus") or {}).get("Message") or ""
+    # If the task that missed its deadline is still trying to start, the cause is current.
+    return not any(
+        task["ID"] in message and _is_live(task) and task["Status"]["State"] != "running"
+        for task in _fetch_tasks(client, service["ID"], up_to_date=True)
+    )
+
+
+def _list_trials(current: list[Json], every: list[Json]) -> list[Json | None]:
+    """Return the running task, or None, of each slot that must work before a paused update goes on.
+
+    ``current``: the tasks of the new revision. A slot does not count if its old task runs and no new one is
+    being tried, or if it has neither failed nor found a node.
+    """
+    serving = {_get_slot(task) for task in every if _is_running(task)}
+    tried = {_get_slot(task) for task in current if _is_live(task) and task.get("NodeID")}
+    failed = {_get_slot(task) for task in current if task["Status"]["State"] in _FAILED}
+    wanted = {_get_slot(task) for task in every if task["DesiredState"] in ("ready", "running")}
+    running = {_get_slot(task): task for task in current if _is_running(task)}
+    return [running.get(slot) for slot in sorted(tried | (failed & wanted - serving))]
+
+
+class Recovery:
+    """Retries failed services, and resumes a paused update once its failed replicas run.
+
+    It can continue in a later run of the module, and does nothing until ``start`` is called.
+    """
+
+    def __init__(self, client: Client, resume: Json | None = None) -> None:
+        self._client = client
+        saved = json.loads(next(iter((resume or {}).get("retry") or ["{}"])))
+        self.names: list[str] = saved.get("names", [])  # of all retried services
+        self._paused: dict[str, Json] = saved.get("paused", {})  # by name
+
+    def save(self) -> Json:
+        """Return the part of ``resume``. The state is a key, because Ansible masks secrets in values."""
+        state = json.dumps({"names": self.names, "paused": self._paused})
+        return {"retry": {state: ""}} if self.names else {}
+
+    def start(self, services: Iterable[Json]) -> list[str]:
+        """Retry those of the services that need it, by their progress. Return their names."""
+        for progress in services:
+            if _needs_retry(self._client, progress) and (self._client.check_mode or self._retry(progress)):
+                self.names.append(progress["Name"])
+        self._advance()
+        return self.names
+
+    def wait(self, timeout_s: float) -> str:
+        """Wait until each paused update is resumed or has failed again. Return what is still pending."""
+        deadline = time.monotonic() + timeout_s
+        while self._advance() and time.monotonic() < deadline:
+            time.sleep(_change.POLL_S)
+        return "; ".join(
+            f"the update of {name} stays paused until its failed tasks run: {state['cause']}"
+            for name, state in self._paused.items()
+        )
+
+    def wait_for_outcomes(self, timeout_s: float) -> tuple[str, dict[str, Json], float]:
+        """Also wait for the services. Return what is pending, the failures by name, and the time left."""
+        deadline = time.monotonic() + timeout_s
+        if pending := self.wait(timeout_s):
+            return pending, {}, 0
+        failures = {}
+        for name in self.names:
+            revision = _change.find_revision(self._client, name)
+            fetch = functools.partial(self._fetch_outcome, name, revision)
+            progress, log = _change.wait(fetch, deadline - time.monotonic())
+            if progress is None or (outcome := progress["Outcome"])["State"] == "succeeded":
+                continue
+            if outcome["State"] == "pending":
+                return f"{name} is being retried, {_change.format_state(progress)}", {}, 0
+            failures[name] = {**outcome, "Message": outcome["Message"] + log}
+        return "", failures, deadline - time.monotonic()
+
+    def _fetch_outcome(self, name: str, revision: int | None, query: Json) -> Json:
+        return _change.fetch_progress(self._client, name, revision=revision, **query) if revision else {}
+
+    def _retry(self, progress: Json) -> bool:
+        """Return False if the swarm is too old for it."""
+        service = self._client.get(f"/services/{progress['Name']}")
+        tasks = _fetch_tasks(self._client, service["ID"], up_to_date=True)
+        action = "run" if _is_failed_job(progress) else "retry"
+        try:
+            self._client.call("POST", f"/swarm-agent/services/{service['ID']}/{action}")
+        except ApiError as error:
+            if error.status != 501:
+                raise
+            return False
+        if progress["Reason"] == _PAUSED:
+            self._paused[progress["Name"]] = {
+                "status": service.get("UpdateStatus"),
+                "failed": [task["ID"] for task in tasks if task["Status"]["State"] in _FAILED],
+                "running": [],
+                "since": time.monotonic(),
+            }
+        return True
+
+    def _advance(self) -> bool:
+        """Return whether an update is still waiting to be resumed."""
+        for name, state in list(self._paused.items()):
+            if not _client.undisturbed(lambda name=name, state=state: self._is_waiting(name, state)):
+                del self._paused[name]
+        return bool(self._paused)
+
+    def _is_waiting(self, name: str, state: Json) -> bool:
+        """Resume the update if its failed tasks now run. The caller's wait reports any other end."""
+        service = self._client.get(f"/services/{name}")
+        current = _fetch_tasks(self._client, service["ID"], up_to_date=True)
+        failed = {task["ID"] for task in current if task["Status"]["State"] in _FAILED}
+        if service.get("UpdateStatus") != state["status"] or failed.difference(state["failed"]):
+            return False
+        trials = _list_trials(current, _fetch_tasks(self._client, service["ID"], up_to_date=False))
+        running = [task["ID"] for task in trials if task]
+        if running != state["running"]:
+            state.update(running=running, since=time.monotonic())
+        progress = _change.fetch_progress(self._client, service["ID"])
+        state["cause"] = "they are being monitored" if all(trials) else progress["Message"]
+        hold_s = max(STEADY_S, _converge.monitor_seconds(service["Spec"]))
+        is_proven = not trials or (hold_s == STEADY_S and progress.get("Serving"))
+        if not all(trials) or not (is_proven or time.monotonic() - state["since"] >= hold_s):
+            return True
+        self._resume(service)
+        return False
+
+    def _resume(self, service: Json) -> None:
+        path = f"/services/{service['ID']}"
+        self._client.call("POST", f"{path}/update", {"version": service["Version"]["Index"]}, service["Spec"])
+        # Until the update has begun, the replicas that work would pass for its success.
+        deadline = time.monotonic() + START_TIMEOUT_S
+        while time.monotonic() < deadline and not self._client.get(path).get("UpdateStatus"):
+            if not _change.fetch_progress(self._client, service["ID"])["Outdated"]:
+                return
+            time.sleep(_change.POLL_S)
+
+
+def _fetch_tasks(client: Client, service_id: str, *, up_to_date: bool) -> list[Json]:
+    filters = {"service": {service_id: True}, **({"_up-to-date": {"true": True}} if up_to_date else {})}
+    return client.get("/tasks", {"filters": filters}) or []
+
+
+def _get_slot(task: Json) -> str:
+    return str(task.get("Slot") or task.get("NodeID"))
+
+
+def _is_live(task: Json) -> bool:
+    return task["DesiredState"] in ("ready", "running") and task["Status"]["State"] not in _converge.OVER
+
+
+def _is_running(task: Json) -> bool:
+    return _is_live(task) and task["Status"]["State"] == "running"
+
+
+# --- waiting for a stack, on agents that report no outcome ------------------------------------------------
+SETTLED_S = 5.0  # so long all services must stay as declared before a deployment has succeeded
+
+
+def wait_for_stack(
+    fetch: Callable[[], Json],
+    changed: Collection[str],
+    deployment: int,
+    timeout_s: float,
+    *,
+    is_rollback: bool,
+) -> tuple[str, str, list[Json]]:
+    """Return done, failed or waiting, the cause, and the services.
+
+    ``deployment``: the number of one that rolls back on failure, or 0.
+    """
+    began, steady_since = time.monotonic(), None
+    while True:
+        stack = fetch()
+        services = stack["Services"]
+        if deployment:
+            state, text = _judge_deployment(stack, deployment)
+        elif is_rollback:  # a failed job may remain
+            state, text = _judge([one for one in services if one["Name"] in changed], ())
+        else:
+            state, text = _judge(services, changed)
+        now = time.monotonic()
+        steady_since = (steady_since or now) if state == "done" else None
+        # What was as declared all along need not show that it stays so.
+        if state == "done" and changed and not deployment and now - (steady_since or now) < SETTLED_S:
+            state = "waiting"
+        if state != "waiting" or now - began > timeout_s:
+            return state, text, services
+        time.sleep(_change.POLL_S)
+
+
+def _judge(services: list[Json], changed: Collection[str]) -> tuple[str, str]:
+    """A service that is not in ``changed`` and was rolled back before has not failed now."""
+    open_ = [
+        one
+        for one in services
+        if one["State"] != "converged" and (one["State"] != "rolled back" or one["Name"] in changed)
+    ]
+    if not open_:
+        return "done", f"{len(services)} services have converged"
+    is_moving = any(one["State"] in ("updating", "rolling back", "starting") for one in open_)
+    return "waiting" if is_moving else "failed", _change.format_progress(open_)
+
+
+def _judge_deployment(stack: Json, number: int) -> tuple[str, str]:
+    """The leader decides, and a rollback is awaited."""
+    deployments = {one["Number"]: one for one in stack["Deployments"]}
+    deployment = deployments.get(number) or {"State": "superseded", "Message": ""}
+    result = deployment["State"]
+    if result == "succeeded":
+        return "done", ""
+    if result == "running":
+        return "waiting", _judge(stack["Services"], ())[1]
+    text = f"deployment {number} {'failed' if result == 'failed' else 'was ' + result}"
+    text += ": " + deployment["Message"] if deployment["Message"] else ""
+    if result == "rolled back":
+        undone = {change.split()[1] for change in deployments[number + 1]["Changes"]}
+        services = [s for s in stack["Services"] if s["Name"] in undone or s["State"] == "rolling back"]
+        state, rest = _judge(services, ())
+        if state != "done":
+            return state, f"{text}; {rest}"
+    return "failed", text

@@ -26,8 +26,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _kept_volumes,
     _logins,
     _missing,
+    _older_agents,
     _port_addresses,
-    _recovery,
     _revisions,
     _service,
     _service_defaults,
@@ -86,7 +86,7 @@ class ServiceModule:
         self.defaulted: Json = {}  # the field that records which values are defaults
         self.revision: int | None = None  # of an unchanged service
         self.level = 1  # the swarm's feature level
-        self.recovery = _recovery.Recovery(self.client, self.params["resume"])
+        self.recovery = _older_agents.Recovery(self.client, self.params["resume"])
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
 

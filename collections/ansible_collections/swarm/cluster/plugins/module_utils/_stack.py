@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: send Compose files to the swarm's API, and judge a stack's progress."""
+"""PRIVATE to this collection: send Compose files to the swarm's API, and format its changes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import json
 import os
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _env_files, _hidden_values
+from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
@@ -25,8 +25,6 @@ _FREE_TEXT = ("aliases", "args", "command", "content", "driver_opts", "entrypoin
 
 _IMAGE_LABEL = "com.docker.stack.image"
 _RESOLVED = (("TaskTemplate", "ContainerSpec", "Image"), ("TaskTemplate", "Placement", "Platforms"))
-
-SETTLED_S = 5.0  # so long all services must stay as declared before a deployment has succeeded
 
 
 def read(client, compose, environment, with_logins=False, folder="", build="", env_files=None, resolve=None, **more):
@@ -174,38 +172,3 @@ def halves(changes, show_values=False, has_secrets=False):
             if moves:
                 after[key]["tasks"] = sorted(moves)
     return {"before": before, "after": after}
-
-
-def format_progress(services):
-    return "; ".join(
-        "%s is %s, %s%s" % (s["Name"], s["State"], _change.format_running(s, s["Running"]), ": " + s["Message"] if s["Message"] else "")
-        for s in services
-    )
-
-
-def judge(services, changed):
-    """``(state, text)`` of a stack on an agent that reports no outcome: ``done``, ``waiting`` or ``failed``, and which services are why.
-    ``changed``: the services that this deployment has changed; what was rolled back before has not failed now."""
-    open_ = [s for s in services if s["State"] != "converged" and (s["State"] != "rolled back" or s["Name"] in changed)]
-    if not open_:
-        return "done", "%d services have converged" % len(services)
-    moving = any(s["State"] in ("updating", "rolling back", "starting") for s in open_)
-    return "waiting" if moving else "failed", format_progress(open_)
-
-
-def judge_deployment(stack, number):
-    """As ``judge``, for a deployment that rolls back on failure: the leader decides, and a rollback is awaited."""
-    deployments = {one["Number"]: one for one in stack["Deployments"]}
-    deployment = deployments.get(number) or {"State": "superseded", "Message": ""}
-    if deployment["State"] == "succeeded":
-        return "done", ""
-    if deployment["State"] == "running":
-        return "waiting", judge(stack["Services"], ())[1]
-    text = "deployment %d %s" % (number, "failed" if deployment["State"] == "failed" else "was " + deployment["State"])
-    text += ": " + deployment["Message"] if deployment["Message"] else ""
-    if deployment["State"] == "rolled back":
-        undone = {change.split()[1] for change in deployments[number + 1]["Changes"]}
-        state, rest = judge([s for s in stack["Services"] if s["Name"] in undone or s["State"] == "rolling back"], ())
-        if state != "done":
-            return state, "%s; %s" % (text, rest)
-    return "failed", text

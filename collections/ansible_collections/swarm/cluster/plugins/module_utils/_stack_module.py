@@ -6,7 +6,6 @@ from __future__ import annotations
 import base64
 import json
 import os
-import time
 from collections.abc import Collection, Iterable
 from typing import Any
 from urllib.parse import quote
@@ -17,7 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _conflicts,
     _content_versions,
     _missing,
-    _recovery,
+    _older_agents,
     _stack,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
@@ -38,7 +37,8 @@ class StackModule:
         self.params = module.params
         self.client = _client.Client.of(module)
         self.path = "/swarm-agent/stacks/" + quote(module.params["name"], safe="")
-        self.recovery = _recovery.Recovery(self.client, self.params["resume"])
+        self.recovery = _older_agents.Recovery(self.client, self.params["resume"])
+        self.retried: list[str] = []
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
         self.warned: set[str] = set()
@@ -188,18 +188,27 @@ class StackModule:
             return {"changed": True, "changes": [], "services": [], "files": project["Files"]}
         if self.renewed:
             answer["Changes"] = _content_versions.predict_changes(answer["Changes"], spec, versions)
-        unchanged = {one["Name"] for one in spec.get("Services") or ()} - {
-            one["Name"] for one in answer["Changes"] if one["Kind"] == "service"
-        }
-        if unchanged:
-            self.recovery.start(one for one in self.services() if one["Name"] in unchanged)
+        self.retried = self.list_retried(spec, answer)
         return self.report(
             answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"]
         )
 
+    def list_retried(self, spec: Json, answer: Json) -> list[str]:
+        """Return the failed services that are tried again. For an older swarm, this begins their retry."""
+        unchanged = {one["Name"] for one in spec.get("Services") or ()} - {
+            one["Name"] for one in answer["Changes"] if one["Kind"] == "service"
+        }
+        if "Retried" in answer:
+            return [name for name in answer["Retried"] if name in unchanged]
+        return (
+            self.recovery.start(one for one in self.services() if one["Name"] in unchanged)
+            if unchanged
+            else []
+        )
+
     def build_request(self, spec: Json, project: Json) -> Json:
         body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
-        body["RollbackOnFailure"] = self.params["rollback_on_failure"]
+        body.update(RollbackOnFailure=self.params["rollback_on_failure"], Retry=True)
         if self.params.get("remove"):  # only an entry of swarm_workloads has it
             body["Remove"] = self.params["remove"]
         return body
@@ -218,9 +227,9 @@ class StackModule:
         """``deployment``: the number of one that the swarm judges by itself."""
         self.warn(answer["Warnings"])
         result = {
-            "changed": bool(answer["Changes"] or self.recovery.names),
+            "changed": bool(answer["Changes"] or self.retried),
             "changes": ["{} {} {}".format(c["Action"], c["Kind"], c["Name"]) for c in answer["Changes"]]
-            + ["retry service " + name for name in self.recovery.names],
+            + ["retry service " + name for name in self.retried],
             "services": [],
             "diff": _stack.halves(
                 answer["Changes"],
@@ -292,20 +301,19 @@ class StackModule:
     def settle(self, changed: Collection[str], result: Json, deployment: int, change: str) -> list[Json]:
         """Wait for the outcome, and return the services. ``change`` identifies it, except on older agents."""
         stack, log = None, (self.params["resume"] or {}).get("log", "")
-        deadline = time.monotonic() + self.params["wait_timeout"]
-        pending, failures = self.recovery.wait_for_outcomes(self.params["wait_timeout"])
+        pending, failures, left_s = self.recovery.wait_for_outcomes(self.params["wait_timeout"])
         if pending:
             self.time_out(result, pending, build_resume(changed, deployment, change))
         if change:
-            stack, log = _change.wait(
-                lambda query: self.fetch(dict(query, change=change)), deadline - time.monotonic(), log
-            )
+            stack, log = _change.wait(lambda query: self.fetch(dict(query, change=change)), left_s, log)
         if not stack:
             return self.settle_without_outcome(changed, result, deployment, build_resume(changed, deployment))
         outcome = stack["Outcome"]
         if outcome["State"] == "pending":
             own = [service for service in stack["Services"] if service["Name"] in outcome["Services"]]
-            progress = _stack.format_progress([service for service in own if service["State"] != "converged"])
+            progress = _change.format_progress(
+                [service for service in own if service["State"] != "converged"]
+            )
             resume = dict(build_resume(changed, deployment, change), log=log)
             self.time_out(result, progress or "its new tasks are being monitored", resume, log)
         self.warn(
@@ -320,7 +328,7 @@ class StackModule:
             self.fail(dict(result, reason=outcome["Reason"]), outcome["Message"] + log)
         for name in sorted(
             failures.keys() & set(outcome["Services"])
-        ):  # the outcome does not cover a later run of a job
+        ):  # an older swarm's outcome omits a later run of a job
             self.fail(dict(result, reason=failures[name]["Reason"]), failures[name]["Message"])
         others = [
             s
@@ -328,36 +336,24 @@ class StackModule:
             if s["Name"] not in outcome["Services"] and s["State"] not in ("converged", "rolled back")
         ]
         if others:
-            self.module.warn("not part of this change: " + _stack.format_progress(others))
+            self.module.warn("not part of this change: " + _change.format_progress(others))
         return list(stack["Services"])
 
     def settle_without_outcome(
         self, changed: Collection[str], result: Json, deployment: int, resume: Json
     ) -> list[Json]:
-        """Wait until all services have stayed as declared for a while."""
-        began = time.monotonic()
-        steady_since = None
-        while True:
-            stack = self.fetch()
-            services = stack["Services"]
-            if deployment:
-                state, text = _stack.judge_deployment(stack, deployment)
-            elif self.params["state"] == "rolled_back":  # a failed job may remain
-                state, text = _stack.judge([s for s in services if s["Name"] in changed], ())
-            else:
-                state, text = _stack.judge(services, changed)
-            now = time.monotonic()
-            steady_since = (steady_since or now) if state == "done" else None
-            # What was as declared all along need not show that it stays so.
-            if state == "done" and (
-                deployment or not changed or now - (steady_since or now) >= _stack.SETTLED_S
-            ):
-                return list(services)
-            if state == "failed":
-                self.fail(result, "the stack cannot converge: " + text)
-            if now - began > self.params["wait_timeout"]:
-                self.time_out(result, text, resume)
-            time.sleep(0.5)
+        state, text, services = _older_agents.wait_for_stack(
+            self.fetch,
+            changed,
+            deployment,
+            self.params["wait_timeout"],
+            is_rollback=self.params["state"] == "rolled_back",
+        )
+        if state == "failed":
+            self.fail(result, "the stack cannot converge: " + text)
+        if state == "waiting":
+            self.time_out(result, text, resume)
+        return services
 
 
 def build_consent(params: Json) -> Json:

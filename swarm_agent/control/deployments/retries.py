@@ -1,0 +1,63 @@
+"""Decides which services a repeated deployment tries again, and has its client wait for them. Pure.
+
+A service is retried if it would stay failed, or wait for minutes, although the cause has been repaired:
+
+1. A job without a schedule has failed: it runs again.
+2. Its tasks were given up, or wait in a crash loop: they start at once.
+3. Failures have paused its update: the same, and ``orchestrator.update_trial`` resumes the update. This
+   excludes a task that has missed its deadline and is still trying to start, because that cause is current.
+
+A retry adds no deployment, so the repetitions of a broken release do not push others out of the history.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.control.deployments import history
+from swarm_agent.control.deployments.outcome import ChangeOutcome, get_revision_number, judge_revision
+from swarm_agent.control.diagnostics.service_state import classify_service
+from swarm_agent.control.diagnostics.slots import StateReason
+from swarm_agent.control.orchestrator import jobs
+from swarm_agent.control.revisions import up_to_date
+from swarm_agent.control.tasks import live
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.stored.records import Service, UpdateStatus
+from swarm_agent.store import View
+
+
+def mark_retried(view: View, service: Service, now: int) -> Service | None:
+    """Return the service as a retry stores it; None if it needs none. The caller also restarts its slots."""
+    reason, status = classify_service(view, service, now).reason, service.update_status
+    marked = replace(service, retried_at=now)
+    if service.job is not None:
+        has_failed = reason == StateReason.GIVEN_UP and options(service.spec.labels).schedule is None
+        return jobs.again(marked, now) if has_failed else None
+    if status is not None and (status.is_retried or reason == StateReason.UPDATE_FAILED):
+        if status.awaits_volume or _is_still_starting(view, status):
+            return None
+        return replace(marked, update_status=replace(status, is_retried=True))
+    return marked if reason in (StateReason.GIVEN_UP, StateReason.CRASH_LOOP) else None
+
+
+def _is_still_starting(view: View, status: UpdateStatus) -> bool:
+    task = view.tasks.get(status.cause.task_id)
+    return (
+        task is not None and up_to_date(view, task) and live(task) and task.status.state < TaskState.RUNNING
+    )
+
+
+def await_retried(view: View, stack: str, outcome: ChangeOutcome, asked_at: int, now: int) -> ChangeOutcome:
+    """Keep a success pending until the request's retries have ended.
+
+    A retry that fails makes the deployment fail only if the service is a part of it.
+    """
+    if outcome.state != "succeeded":
+        return outcome
+    for service in history.list_services(view, stack):
+        if service.retried_at >= asked_at:
+            own = judge_revision(view, service, get_revision_number(view, service), now)
+            if own.state == "pending" or (own.state == "failed" and service.spec.name in outcome.services):
+                return own._replace(services=tuple(dict.fromkeys((*outcome.services, *own.services))))
+    return outcome

@@ -180,8 +180,9 @@ RULES: Table = {
         "labels": label_rules.check_service_labels,
         "task_template": _check_template,
         "networks": _UNSUPPORTED,  # the API has moved these into the template
-        **_allow("mode update_config rollback_config endpoint_spec"),
+        **_allow("mode update_config rollback_config endpoint_spec defaulted"),
     },
+    specs.DefaultedValues: _allow("labels update_order rollback_order"),
     specs.ServiceMode: _allow("replicated global_ replicated_job global_job"),
     specs.Replicated: _allow("replicas"),
     specs.ReplicatedJob: _allow("max_concurrent total_completions"),

@@ -54,7 +54,7 @@ def test_paused_update_finishes_only_after_the_repair():
         assert "exit (4)" in (await release(c, "app:2"))["Message"]
         assert list_running(c).count("web:1") == 1
         set_program(c, Program())
-        await asyncio.sleep(10)  # for the last broken task to end
+        await asyncio.sleep(20)  # for the containers that were created with the broken program
         assert (await deploy(c, "app:2", action="plan"))["Retried"] == ["shop_web"]
         assert not next(iter(c.store.services.all())).update_status.is_retried
         assert ((await release(c, "app:2"))["State"], list_running(c)) == ("succeeded", ["app:2"] * 3)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from swarm_agent.http.server import HttpError, Request
+from swarm_agent.objects import features
 from swarm_agent.objects.ids import is_id
 
 _DIGITS = re.compile(r"[0-9]+")
@@ -22,6 +23,16 @@ def given_id(request: Request) -> str:
     if text and not is_id(text):
         raise HttpError(400, f"invalid id '{text[:40]}': an id has 25 digits and small letters")
     return text
+
+
+def list_replaced(request: Request, level: int) -> tuple[str, ...]:
+    """Return the ``replace`` parameter: the ids of services that are removed in the same write."""
+    ids = tuple(dict.fromkeys(filter(None, request.query.get("replace", "").split(","))))
+    if not all(map(is_id, ids)):
+        raise HttpError(400, "replace must have the full ids of services, separated by commas")
+    if ids and level < features.LEVEL_12:  # the leader might ignore it
+        raise HttpError(501, "replace needs feature level 12: upgrade all managers")
+    return ids
 
 
 def version_of(request: Request, word: str) -> int:

@@ -41,6 +41,7 @@ policies = ManagerModule("api.extensions.policies")
 progress = ManagerModule("api.extensions.progress")
 revisions = ManagerModule("api.extensions.revisions")
 service_defaults = ManagerModule("api.extensions.service_defaults")
+services_plan = ManagerModule("api.extensions.services_plan")
 stacks = ManagerModule("api.extensions.stacks")
 stats = ManagerModule("api.extensions.stats")
 task_exec = ManagerModule("api.extensions.task_exec")
@@ -65,6 +66,7 @@ notification_views = ManagerModule("api.notification_views")
 one_off_writes = ManagerModule("api.leader.one_off_writes")
 state_backup_views = ManagerModule("api.state_backup_views")
 volume_views = ManagerModule("api.volume_views")
+succession = ManagerModule("control.deployments.succession")
 what_if_model = ManagerModule("control.diagnostics.what_if")
 audit_log = ManagerModule("manager.audit")
 overview = ManagerModule("manager.overview")
@@ -77,6 +79,7 @@ DEPLOYER, ADMIN = RouteClass.DEPLOYER, RouteClass.ADMIN
 LIST = ("filters",)
 VERSION = ("version",)
 IMPORT = ("id",)
+REPLACE = ("replace",)
 LOGIN = ("X-Registry-Auth",)
 LOGS = ("follow", "stdout", "stderr", "since", "until", "timestamps", "tail", "details")
 ACCESS_LOG = ("follow", "errors", "since", "tail")
@@ -121,13 +124,13 @@ ROUTES = add_dry_runs(
     route(MANAGER, VIEWER, "GET /services", services.list_,
           "List services", [docker.ServiceView], query=(*LIST, "status")),
     route(LEADER, DEPLOYER, "POST /services/create", services.parse_create,
-          "Create a service", docker.CreatedView, takes=specs.ServiceSpec, query=IMPORT, status=201,
-          headers=LOGIN, dry_run=True),
+          "Create a service", docker.CreatedView, takes=specs.ServiceSpec, query=(*IMPORT, *REPLACE),
+          status=201, headers=LOGIN, dry_run=True),
     route(MANAGER, VIEWER, "GET /services/{id}", services.inspect,
           "Inspect a service", docker.ServiceView, query=("insertDefaults",)),
     route(LEADER, DEPLOYER, "POST /services/{id}/update", services.parse_update,
           "Update or roll back a service", docker.WarnedView, takes=specs.ServiceSpec,
-          query=(*VERSION, "registryAuthFrom", "rollback"), headers=LOGIN, dry_run=True),
+          query=(*VERSION, "registryAuthFrom", "rollback", *REPLACE), headers=LOGIN, dry_run=True),
     route(LEADER, DEPLOYER, "DELETE /services/{id}", services.parse_remove,
           "Remove a service", dry_run=True),
     route(MANAGER, VIEWER, "GET /services/{id}/logs", logs.of_service,
@@ -232,6 +235,9 @@ ROUTES = add_dry_runs(
           "Start tasks without lost volumes and host paths", status=204, takes=restored_data.GiveUpRequest),
     route(LEADER, DEPLOYER, "POST /swarm-agent/plan", explain.parse_plan,
           "Preview a service's creation or update", answers.PlanView, takes=specs.ServiceSpec),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/plan", services_plan.parse,
+          "Find the order and the conflicts of changes to several services and stacks",
+          succession.ServicesPlan, takes=services_plan.ServicesPlanRequest),
     route(LEADER, ADMIN, "POST /swarm-agent/rebalance", revisions.parse_rebalance,
           "Preview a rebalance, or start it with Apply", answers.MovesView, takes=openapi.RebalanceRequest),
     route(MANAGER, VIEWER, "GET /swarm-agent/services/{id}/revisions", revisions.list_,
@@ -267,9 +273,9 @@ ROUTES = add_dry_runs(
     route(MANAGER, DEPLOYER, "GET /swarm-agent/stacks/{id}/compose", stacks.export,
           "Export a stack as a Compose file", "application/yaml"),
     route(LEADER, DEPLOYER, "POST /swarm-agent/stacks/{id}/plan", stacks.parse_plan,
-          "Preview a stack deployment", answers.StackAppliedView, takes=openapi.StackRequest),
+          "Preview a stack deployment", answers.StackAppliedView, takes=openapi.StackRequest, query=REPLACE),
     route(LEADER, DEPLOYER, "POST /swarm-agent/stacks/{id}/deploy", stacks.parse_deploy,
-          "Deploy a stack atomically", answers.StackAppliedView, takes=openapi.StackRequest),
+          "Deploy a stack atomically", answers.StackAppliedView, takes=openapi.StackRequest, query=REPLACE),
     route(LEADER, DEPLOYER, "POST /swarm-agent/stacks/{id}/rollback", stacks.parse_rollback,
           "Return a stack to an earlier deployment", answers.StackAppliedView,
           takes=stacks.StackRollbackRequest),

@@ -15,7 +15,7 @@ from swarm_agent.objects.spec.specs import PortConfig, ServiceSpec
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.policy.lookup import describe_outsider, find_policy
 from swarm_agent.store import View
-from swarm_agent.store.uniqueness import taken_port
+from swarm_agent.store.uniqueness import list_taken_ports, list_taken_routes, taken_port
 
 
 def must_not_be_the_swarms(
@@ -104,6 +104,16 @@ def _ingress(service: Service) -> list[PortKey]:
 
 def _stated(spec: ServiceSpec) -> Iterator[PortConfig]:
     yield from (p for p in (spec.endpoint_spec and spec.endpoint_spec.ports) or () if p.published_port)
+
+
+def list_holders(view: View, service: Service) -> Iterator[tuple[str, str, Service]]:
+    """Yield the kind, name and holder of everything that ``must_be_free`` would find in use."""
+    for route, other in list_taken_routes(view.services, service, None):
+        yield "route", route, other
+    for host, other, _value in http_admission.list_other_certificates(view, service):
+        yield "certificate", host, other
+    for taken in list_taken_ports(view.services, service, None):
+        yield "port", str(taken.port[1]), taken.holder
 
 
 def must_be_free(view: View, service: Service) -> None:

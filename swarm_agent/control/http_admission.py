@@ -63,21 +63,28 @@ def check_service(view: View, service: Service, stored: Service | None) -> None:
             )
 
 
-def _check_certificate_source(view: View, service: Service) -> None:
-    """Services that share a host name share its certificate."""
+def list_other_certificates(view: View, service: Service) -> Iterator[tuple[str, Service, str]]:
+    """Yield each host name for which another service has another certificate, with that service and value."""
     for host, label in list_certificate_labels(service.spec.labels).items():
         source = service.spec.labels[label]
         for other in view.services.by("http-host", host):
             their_label = list_certificate_labels(other.spec.labels).get(host)
             theirs = other.spec.labels[their_label] if their_label else source
             if other.id != service.id and theirs != source:
-                is_hidden = describe_outsider(view, service.spec.labels, other)
-                value = "another value" if is_hidden else f"the value {theirs}"  # it can name a secret
-                raise InvalidSpec(
-                    f"label {label}: {_describe_user(view, service, other)} has {value} for "
-                    f"{host}, and a host name has one certificate",
-                    f"Labels['{label}']",
-                ).with_conflicts(_build_conflict(view, service, other, "certificate", host))
+                yield host, other, theirs
+
+
+def _check_certificate_source(view: View, service: Service) -> None:
+    """Services that share a host name share its certificate."""
+    for host, other, theirs in list_other_certificates(view, service):
+        label = list_certificate_labels(service.spec.labels)[host]
+        is_hidden = describe_outsider(view, service.spec.labels, other)
+        value = "another value" if is_hidden else f"the value {theirs}"  # it can name a secret
+        raise InvalidSpec(
+            f"label {label}: {_describe_user(view, service, other)} has {value} for "
+            f"{host}, and a host name has one certificate",
+            f"Labels['{label}']",
+        ).with_conflicts(_build_conflict(view, service, other, "certificate", host))
 
 
 def _build_conflict(view: View, service: Service, other: Service, kind: str, name: str) -> Conflict:

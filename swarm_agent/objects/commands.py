@@ -68,6 +68,7 @@ class CreateService(Command, frozen=True):
     spec: ServiceSpec
     registry_auth: str = ""
     id: str = ""
+    replaces: tuple[str, ...] = ()  # ids of services that the same write removes; feature level 12
 
 
 class UpdateService(Command, frozen=True):
@@ -77,6 +78,7 @@ class UpdateService(Command, frozen=True):
     version: int
     spec: ServiceSpec
     registry_auth: str = ""
+    replaces: tuple[str, ...] = ()  # feature level 12
 
 
 class RollBackService(Command, frozen=True):
@@ -175,6 +177,23 @@ class PlanService(Command, frozen=True):
     spec: ServiceSpec
 
 
+class PlannedEntry(msgspec.Struct, frozen=True):
+    """The services that one request will write. ``stack``: its name, if the request is a deployment."""
+
+    name: str
+    services: tuple[ServiceSpec, ...]
+    stack: str = ""
+
+
+class PlanServices(Command, frozen=True):
+    """In which order these entries can be applied, and which services go first. Feature level 12."""
+
+    entries: tuple[PlannedEntry, ...]
+    removed: tuple[str, ...] = ()
+    dropped: tuple[str, ...] = ()
+    prunable: tuple[str, ...] = ()
+
+
 class ExplainService(Command, frozen=True):
     """Why a service is not in its desired state."""
 
@@ -193,6 +212,7 @@ class ApplyStack(Command, frozen=True):
     rollback_on_failure: bool = False  # feature level 8
     remove: tuple[str, ...] = ()  # services that go even without ``prune``; feature level 12
     retry: bool = False  # also recover unchanged services that have failed; feature level 12
+    replaces: tuple[str, ...] = ()  # ids of services outside the stack that go; feature level 12
 
 
 class RollBackStack(Command, frozen=True):
@@ -521,6 +541,7 @@ AnyCommand = (
     | RenewOneOff
     | Rebalance
     | PlanService
+    | PlanServices
     | Examine
     | TraceRequest
     | ExplainService

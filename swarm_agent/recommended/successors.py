@@ -6,7 +6,7 @@ Whether a new service continues a dropped one is unknown, and only the user can 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.errors import Conflict, FailedPrecondition
@@ -17,6 +17,15 @@ from swarm_agent.recommended.digests import get_image
 
 def check_successors(deployed: Collection[ServiceSpec], wanted: Sequence[ServiceSpec]) -> None:
     """Raise if a service would get a new kept volume at the path of one that its stack stops mounting."""
+    for spec, old, volumes in list_empty_starts(deployed, wanted):
+        conflicts = (Conflict("empty_start", "data", path, old.name or "") for path in sorted(volumes))
+        raise FailedPrecondition(_describe_refusal(spec, old, volumes)).with_conflicts(*conflicts)
+
+
+def list_empty_starts(
+    deployed: Collection[ServiceSpec], wanted: Sequence[ServiceSpec]
+) -> Iterator[tuple[ServiceSpec, ServiceSpec, dict[str, str]]]:
+    """Yield each such service, the one that has the data, and the volumes that it should mount, by path."""
     names = {(spec.name or "").lower() for spec in wanted}
     existing = {(spec.name or "").lower() for spec in deployed}
     for old in deployed:
@@ -31,8 +40,7 @@ def check_successors(deployed: Collection[ServiceSpec], wanted: Sequence[Service
                     for path, mount in unmounted.items()
                     if path in paths
                 }
-                conflicts = (Conflict("empty_start", "data", path, old.name or "") for path in paths)
-                raise FailedPrecondition(_describe_refusal(spec, old, volumes)).with_conflicts(*conflicts)
+                yield spec, old, volumes
 
 
 def _list_needed(spec: ServiceSpec, old: ServiceSpec) -> set[str]:

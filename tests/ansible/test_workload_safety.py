@@ -94,9 +94,8 @@ def test_service_that_already_shares_data_is_pruned_last(lists):
 
 def test_recreated_service_never_writes_beside_its_predecessor(lists, engine):
     lists.converge(services=[service(image="db:1", mounts=DATA)])
-    (old,) = engine.containers.values()
     assert lists.run(services=[service(mounts=DATA, mode="global", recreate=True)], step=1)["changed"]
-    assert not old.running
+    assert len(engine.running()) <= 1
 
 
 def test_network_of_a_slowly_stopping_service_is_pruned_in_the_same_run(lists, engine):

@@ -9,7 +9,7 @@ from swarm_agent.api import versions, views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.docker.other_swarm import engine_network
 from swarm_agent.api.filters import keep, label_matches, parse_filters
-from swarm_agent.api.query import flag, given_id, version_of
+from swarm_agent.api.query import flag, given_id, list_replaced, version_of
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.admission import held_everywhere
 from swarm_agent.http.client import EngineUnreachable
@@ -57,7 +57,10 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
 
 async def parse_create(backend: Reader, request: Request) -> CreateService:
     return CreateService(
-        await parse_spec(backend, request), request.header("x-registry-auth"), given_id(request)
+        await parse_spec(backend, request),
+        request.header("x-registry-auth"),
+        given_id(request),
+        list_replaced(request, backend.store.feature_level),
     )
 
 
@@ -73,7 +76,11 @@ async def parse_update(backend: Reader, request: Request, wanted: str) -> Update
     if source not in ("", "spec", "previous-spec"):
         raise HttpError(400, f"invalid registryAuthFrom '{source}'")
     return UpdateService(
-        wanted, version, await parse_spec(backend, request), request.header("x-registry-auth")
+        wanted,
+        version,
+        await parse_spec(backend, request),
+        request.header("x-registry-auth"),
+        list_replaced(request, backend.store.feature_level),
     )
 
 

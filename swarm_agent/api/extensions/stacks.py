@@ -16,6 +16,7 @@ from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.api.preparation.steps import StackPreparation
+from swarm_agent.api.query import list_replaced
 from swarm_agent.api.volume_views import describe_stores
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.relative.paths import NeededMounts
@@ -131,6 +132,7 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     that have failed are tried again, and the response has ``Retried``. Below feature level 12, it lacks that key.
     """
     command = await _parse_body(request, lambda body: _decode(body, name))
+    command = msgspec.structs.replace(command, replaces=list_replaced(request, backend.store.feature_level))
     if backend.store.feature_level < features.LEVEL_10:
         if len(await request.body()) > limits.API_BODY:  # an older leader takes no larger command
             most = f"{limits.API_BODY >> 20} MiB"

@@ -51,6 +51,9 @@ def check_command(store: Store, identity: Identity, command: AnyCommand) -> None
         require_permission(store, stack, permission)
     if isinstance(command, commands.UpdateService):  # or another stack's policy would judge the new spec
         check_ownership(store, command.spec.labels.get(STACK_LABEL, ""), identity.stacks)
+    for id_ in getattr(command, "replaces", ()):  # ``admit`` checks their owners
+        if get_scoped_store(store, ReadScope.of(identity)).services.get(id_) is None:
+            raise HttpError(404, f"service {id_} not found")
     spec = getattr(command, "spec", None)
     return None if spec is None else check_spec(spec)
 

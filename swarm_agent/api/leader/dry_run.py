@@ -7,7 +7,8 @@ from typing import Any, cast
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import check_policies, check_shared_data
 from swarm_agent.api.shared_data import list_starting
-from swarm_agent.store import ApplyResult, Group, PendingView, Put, Store
+from swarm_agent.objects.stored.records import Service
+from swarm_agent.store import ApplyResult, Delete, Group, PendingView, Put, Store
 
 
 def without_writing(backend: Leader) -> Leader:
@@ -31,5 +32,7 @@ class _DryRun:
         for write in (write for group in groups for write in group.writes):
             if isinstance(write, Put):
                 view.put(write.record)
+            elif isinstance(write, Delete) and write.kind == "service":
+                view.remove(Service, write.id)
         self.store = view
         return ApplyResult(self._backend.store.index, (True,) * len(groups))

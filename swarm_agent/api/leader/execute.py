@@ -56,6 +56,7 @@ _SECRETS = secret_writes.SecretWrites(Secret)
 _CONFIGS = secret_writes.SecretWrites(Config)
 QUESTIONS: dict[type[Any], Callable[[Reader, Any], Awaitable[Response]]] = {
     commands.ExplainService: why.explain,
+    commands.PlanServices: questions.plan_services,
     commands.QueryVolumes: volume_operations.query,
 }
 """What every role may ask. They are answered from the identity's scoped view."""

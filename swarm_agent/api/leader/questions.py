@@ -8,9 +8,10 @@ from collections import Counter
 import msgspec
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Leader
+from swarm_agent.api.backend import Leader, Reader
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.writes import check_policies, check_shared_data
+from swarm_agent.control.deployments.succession import SuccessionPlanner
 from swarm_agent.control.diagnostics import mutes, volumes
 from swarm_agent.control.diagnostics import trace as tracing
 from swarm_agent.control.diagnostics.findings import Finding
@@ -18,7 +19,7 @@ from swarm_agent.control.diagnostics.update_forecast import list_update_warnings
 from swarm_agent.control.plan import PlanStep, forecast
 from swarm_agent.control.replica_count import keep_live_count, list_scaling_warnings
 from swarm_agent.http.server import HttpError, Response, json_response
-from swarm_agent.objects.commands import Examine, PlanService, TraceRequest
+from swarm_agent.objects.commands import Examine, PlanService, PlanServices, TraceRequest
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import name_servers
 from swarm_agent.objects.spec.diff import service_diff
@@ -75,6 +76,11 @@ async def plan(backend: Leader, command: PlanService) -> Response:
             **({"Warnings": warnings} if warnings else {}),
         }
     )
+
+
+async def plan_services(backend: Reader, command: PlanServices) -> Response:
+    await backend.read_barrier()
+    return json_response(msgspec.to_builtins(SuccessionPlanner(backend.store, command).plan()))
 
 
 def shown_step(backend: Leader, step: PlanStep) -> Json:

@@ -22,15 +22,16 @@ from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import list_scaling_warnings
 from swarm_agent.control.revisions import previous_of
+from swarm_agent.control.scheduler.predecessors import record_predecessors
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import CreateService, RemoveService, RollBackService, UpdateService
-from swarm_agent.objects.errors import AlreadyExists, FailedPrecondition
+from swarm_agent.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec
 from swarm_agent.objects.spec import name_servers
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.recommended import defaulted
-from swarm_agent.store import Delete, Put, Store
+from swarm_agent.store import Delete, PendingView, Put, Store, View
 from swarm_agent.store.uniqueness import name_is_taken
 
 
@@ -42,11 +43,13 @@ async def create(backend: Leader, command: CreateService) -> Response:
 
     def decide() -> list[Put | Delete]:
         must_be_free(backend.store, id_)
-        if name_is_taken(backend.store.services, spec.name or ""):
+        view, replaced = _remove_replaced(backend.store, command.replaces)
+        if name_is_taken(view.services, spec.name or ""):
             raise AlreadyExists(f"name conflicts with an existing object: service {spec.name} already exists")
         resolved(backend.store, spec)  # a network may have been removed meanwhile
-        service, revision = created(backend, backend.store, id_, spec, command.registry_auth)
-        return [Put(revision, 0), Put(service, 0)]
+        service, revision = created(backend, view, id_, spec, command.registry_auth)
+        service = record_predecessors(view, service, replaced)
+        return [*_list_deletions(replaced), Put(revision, 0), Put(service, 0)]
 
     await write_until(backend, id_, decide)
     said = _warnings(backend.store, usage, id_)
@@ -56,6 +59,8 @@ async def create(backend: Leader, command: CreateService) -> Response:
 async def update(backend: Leader, command: UpdateService) -> Response:
     usage = backend.controllers.usage
     service = resolve(backend.store, Service, command.service)
+    if service.id in command.replaces:
+        raise InvalidSpec(f"an update of service {service.spec.name} cannot replace that service")
     spec, notices = with_known_digest(resolved(backend.store, command.spec), service.spec)
     requested = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
     spec = with_defaults_checked(backend, requested, service.spec)
@@ -70,11 +75,17 @@ async def update(backend: Leader, command: UpdateService) -> Response:
 
     def change(now: Service) -> list[Put | Delete]:
         resolved(backend.store, spec)  # a network may have been removed meanwhile
+        view, replaced = _remove_replaced(backend.store, command.replaces)
         changed, revision = updated(
-            backend, backend.store, now, spec, command.registry_auth
+            backend, view, now, spec, command.registry_auth
         )  # secret tracking may have changed ``now``
+        changed = record_predecessors(view, changed, replaced)
         known = backend.store.revisions.get(revision.id) is not None
-        return [*(() if known else (Put(revision, 0),)), Put(changed, now.version)]
+        return [
+            *_list_deletions(replaced),
+            *(() if known else (Put(revision, 0),)),
+            Put(changed, now.version),
+        ]
 
     change(service)  # an invalid spec is reported before an outdated version
     await write_spec(backend, Service, service.id, command.version, service.id, change)
@@ -82,6 +93,21 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     if not is_deployment:  # a redeployment is no manual scaling
         notices += list_scaling_warnings(spec, service.spec)
     return json_response({"Warnings": [*notices, *_warnings(backend.store, usage, service.id)] or None})
+
+
+def _remove_replaced(store: Store, ids: tuple[str, ...]) -> tuple[View, list[Service]]:
+    """Return the store without these services, and those of them that still exist."""
+    replaced = list(filter(None, map(store.services.get, ids)))
+    if not replaced:
+        return store, []
+    view = PendingView(store)
+    for service in replaced:
+        view.delete(service)
+    return view, replaced
+
+
+def _list_deletions(services: list[Service]) -> list[Delete]:
+    return [Delete("service", one.id, one.version) for one in services]
 
 
 def _warnings(store: Store, usage: ClusterUsage, id_: str) -> list[str]:

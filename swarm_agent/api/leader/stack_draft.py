@@ -127,6 +127,7 @@ class StackDraft:
         spec = stack_checks.drop_repeats(spec)
         self._deploy_resources(spec)
         self._release(wanted, removed)
+        self._replace_others(command.replaces)
         stored = store.stacks.get(self._name)
         last = stored.deployments[-1] if stored is not None and stored.deployments else None
         after_rollback = last is not None and last.state == "rollback"
@@ -279,6 +280,13 @@ class StackDraft:
             raise InvalidSpec(f"service {both[0]} is in the stack's spec, so it cannot be removed", "Remove")
         dropped = (name for name in self.before if name.lower() not in wanted)
         return {name for name in dropped if command.prune or name.lower() in listed}
+
+    def _replace_others(self, ids: Iterable[str]) -> None:
+        for service in filter(None, map(self._backend.store.services.get, ids)):
+            if service.spec.name in self.before:
+                raise InvalidSpec(f"service {service.spec.name} is the stack's own: list it in Remove")
+            self.view.delete(service)
+            self.removed.append(service)
 
     def _release(self, wanted: Container[str], removed: Container[str]) -> None:
         """Prepare for the ``wanted`` names, which are in lower case, and delete others in ``removed``."""

@@ -4,15 +4,16 @@ The new service is either the old one under another name, or its partner from an
 
 1. Two database servers are refused, and so is the same image with the same command.
 2. With Docker's defaults, the first rule needs images of the same repository.
-3. Any other pair gets a warning.
+3. Any other pair gets a warning. Host paths count only for images of the same repository.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from swarm_agent.backup_methods.server_data import may_be_server
 from swarm_agent.objects import kept_volumes
+from swarm_agent.objects.data_surveys import is_system_path
 from swarm_agent.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec
@@ -28,24 +29,49 @@ def check_second_writers(
 ) -> dict[str, list[Conflict]]:
     """Return the warnings, each with its conflicts. Raises FailedPrecondition."""
     warnings = {}
+    for spec, old, found in list_second_writers(dropped, added):
+        is_same_program = get_repository(spec) == get_repository(old)
+        if not (names := [name for name in found if is_same_program or not name.startswith("/")]):
+            continue
+        shared = ", ".join(names)
+        conflicts = [Conflict("second_writer", "data", name, old.name or "") for name in names]
+        if _is_refused(spec, old):
+            raise FailedPrecondition(
+                f"service {spec.name} would be a second writer: {shared} is already in use by service "
+                f"'{old.name}', which is not in these files. {_describe_pruning(old, dropped)}. "
+                f"Otherwise give {spec.name} a volume of its own"
+            ).with_conflicts(*conflicts)
+        warning = (
+            f"service {spec.name} shares {shared} with service {old.name}, which is not in these files "
+            f"and keeps running. {_describe_pruning(old, dropped)}"
+        )
+        warnings[warning] = conflicts
+    return warnings
+
+
+def list_second_writers(
+    dropped: Collection[ServiceSpec], added: Sequence[ServiceSpec]
+) -> Iterator[tuple[ServiceSpec, ServiceSpec, list[str]]]:
+    """Yield each new service that would run beside a dropped one on the same data, with both and the data."""
     for old in filter(_is_running, dropped):
         for spec in filter(_is_running, added):
-            if not (names := _list_shared_data(spec, old)):
-                continue
-            shared = ", ".join(names)
-            conflicts = [Conflict("second_writer", "data", name, old.name or "") for name in names]
-            if _is_refused(spec, old):
-                raise FailedPrecondition(
-                    f"service {spec.name} would be a second writer: {shared} is already in use by service "
-                    f"'{old.name}', which is not in these files. {_describe_pruning(old, dropped)}. "
-                    f"Otherwise give {spec.name} a volume of its own"
-                ).with_conflicts(*conflicts)
-            warning = (
-                f"service {spec.name} shares {shared} with service {old.name}, which is not in these files "
-                f"and keeps running. {_describe_pruning(old, dropped)}"
-            )
-            warnings[warning] = conflicts
-    return warnings
+            if shared := list_shared_data(spec, old):
+                yield spec, old, shared
+
+
+def list_shared_data(spec: ServiceSpec, old: ServiceSpec) -> list[str]:
+    """Return the volumes and host paths that both write to. Sockets and the system's paths are no data."""
+    shared = _list_written(spec) & _list_written(old)
+    return sorted(name for name in shared if not any(field in name for field in _PER_SERVICE))
+
+
+def _list_written(spec: ServiceSpec) -> set[str]:
+    binds = (one for one in list_binds(spec.task_template) if not (one.source or "").endswith(".sock"))
+    mounts = [
+        *list_mounts(spec.task_template),
+        *(one for one in binds if not is_system_path(one.source or "")),
+    ]
+    return {kept_volumes.get_first_volume(mount) for mount in mounts if not mount.read_only}
 
 
 def _is_refused(spec: ServiceSpec, old: ServiceSpec) -> bool:
@@ -64,15 +90,3 @@ def _describe_pruning(old: ServiceSpec, dropped: Collection[ServiceSpec]) -> str
 
 def _is_running(spec: ServiceSpec) -> bool:
     return defaults.is_global(spec) or (defaults.is_replicated(spec) and defaults.replicas(spec) > 0)
-
-
-def _list_shared_data(spec: ServiceSpec, old: ServiceSpec) -> list[str]:
-    """Host paths count only for the same program, because unrelated services share sockets and the like."""
-    counts_binds = get_repository(spec) == get_repository(old)
-
-    def list_written(one: ServiceSpec) -> set[str]:
-        mounts = [*list_mounts(one.task_template), *(list_binds(one.task_template) if counts_binds else ())]
-        return {kept_volumes.get_first_volume(mount) for mount in mounts if not mount.read_only}
-
-    shared = list_written(spec) & list_written(old)
-    return sorted(name for name in shared if not any(field in name for field in _PER_SERVICE))

@@ -31,7 +31,7 @@ from swarm_agent.objects.stored.identity_records import ClientCredential, Identi
 from swarm_agent.policy.admission import describe_violations
 from swarm_agent.rpc.messages import Order
 from tests.lib.ansible_modules import run_module
-from tests.unit.access.identity_bed import Clients, plant_markers
+from tests.unit.access.identity_bed import FOREIGN, Clients, build_service, plant_markers
 from tests.unit.api import test_access as tls
 from tests.unit.api.backend_double import play, replace
 
@@ -281,6 +281,32 @@ def test_audit_log_names_the_identity_and_has_its_refusals(tmp_path):
         assert refused.did.startswith("refused GET /swarm: this request needs the role admin")
         assert len(revoked) == refusals.MAX_PER_WINDOW
         assert "was revoked on" in revoked[0].did
+
+    play(tmp_path, story)
+
+
+def test_deployer_neither_plans_with_nor_replaces_a_foreign_service(tmp_path):
+    async def story(home):
+        await plant_markers(home, tmp_path)
+        clients, services = Clients(home.backend), home.backend.store.services
+        (own,), (foreign,) = (services.by("name", f"{stack}_web".lower()) for stack in ("shop", FOREIGN))
+        spec = {**build_service("shop", "value"), "Name": "shop_new"}
+        spec["Labels"].pop("swarm-agent.pre-start")
+        spec["TaskTemplate"] = {
+            "ContainerSpec": {"Image": "shop/web:1"},
+            "Networks": [{"Target": "shop_net"}],
+        }
+        plan = {
+            "Entries": [{"Name": "new", "Services": [spec], "Stack": FOREIGN}],
+            "Prunable": [foreign.spec.name],
+        }
+        status, answer = await clients.call("deployer", "POST", "/swarm-agent/services/plan", plan)
+        assert (status, FOREIGN in str(answer)) == (200, False)
+        for path, body in (("/services/create", spec), ("/swarm-agent/stacks/shop/deploy", {"Spec": {}})):
+            assert (await clients.call("deployer", "POST", f"{path}?replace={foreign.id}", body))[0] == 404
+        status, answer = await clients.call("deployer", "POST", f"/services/create?replace={own.id}", spec)
+        assert status == 201, answer
+        assert (services.get(own.id), services.get(foreign.id) is None) == (None, False)
 
     play(tmp_path, story)
 

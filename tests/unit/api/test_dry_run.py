@@ -107,6 +107,7 @@ def test_every_change_has_one() -> None:
     }
     assert left == {
         "/swarm-agent/plan",
+        "/swarm-agent/services/plan",
         "/swarm-agent/rebalance",
         "/swarm-agent/state-backup",
         "/swarm-agent/restored-data/give-up",

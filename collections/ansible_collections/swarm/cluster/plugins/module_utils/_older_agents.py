@@ -5,13 +5,20 @@ from __future__ import annotations
 
 import functools
 import json
+import random
 import re
 import time
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import (
+    PER_SLOT,
+    list_kept,
+    list_mounts,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils._port_addresses import LABEL as ADDRESSES_LABEL
 
 Json = dict[str, Any]
 CURRENT_LEVEL = 12
@@ -292,3 +299,118 @@ def _judge_deployment(stack: Json, number: int) -> tuple[str, str]:
         if state != "done":
             return state, f"{text}; {rest}"
     return "failed", text
+
+
+# --- the plan of several services, below level 12 ---------------------------------------------------------
+_HOSTS_LABEL = re.compile(r"swarm-agent\.http\.(?:[^.]+\.)?hosts")
+_NO_DATA = re.compile(r"/etc/(localtime|timezone)|/.*\.sock")
+
+
+def plan_services(request: Json, stored: Mapping[str, Json], refused: Collection[str]) -> Json:
+    """Stand in for ``/swarm-agent/services/plan``. No request can replace a service, so obstacles stop first.
+
+    ``stored``: the services' specifications by name. ``refused``: the entries that a dry run has refused.
+    """
+    declared = {spec["Name"]: spec for entry in request["Entries"] for spec in entry["Services"]}
+    leaving = [*request.get("Removed", ()), *request.get("Prunable", ())]
+    released = {name: _list_claims(stored[name]) for name in leaving}
+    for name in declared.keys() & stored.keys():
+        released[name] = _list_claims(stored[name]) - _list_claims(declared[name])
+    steps = []
+    for entry in request["Entries"]:
+        claims: set[tuple[str, str]] = set()
+        for spec in entry["Services"]:  # a refused service may need another path of a host name that it has
+            present = {} if entry["Name"] in refused else stored.get(spec["Name"], {})
+            claims |= _list_claims(spec) - _list_claims(present)
+        follows = sorted(name for name in released if claims & released[name])
+        steps.append({"Entry": entry["Name"], "Replaces": [], "Follows": follows})
+    conflicts = [
+        conflict
+        for old in dict.fromkeys([*request["Dropped"], *leaving])
+        for name, spec in declared.items()
+        if name not in stored or name == old
+        for conflict in _list_data_conflicts(
+            spec, stored[old], declared.values(), old not in [*leaving, name]
+        )
+    ]
+    return {
+        "Stops": [name for name in request.get("Prunable", ()) if any(name in s["Follows"] for s in steps)],
+        "Steps": sorted(steps, key=lambda step: step["Entry"] in refused),
+        "Conflicts": conflicts,
+    }
+
+
+def is_deferred(conflicts: Collection[Any], follows: Collection[str]) -> bool:
+    """Return whether only services that make room have refused a dry run, which cannot leave them out."""
+    waits = (one.reason in ("in_use", "second_writer") and one.holder in ("", *follows) for one in conflicts)
+    return bool(conflicts and follows) and all(waits)
+
+
+def _list_claims(spec: Json) -> set[tuple[str, str]]:
+    """Return the published ports, host names and writable data."""
+    ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
+    claims = {("port", str(port["PublishedPort"])) for port in ports if port.get("PublishedPort")}
+    for label, value in (spec.get("Labels") or {}).items():
+        if _HOSTS_LABEL.fullmatch(label):
+            claims |= {("host", host.lower()) for host in re.findall(r"[^,\s]+", value)}
+    sources = (one.get("Source") for one in list_mounts(spec) if not one.get("ReadOnly"))
+    return claims | {("data", _get_first(one)) for one in sources if one and not _NO_DATA.fullmatch(one)}
+
+
+def _get_first(source: str) -> str:
+    """Return the name of the volume that the first replica mounts."""
+    return source.replace(PER_SLOT, "_1")
+
+
+def _list_data_conflicts(new: Json, old: Json, declared: Iterable[Json], stays: bool) -> Iterator[Json]:
+    pair = {"Service": new["Name"], "Holder": old["Name"]}
+    for kind, name in sorted(_list_claims(new) & _list_claims(old)):
+        if kind == "data" and stays:
+            yield {**pair, "Reason": "second_writer", "Name": name}
+    needed = set(list_kept(new))
+    images = (one["TaskTemplate"]["ContainerSpec"]["Image"] for one in (new, old))
+    repositories = {re.sub(r"(:[^/@]*)?(@.*)?$", "", image) for image in images}
+    if "swarm-agent.unread-image" in (new.get("Labels") or {}) and len(repositories) == 1:
+        needed |= list_kept(old).keys() - {one["Target"] for one in list_mounts(new)}
+    mounted = {_get_first(one.get("Source") or "") for spec in declared for one in list_mounts(spec)}
+    for path, source in list_kept(old).items():
+        if path in needed and _get_first(source) not in mounted:
+            volume = _get_first(source) if "Global" in new.get("Mode", ()) else source
+            yield {**pair, "Reason": "empty_start", "Name": path, "Volume": volume}
+
+
+def check_replacement(spec: Json, replaced: Json, send: Callable[[str, Json | None, Json], Any]) -> None:
+    """Raise what the swarm would raise for ``spec`` once the service ``replaced`` is removed.
+
+    Its name, ports and routes are still taken. So a stand-in without them is checked, and the new routes are
+    checked as an update of the old service.
+    """
+    before = replaced["Spec"]
+    alone = dict(_release_ports(spec), Name=f"check-{random.getrandbits(128):032x}")
+    old, new = (
+        {key: value for key, value in one["Labels"].items() if key.startswith("swarm-agent.http.")}
+        for one in (before, spec)
+    )
+    if old and new:
+        shared = {key for key in new if key.endswith((".redirect-from", ".certificate"))}
+        prefixes = [key.removesuffix("hosts") for key in new if key.endswith(".hosts")]
+        paths = {f"{prefix}path": f"/{alone['Name']}-{number}" for number, prefix in enumerate(prefixes)}
+        alone["Labels"] = {key: value for key, value in alone["Labels"].items() if key not in shared} | paths
+        labels = {key: value for key, value in before["Labels"].items() if key not in old}
+        version = {"version": replaced["Version"]["Index"]}
+        send(
+            f"{_client.DRY_RUN}/services/{replaced['ID']}/update", version, dict(before, Labels=labels | new)
+        )
+    send(f"{_client.DRY_RUN}/services/create", None, alone)
+
+
+def _release_ports(spec: dict[str, Any]) -> dict[str, Any]:
+    """Return a spec that can be checked while its ports are taken, and that still has its addresses."""
+    labels, ports = dict(spec["Labels"]), []
+    if ADDRESSES_LABEL in labels:
+        addresses = {
+            entry.strip().rpartition(":")[0].rstrip(":") for entry in labels[ADDRESSES_LABEL].split(",")
+        }
+        labels[ADDRESSES_LABEL] = ", ".join(f"{address}::1" for address in sorted(addresses))
+        ports.append({"TargetPort": 1, "PublishMode": "host"})
+    return dict(spec, Labels=labels, EndpointSpec=dict(spec["EndpointSpec"], Ports=ports))

@@ -45,16 +45,6 @@ def assign_label(
     return found if labels or own.holds(before) else [*found, own]
 
 
-def release_ports(spec: dict[str, Any]) -> dict[str, Any]:
-    """Return a spec that can be checked while its ports are taken, and that still has its addresses."""
-    labels, ports = dict(spec["Labels"]), []
-    if LABEL in labels:
-        addresses = {entry.strip().rpartition(":")[0].rstrip(":") for entry in labels[LABEL].split(",")}
-        labels[LABEL] = ", ".join(f"{address}::1" for address in sorted(addresses))
-        ports.append({"TargetPort": 1, "PublishMode": "host"})
-    return dict(spec, Labels=labels, EndpointSpec=dict(spec["EndpointSpec"], Ports=ports))
-
-
 def _format_port(port: dict[str, Any]) -> str:
     number = port["published_port"] or f":{port['target_port']}"
     return f"{number}/{port['protocol']}"

@@ -6,7 +6,6 @@ from __future__ import annotations
 import base64
 import functools
 import json
-import random
 import re
 import time
 from collections.abc import Callable
@@ -32,6 +31,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _service,
     _service_defaults,
     _service_options,
+    _succession,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
@@ -50,19 +50,6 @@ PRIVATE_OPTIONS = (
     "mounts",
     "networks",
 )
-
-
-def _list_route_labels(labels: Json) -> Json:
-    return {key: value for key, value in labels.items() if key.startswith("swarm-agent.http.")}
-
-
-def _release_routes(labels: Json, unique: str) -> Json:
-    """Return labels whose routes are on paths of their own, so that they conflict with no service."""
-    routes = _list_route_labels(labels)
-    shared = {key for key in routes if key.endswith((".redirect-from", ".certificate"))}
-    prefixes = [key.removesuffix("hosts") for key in routes if key.endswith(".hosts")]
-    paths = {f"{prefix}path": f"/{unique}-{number}" for number, prefix in enumerate(prefixes)}
-    return {key: value for key, value in labels.items() if key not in shared} | paths
 
 
 class ServiceModule:
@@ -245,6 +232,7 @@ class ServiceModule:
         if changed:
             stale = service.get("UpdateStatus") or {}
             query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec"}
+            query.update(_succession.build_query(self.params))
             self.send("/services/{}/update".format(service["ID"]), query, after | self.defaulted)
         # The swarm would refuse versions that do not exist yet.
         if predicted := self.versions.predict_labels(after):
@@ -296,31 +284,28 @@ class ServiceModule:
             **self.describe_change(_compare.readable("", replaces or {}), _compare.readable("", spec)),
             "service": {"Spec": spec},
         }
+        query = _succession.build_query(self.params)
         if replaced:
-            self.make_room(spec, replaced)
+            self.check_data(spec, replaced["Spec"])
+        if replaced and _older_agents.is_current(self.client):
+            query = _succession.build_query(self.params, replaced["ID"])
+            for warning in _kept_volumes.describe_remains(replaced["Spec"]):
+                self.module.warn(warning)
+        elif replaced:
+            _older_agents.check_replacement(
+                spec, replaced, functools.partial(self.request, call=self.client.call)
+            )
+            self.absent(is_replaced=True)
             if self.module.check_mode:
                 return result
-        answer = self.send("/services/create", None, spec | self.defaulted)
+        answer = self.send("/services/create", query, spec | self.defaulted)
         return self.settle(answer.get("ID", ""), result, {})
 
-    def make_room(self, spec: Json, replaced: Json) -> None:
-        """Remove the service that ``spec`` replaces, unless the swarm would refuse this one.
-
-        Its name, ports and routes are still taken during the dry run, so the new routes are checked as an
-        update of the old service.
-        """
-        before = replaced["Spec"]
-        if problem := _kept_volumes.describe_empty_start(spec, before, [spec]):
+    def check_data(self, spec: Json, before: Json) -> None:
+        request = {"Entries": [{"Name": self.name, "Services": [spec]}], "Dropped": [self.name]}
+        plan = _succession.fetch_plan(self.client, request, {self.name: before})
+        for _name, problem in _succession.describe_conflicts(plan["Conflicts"]):
             raise Invalid("mode", f"the recreated service {problem}")
-        alone = dict(_port_addresses.release_ports(spec), Name=f"check-{random.getrandbits(128):032x}")
-        old, new = (_list_route_labels(one["Labels"]) for one in (before, spec))
-        if old and new:
-            alone["Labels"] = _release_routes(alone["Labels"], alone["Name"])
-            labels = {key: value for key, value in before["Labels"].items() if key not in old}
-            path, version = f"/services/{replaced['ID']}/update", {"version": replaced["Version"]["Index"]}
-            self.request(_client.DRY_RUN + path, version, dict(before, Labels=labels | new), self.client.call)
-        self.request(_client.DRY_RUN + "/services/create", None, alone, self.client.call)
-        self.absent(is_replaced=True)
 
     def request(self, path: str, query: Json | None, spec: Json, call: Callable[..., Any]) -> Json:
         """The swarm's response; {} in check mode if it lacks an object that the service needs."""

@@ -18,6 +18,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _missing,
     _older_agents,
     _stack,
+    _succession,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import mask_secrets
@@ -178,7 +179,9 @@ class StackModule:
             answer = (
                 self.plan(body)
                 if self.module.check_mode
-                else self.client.call("POST", self.path + "/deploy", body=body)
+                else self.client.call(
+                    "POST", self.path + "/deploy", _succession.build_query(self.params), body
+                )
             )
         except ApiError as error:
             is_missing = any(one.reason == "missing" for one in _conflicts.list_conflicts(error))
@@ -214,10 +217,11 @@ class StackModule:
         return body
 
     def plan(self, body: Json) -> Json:
+        query = _succession.build_query(self.params)
         answer, missing = _missing.plan_stack(
             self.params["name"],
             body["Spec"],
-            lambda spec: self.client.call("POST", self.path + "/plan", body=dict(body, Spec=spec)),
+            lambda spec: self.client.call("POST", self.path + "/plan", query, dict(body, Spec=spec)),
         )
         if missing:
             self.module.warn(MISSING % ", ".join(map(" ".join, missing)))

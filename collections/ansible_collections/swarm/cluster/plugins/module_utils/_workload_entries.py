@@ -7,7 +7,7 @@ An entry takes the options of its module, and is run by that module's code.
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from difflib import get_close_matches
 from typing import Any, NamedTuple
 
@@ -29,6 +29,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import decode_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import SwarmObject
 
 Json = dict[str, Any]
 Key = tuple[str, str]  # a kind, and a name in lower case
@@ -86,11 +87,6 @@ class Entry(NamedTuple):
     @property
     def is_absent(self) -> bool:
         return bool(self.params["state"] == "absent")
-
-    @property
-    def removes(self) -> list[Key]:
-        """The services that a stack's deployment removes."""
-        return [("service", name) for name in self.params.get("remove", ())]
 
     @property
     def has_tasks(self) -> bool:
@@ -245,22 +241,28 @@ class _ListedStack(_stack_module.StackModule):
 
 
 class EntryRun:
-    """One run of an entry's module. ``options`` override the entry's, and include the connection."""
+    """One run of an entry's module. ``options`` override the entry's, and include the connection.
 
-    def __init__(self, entry: Entry, options: Json, check_mode: bool) -> None:
+    ``replaces``: the services that the entry's request removes.
+    """
+
+    def __init__(
+        self, entry: Entry, options: Json, check_mode: bool, replaces: Sequence[SwarmObject] = ()
+    ) -> None:
         self.entry = entry
         self.result: Json = {}
         self.warnings: list[str] = []
         self.error = ""
-        self.is_refused = False  # by the swarm, and so possibly because of another object
-        self.conflicts: list[_conflicts.Conflict] = []  # of that refusal
+        self.conflicts: list[_conflicts.Conflict] = []  # if the swarm has refused it
         self.project: Json | None = None
-        self.created: Json | None = None  # a new service's specification, with its defaults
         self.revision: int | None = None  # of an unchanged service
         self.missing: set[Key] = set()
         self.specs: list[Json] = []  # of the services that the entry declares, with names for ids
         params = {**copy.deepcopy(entry.params), **options}
+        own = [one for one in replaces if entry.kind == "stack" and one.stack == entry.name]
+        params["replace"] = [one.id for one in replaces if one not in own]
         if entry.kind == "stack":
+            params["remove"] = [one.name for one in own]
             params["prune"] = False  # it would also remove foreign services, and anonymous volumes
         self._module = _EntryModule(params, check_mode, self.warnings.append)
 
@@ -282,20 +284,16 @@ class EntryRun:
         except Invalid as error:
             self.error = str(error)
         except _client.ApiError as error:
-            self.error, self.is_refused = self._name_option(error), bool(error.status)
-            self.conflicts = _conflicts.list_conflicts(error)
+            self.error, self.conflicts = self._name_option(error), _conflicts.list_conflicts(error)
         for text in getattr(runner, "missing", ()):
             kind, name = text.rsplit(" ", 1)
             self.missing.add((kind, name.lower()))
         self.project = getattr(runner, "project", None)
-        self.created = getattr(runner, "created", None)
         self.revision = getattr(runner, "revision", None)
         if self.project:
             self.specs = self.project["Spec"].get("Services") or []
-        elif (
-            self.entry.kind == "service" and not self.entry.is_absent and (self.is_refused or not self.error)
-        ):
-            self.specs = [_build_spec(self._module.params)]
+        elif self.entry.kind == "service" and not self.entry.is_absent and (self.conflicts or not self.error):
+            self.specs = [getattr(runner, "created", None) or _build_spec(self._module.params)]
         return self
 
     def _build_runner(self) -> Any:

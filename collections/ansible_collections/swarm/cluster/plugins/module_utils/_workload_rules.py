@@ -5,8 +5,7 @@
    owner has adopted is left to that owner.
 2. A secret, config or network stays while a service, a route or a backup target uses it.
 3. A service stays while its removal would, or might, delete an anonymous volume.
-4. An undeclared service goes before the others change if a declared one takes its port, host name or data.
-   Otherwise it goes last, when nothing calls it any more.
+4. An undeclared service goes last, when nothing calls it any more, unless the leader's plan needs it gone.
 5. An existing service is adopted if that resets nothing, and a stack if none of its services changes.
 """
 
@@ -16,7 +15,6 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import get_first_volume
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
     STACK_LABEL,
     Key,
@@ -27,7 +25,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._workload_record imp
 Json = dict[str, Any]
 _REMOVAL_ORDER = ("service", "config", "secret", "network", "login")
 _BUILT_IN_NETWORKS = ("host", "bridge", "none")
-_HOSTS_LABEL = re.compile(r"swarm-agent\.http\.(?:[^.]+\.)?hosts")
 _TARGET_LABEL = re.compile(r"swarm-agent\.backup-target\.(.+)\.[a-z-]*secret")
 # The options of the fields whose names do not suggest them.
 _OPTIONS = {
@@ -102,30 +99,6 @@ def map_users(services: Iterable[Json], swarm_labels: Mapping[str, str], objects
         if match := _TARGET_LABEL.fullmatch(label):
             users["secret", value.strip().lower()] = f"the backup target {match[1]}"
     return users
-
-
-def list_ingress_ports(service: Json) -> list[str]:
-    """Return the ports that no other service can publish, such as 8080/tcp."""
-    return [
-        f"{port['PublishedPort']}/{port.get('Protocol') or 'tcp'}"
-        for port in (service.get("EndpointSpec") or {}).get("Ports") or ()
-        if port.get("PublishedPort") and port.get("PublishMode") != "host"
-    ]
-
-
-def list_claims(service: Json) -> set[tuple[str, str]]:
-    """Return the published ports, host names and writable data of a service's specification."""
-    ports = (service.get("EndpointSpec") or {}).get("Ports") or ()
-    claims = {("port", str(port["PublishedPort"])) for port in ports if port.get("PublishedPort")}
-    for label, value in (service.get("Labels") or {}).items():
-        if _HOSTS_LABEL.fullmatch(label):
-            claims |= {("host", host.lower()) for host in re.findall(r"[^,\s]+", value)}
-    mounts = _get_container(service).get("Mounts") or ()
-    return claims | {
-        ("data", get_first_volume(one["Source"]))
-        for one in mounts
-        if one.get("Source") and not one.get("ReadOnly")
-    }
 
 
 def list_anonymous_volumes(containers: Iterable[Json], service: Json, task_ids: Collection[str]) -> list[str]:

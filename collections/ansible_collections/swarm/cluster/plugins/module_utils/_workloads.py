@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """PRIVATE to this collection: converge the lists of ``swarm_workloads``.
 
-1. A dry run of all entries finds what the swarm would refuse. Nothing changes unless all pass.
+1. A dry run of all entries finds what the swarm would refuse, and the leader plans which services make room
+   for which. Nothing changes unless all pass.
 2. New logins, networks, secrets and configs are created. Only now can the swarm check the services that need
    them, so the dry run is repeated.
-3. Services that are declared absent are removed, and undeclared ones that are in the way of another entry.
-4. All other entries are applied without waiting, and recorded as owned. A stack's deployment also removes
-   the services that it no longer declares, so that a rollback brings them back.
+3. Services that are declared absent are removed, and those that the plan stops first.
+4. All other entries are applied in the plan's order without waiting, and recorded as owned. The request of
+   an entry also removes the services that it replaces.
    If no entry differs, services whose revision has succeeded skip this step and the next.
 5. The services and stacks are awaited. A long wait is divided between several runs of the module.
 6. If all have succeeded, the remaining objects that are absent or were undeclared at the start are removed.
@@ -17,7 +18,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _older_agents
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import LISTS, Entry, EntryRun
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_plan import Plan
@@ -49,7 +50,7 @@ class Workloads:
         self._kinds = {kind for option, kind in LISTS.items() if module.params[option] is not None}
 
     def run(self) -> None:
-        self._connection["manager_info"] = _client.require_manager(self._client)
+        self._connection["manager_info"] = self._client.manager_info = _client.require_manager(self._client)
         state = self._params["resume"] or self._start()
         if state is None:
             return
@@ -69,25 +70,20 @@ class Workloads:
         record = Record(self._params["owner"], objects)
         plan = Plan(self._entries, self._connection, objects, is_final=not self._check_mode)
         undeclared = self._list_undeclared(plan, record)
-        self._entries = [self._add_removals(entry, plan, undeclared) for entry in self._entries]
-        if self._list_deployed_away():
-            plan = Plan(self._entries, self._connection, objects, is_final=not self._check_mode)
-        obstacles = self._list_obstacles(plan, undeclared)
-        if not self._check(plan, record, undeclared, obstacles, "nothing was changed"):
+        if not self._check(plan, record, undeclared, "nothing was changed"):
             return None
         self.report.changes += [f"adopt {entry.label}" for entry in plan.list_adopted(record)]
         if self._check_mode:
-            self._predict(plan, undeclared, obstacles)
+            self._predict(plan, undeclared)
             return None
         state: Json = {"undeclared": [one.key for one in undeclared], "pending": {}, "errors": []}
         self._create_prerequisites(plan, record, state)
         if not state["errors"] and any(run.missing for run in plan.runs):
             plan = Plan(self._entries, self._connection, fetch_objects(self._client), is_final=True)
-            obstacles = self._list_obstacles(plan, undeclared)
-            if not self._check(plan, record, undeclared, obstacles, "no service was changed"):
+            if not self._check(plan, record, undeclared, "no service was changed"):
                 return None
         if not state["errors"]:
-            self._make_room(plan, obstacles, state)
+            self._make_room(plan, state)
         if not state["errors"]:
             self._apply_all(plan.list_updates(), plan, record, state)
         return {**state, "started": time.monotonic()}
@@ -100,38 +96,14 @@ class Workloads:
             del record.owned[one.key]
         return [one for one in found if one.key in record.owned]
 
-    def _add_removals(self, entry: Entry, plan: Plan, undeclared: list[SwarmObject]) -> Entry:
-        """Return a stack's entry with the undeclared services that its own deployment removes."""
-        is_deployed = entry.kind == "stack" and not entry.is_absent
-        own = [one for one in undeclared if is_deployed and one.kind == "service" and one.stack == entry.name]
-        if not own or not _older_agents.is_current(self._client):
-            return entry
-        claims = plan.list_new_claims(without=entry)
-        names = [
-            one.key[1]
-            for one in own
-            if self._is_pruned(one)
-            and not claims & rules.list_claims(one.spec)
-            and not self._pruner.find_data_problem(one)
+    def _check(self, plan: Plan, record: Record, undeclared: list[SwarmObject], summary: str) -> bool:
+        """Complete the plan, report its problems, and return whether it has none."""
+        dropped = [one for one in undeclared if one.kind == "service"]
+        prunable = [
+            one for one in dropped if self._is_pruned(one) and not self._pruner.find_data_problem(one)
         ]
-        return entry._replace(params={**entry.params, "remove": names})
-
-    def _list_deployed_away(self) -> set[Key]:
-        return {key for entry in self._entries for key in entry.removes}
-
-    def _check(
-        self,
-        plan: Plan,
-        record: Record,
-        undeclared: list[SwarmObject],
-        obstacles: list[SwarmObject],
-        summary: str,
-    ) -> bool:
-        """Report the plan's problems, and return whether it has none."""
-        problems = list(plan.list_problems(record, {one.key for one in obstacles}))
-        gone = self._list_deployed_away().union(one.key for one in obstacles)
-        problems += plan.list_second_writers([one for one in undeclared if one.key not in gone])
-        problems += plan.list_empty_starts(undeclared)
+        plan.arrange(self._client, dropped, prunable)
+        problems = list(plan.list_problems(record))
         if problems:
             self.report.errors += [*problems, summary]
         return not problems
@@ -144,14 +116,14 @@ class Workloads:
         if runs:
             self._apply_all(runs, plan, record, state)
 
-    def _make_room(self, plan: Plan, obstacles: list[SwarmObject], state: Json) -> None:
-        for one in obstacles:
+    def _make_room(self, plan: Plan, state: Json) -> None:
+        for one in plan.stops:
             self._prune(one)
         for planned in plan.list_removals():
             self._apply(planned, plan, state)
         if not state["errors"]:
             removed = [plan.objects[key] for key in plan.removed if key in plan.objects]
-            self._wait_until_stopped([*obstacles, *removed])
+            self._wait_until_stopped([*plan.stops, *removed])
 
     def _wait_until_stopped(self, removed: list[SwarmObject]) -> None:
         """A successor may write to the same data."""
@@ -164,35 +136,23 @@ class Workloads:
         try:
             for planned in runs:
                 if planned.entry.params.get("rollback_on_failure"):
-                    record.restorable.update(planned.entry.removes)
+                    replaced = plan.replaced[planned.entry.key]
+                    record.restorable.update(one.key for one in replaced if one.stack == planned.entry.name)
                 owned.update(dict.fromkeys(self._apply(planned, plan, state), planned.entry.kind))
                 if state["errors"] and not planned.entry.has_tasks:
                     break  # services would start without it
         finally:
             record.store(self._client, fetch_objects(self._client), owned)
 
-    def _list_obstacles(self, plan: Plan, undeclared: list[SwarmObject]) -> list[SwarmObject]:
-        claims, deployed_away = plan.list_new_claims(), self._list_deployed_away()
-        return [
-            one
-            for one in undeclared
-            if one.kind == "service"
-            and one.key not in deployed_away
-            and self._is_pruned(one)
-            and claims & rules.list_claims(one.spec)
-            and not self._pruner.find_data_problem(one)
-        ]
-
-    def _predict(self, plan: Plan, undeclared: list[SwarmObject], obstacles: list[SwarmObject]) -> None:
+    def _predict(self, plan: Plan, undeclared: list[SwarmObject]) -> None:
         for run in plan.list_prerequisites():
             self.report.add_run(run, is_new=True)
-        for one in obstacles:
+        for one in plan.stops:
             self._prune(one)
         for run in [*plan.list_removals(), *plan.list_updates()]:
             self._report_run(run, plan)
-        gone = {one.key for one in obstacles}.union(
-            self._list_deployed_away(), *(plan.members[run.entry.key] for run in plan.list_removals())
-        )
+        gone = {one.key for services in (plan.stops, *plan.replaced.values()) for one in services}
+        gone.update(*(plan.members[run.entry.key] for run in plan.list_removals()))
         objects = {key: one for key, one in plan.objects.items() if key not in gone}
         others = [
             one.spec for key, one in objects.items() if one.kind == "service" and key not in plan.declared
@@ -204,7 +164,7 @@ class Workloads:
         entry, run = planned.entry, planned
         is_settled = plan.is_unchanged and self._has_succeeded(planned)
         if not is_settled and (entry.has_tasks or planned.result["changed"]):
-            run = EntryRun(entry, self._connection, check_mode=False).run()
+            run = EntryRun(entry, self._connection, check_mode=False, replaces=plan.replaced[entry.key]).run()
         if run.error:
             state["errors"].append(f"{entry.label}: {run.error}")
             return plan.members[entry.key].difference(plan.objects)  # it may have failed after its effect
@@ -214,9 +174,10 @@ class Workloads:
         return plan.list_owned(planned)
 
     def _report_run(self, run: EntryRun, plan: Plan) -> None:
-        for key in run.entry.removes:
-            if key in plan.objects:
-                self.report.add_removal(plan.objects[key])
+        for one in plan.replaced[run.entry.key]:
+            self.report.add_removal(one)
+            if run.entry.params.get("rollback_on_failure") and one.stack != run.entry.name:
+                run.warnings.append(f"a rollback cannot bring back {one.label}, which is not of this stack")
         self.report.add_run(run, is_new=plan.members[run.entry.key].isdisjoint(plan.objects))
 
     def _has_succeeded(self, planned: EntryRun) -> bool:

@@ -84,6 +84,29 @@ def build_service(service: Service, story: Story) -> Json:
     }
 
 
+def build_entry(name: str, service: Service, story: Story) -> Json:
+    """Return the same service as an entry of ``swarm_services``."""
+    compose = build_service(service, story)
+    mounts = [{"type": "volume", "source": PREFIX + service.volume, "target": DATA}] if service.volume else []
+    if service.has_localtime:
+        mounts.append({"type": "bind", "source": LOCALTIME, "target": LOCALTIME})
+    defaults = {"swarm-agent.defaults": "recommended"} if story.is_recommended else {}
+    return {
+        "name": PREFIX + name,
+        "image": service.image,
+        "resolve_image": "never",
+        "wait_timeout": TIMEOUT_S,
+        "replicas": service.replicas,
+        "env": compose["environment"],
+        "labels": compose["deploy"]["labels"] | defaults,
+        "publish": [{"published_port": service.port, "target_port": 80}] if service.port else [],
+        "mounts": mounts,
+        "secrets": [{"secret_name": secret} for secret in compose["secrets"]],
+        "restart_config": compose["deploy"]["restart_policy"],
+        **({"update_config": {"order": service.order}} if service.order else {}),
+    }
+
+
 def _parse_changes(lines: list[str]) -> frozenset[tuple[str, str]]:
     return frozenset(re.findall(rf"(create|update|remove) service {PREFIX}(\w+)", "\n".join(lines)))
 
@@ -92,6 +115,7 @@ class Swarmctl:
     """One way to deploy. ``meanwhile`` happens during the client's next pause."""
 
     name = "swarmctl"
+    is_stack = True
 
     def __init__(self, swarm: Swarm, folder: Path) -> None:
         self.swarm, self.folder = swarm, folder
@@ -223,8 +247,26 @@ class ListedStack(StackModule):
         return self.run_module("swarm_workloads", check=is_plan, **options)
 
 
+class ListedServices(StackModule):
+    """The same services without a stack, and so without rollbacks."""
+
+    name = "swarm_services"
+    is_stack = False
+
+    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False) -> Result:
+        password = max(one.password for one in self.services.values())
+        return self.run_module(
+            "swarm_workloads",
+            check=is_plan,
+            owner="inventory",
+            prune=prune,
+            secrets=[{"name": "password", "data": password}] if password else [],
+            services=[build_entry(name, one, self.swarm.story) for name, one in self.services.items()],
+        )
+
+
 async def _call_without_thread(function: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
     return function(*arguments, **options)
 
 
-WAYS = (Swarmctl, StackModule, ListedStack)
+WAYS = (Swarmctl, StackModule, ListedStack, ListedServices)

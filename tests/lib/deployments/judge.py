@@ -54,14 +54,20 @@ def compare(steps: list[Step], others: list[Step]) -> None:
         require(specs[0] == specs[1], "all ways store the same specs", "{}\n{}".format(*specs))
 
 
+def _suits_single_services(story: Story) -> bool:
+    """A policy needs a stack, and the list of services has rules of its own mainly for dropped entries."""
+    return not story.has_policy and any(one.verb in ("rename", "drop") for one in story.edits)
+
+
 def judge(story: Story, ways: Ways = WAYS) -> Verdict | None:
     first: list[Step] = []
-    for way in ways:
+    for way in (way for way in ways if way.is_stack or _suits_single_services(story)):
         blamed = [way]
         try:
             steps = play(story, way)
             first, blamed = first or steps, [ways[0], way]
-            compare(first, steps)
+            if way.is_stack:
+                compare(first, steps)
         except BrokenPromise as error:
             return Verdict(error, blamed)
         except Exception as error:  # noqa: BLE001 - a crash of the product needs a short story too

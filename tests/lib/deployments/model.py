@@ -10,10 +10,10 @@ import copy
 import re
 from collections import Counter
 from collections.abc import Set as AbstractSet
-from itertools import combinations
+from itertools import combinations, product
 from typing import Any, NamedTuple
 
-from tests.lib.deployments.clients import ListedStack, Result, Swarmctl
+from tests.lib.deployments.clients import ListedServices, ListedStack, Result, Swarmctl
 from tests.lib.deployments.stories import STORE_IMAGES, Edit, Project, Service, Services
 from tests.lib.deployments.swarm import DATA, PREFIX, Json, Process, hide_unseen, read_spec
 
@@ -60,6 +60,7 @@ class Model:
         self.history: dict[int, Deployment] = {}
         self.worked: list[Services] = []  # each state in which all services ran
         self.sharers: set[tuple[str, frozenset[str]]] = set()  # the writers that the user has asked for
+        self.most_replicas: Counter[str] = Counter()
         self.exception = ""
         self.steps: list[Step] = []
 
@@ -120,8 +121,9 @@ class Model:
 
     def deploy(self, *options: str) -> Result:
         declared, before = self.project.services, self.live
-        flags = {"prune": "prune" in options, "is_guarded": "rollback-on-failure" in options}
-        wanted = self.predict(declared, prune=flags["prune"])
+        is_guarded = "rollback-on-failure" in options and self.client.is_stack
+        flags = {"prune": "prune" in options, "is_guarded": is_guarded}
+        wanted, abandoned = self.predict(declared, prune=flags["prune"]), self.list_abandoned(declared)
         self.client.write_files(declared)
         state, healthy, failing = self.read_state(), self.swarm.list_healthy(), self.list_failing(before)
         plan = self.client.deploy(**flags, is_plan=True)
@@ -130,58 +132,62 @@ class Model:
         self.swarm.spared = set(self.list_processes(before)) if "outage" in options else None
         result = self.client.deploy(**flags)
         self.client.meanwhile = self.swarm.spared = None
+        if "outage" in options:
+            self.swarm.sleep(1)  # until its last victim has crashed
         if not plan.is_ok:
             require(not result.is_ok and self.read_state() == state, "a plan predicts a refusal", plan.text)
-            require(self.may_refuse(declared, wanted), "a valid file is a valid update", plan.text)
+            require(
+                abandoned or self.has_conflict(declared, wanted), "a valid file is a valid update", plan.text
+            )
             return result
-        self.allow_sharing(wanted)
+        require(abandoned.isdisjoint(self.swarm.stores), "a rename leaves no data behind", result.text)
+        self.check_plan(plan, before, wanted, failing)
+        self.allow_writers(wanted)
         self.live = wanted
         if result.is_ok:
             self.check_success(result, {name for name in failing if before.get(name) == wanted.get(name)})
         else:
             has_cause = "outage" in options or any(one.is_broken for one in wanted.values())
             require(has_cause, "a good release succeeds", self.describe(result))
-        if not result.is_ok and flags["is_guarded"] and state[0]:
+        if not result.is_ok and is_guarded and state[0]:
             self.check_undone(result, before, failing)
         else:
             self.check_applied(result, before)
-            self.check_plan(
-                plan, result, before, {i: one for i, one in healthy.items() if one.service not in failing}
-            )
+        unchanged = {name for name in before.keys() - failing if before[name] == wanted.get(name)}
+        self.check_kept(healthy, unchanged, "an unchanged service keeps its tasks", result)
         self.record(state[0], result, wanted)
         return result
 
     def predict(self, declared: Services, *, prune: bool) -> Services:
-        """Return the services after a deployment. A new password also reaches the undeclared ones."""
+        """Return the services after a deployment. A stack's new password also reaches the undeclared ones."""
         left = {name: one for name, one in self.live.items() if name not in declared}
         if prune:
-            left = {name: one for name, one in left.items() if self.is_kept_by_lists(one)}
+            is_list = isinstance(self.client, ListedStack | ListedServices)
+            left = {n: one for n, one in left.items() if is_list and self.swarm.has_anonymous_volume(n)}
             if left:
                 self.exception = "the lists never prune a service with an anonymous volume"
-        password = max(one.password for one in declared.values())
-        if password:
+        if self.client.is_stack and (password := max(one.password for one in declared.values())):
             left = {name: one._replace(password=one.password and password) for name, one in left.items()}
         return left | declared
 
-    def is_kept_by_lists(self, service: Service) -> bool:
-        is_anonymous = service.image in STORE_IMAGES and not self.story.is_recommended
-        return isinstance(self.client, ListedStack) and is_anonymous and service.replicas > 0
+    def list_abandoned(self, declared: Services) -> set[str]:
+        """Return the dropped services with an image's volume, if a new one would start without its data."""
+        needs_one = any(one.image in STORE_IMAGES for name, one in declared.items() if name not in self.live)
+        return set(
+            filter(self.swarm.has_named_store, self.live.keys() - declared.keys() if needs_one else ())
+        )
 
-    def may_refuse(self, declared: Services, wanted: Services) -> bool:
-        """Return whether the update would need what another service keeps, or would endanger data."""
+    def has_conflict(self, declared: Services, wanted: Services) -> bool:
+        """Return whether a service needs what another one keeps."""
         for one, other in combinations(wanted.values(), 2):
             if (one.port and one.port == other.port) or (one.host and one.host == other.host):
                 return True
         added = [one for name, one in declared.items() if name not in self.live]
-        dropped = {name: one for name, one in self.live.items() if name not in declared}
-        for name, old in dropped.items():
-            for new in added:
-                if self.story.is_recommended and old.image in STORE_IMAGES and new.image in STORE_IMAGES:
-                    return True  # the data in the image's volume would stay behind
-                is_alike = old.image.partition(":")[0] == new.image.partition(":")[0]
-                if name in wanted and is_alike and old.volume and old.volume == new.volume:
-                    return True  # the renamed service would write beside its predecessor
-        return False
+        left = [one for name, one in wanted.items() if name not in declared and one.volume]
+        return any(  # a renamed service would write beside its predecessor
+            old.volume == new.volume and old.image.partition(":")[0] == new.image.partition(":")[0]
+            for old, new in product(left, added)
+        )
 
     def check_success(self, result: Result, failing_before: set[str]) -> None:
         """A failing service that the deployment does not change is only a warning."""
@@ -197,33 +203,29 @@ class Model:
         require(names.isdisjoint(one.service for one in missing), rule, self.describe(result))
         require(not self.settle(names), rule, self.describe(result))
 
+    def check_kept(self, healthy: dict[str, Process], names: set[str], rule: str, result: Result) -> None:
+        kept = {id_ for id_, one in healthy.items() if one.service in names}
+        require(kept <= self.swarm.list_healthy().keys(), rule, self.describe(result))
+
     def check_applied(self, result: Result, before: Services) -> None:
-        if isinstance(self.client, ListedStack) and not result.is_ok and not self.has_specs(self.live):
-            self.exception = "the lists prune only once all declared services run"
-            present = self.read_specs()
-            kept = self.predict(self.project.services, prune=False)
-            self.live = {name: one for name, one in (before | kept).items() if name in present} | self.live
+        if not self.client.is_stack and not result.is_ok:  # the list prunes once all declared services run
+            self.live = {name: before[name] for name in before.keys() & self.read_specs().keys()} | self.live
         require(self.has_specs(self.live), "a deployment stores what was declared", self.describe(result))
         removed = before.keys() - self.live.keys()
         require(not self.settle(removed), "a pruned service stops", self.describe(result))
 
-    def check_plan(self, plan: Result, result: Result, before: Services, healthy: dict[str, Process]) -> None:
-        after, rule = self.live, "the plan predicts the deployment"
-        needed = {("create", name) for name in after.keys() - before.keys()}
-        needed |= {("remove", name) for name in before.keys() - after.keys()}
-        needed |= {("update", name) for name in before.keys() & after.keys() if before[name] != after[name]}
-        details = f"planned {sorted(plan.changes)}, needed {sorted(needed)}{self.describe(result)}"
-        # To state the order that applies anyway need not be a change.
-        same = {
-            ("update", n)
-            for n, one in after.items()
-            if one._replace(order="") == before.get(n, one)._replace(order="")
+    def check_plan(self, plan: Result, before: Services, after: Services, failing: set[str]) -> None:
+        """It may also name a service that is retried, or that only states the order that applies anyway."""
+        both = before.keys() & after.keys()
+        changed = {name for name in both if before[name] != after[name]}
+        reordered = {
+            name for name in changed if before[name]._replace(order=after[name].order) == after[name]
         }
-        require(needed - same <= plan.changes and (plan.changes <= needed or self.exception), rule, details)
-        untouched = {id_ for id_, one in healthy.items() if before[one.service] == after.get(one.service)}
-        require(
-            untouched <= self.swarm.list_healthy().keys(), "an unchanged service keeps its tasks", details
-        )
+        needed = {("create", name) for name in after.keys() - both}
+        needed |= {("remove", name) for name in before.keys() - both}
+        needed |= {("update", name) for name in changed - reordered}
+        is_right = needed <= plan.changes <= needed | {("update", name) for name in reordered | failing}
+        require(is_right, "the plan names the services that change", f"{sorted(needed)}\n{plan.text}")
 
     def check_undone(self, result: Result, before: Services, failing: set[str]) -> None:
         """A service whose last update had failed may return to the release that still served."""
@@ -254,11 +256,11 @@ class Model:
         good = [number for number, one in reversed(self.history.items()) if one.has_worked]
         return [n for n in good if n != latest and (n == good[0] or n > latest - KEPT_DEPLOYMENTS)]
 
-    def rollback(self) -> Result:
-        return self.roll_back(0)
+    def rollback(self) -> Result | None:
+        return self.roll_back(0) if self.client.is_stack else None
 
     def rollback_to(self, age: int) -> Result | None:
-        good = self.list_good()
+        good = self.list_good() if self.client.is_stack else []
         return self.roll_back(good[min(age, len(good)) - 1]) if good else None
 
     def roll_back(self, number: int) -> Result:
@@ -300,8 +302,7 @@ class Model:
         running = self.live.keys() - self.list_failing(self.live)
         self.swarm.change_leader()
         self.swarm.sleep(5)
-        kept = {id_ for id_, one in healthy.items() if one.service in running}
-        require(kept <= self.swarm.list_healthy().keys(), "a change of leader stops no task", healthy)
+        self.check_kept(healthy, running, "a change of leader stops no task", Result(True, ""))
 
     def docker_update(self, name: str, field: str, value: Any) -> Result | None:
         if name not in self.live or (service := self.live[name].change(field, value)) == self.live[name]:
@@ -317,7 +318,7 @@ class Model:
         target = f"/services/{found['ID']}/update?version={found['Version']['Index']}"
         result = Result(True, "\n".join(self.swarm.call("POST", target, spec)["Warnings"] or ()))
         self.live = self.live | {name: service}
-        self.allow_sharing(self.live)
+        self.allow_writers(self.live)
         if service.is_broken:
             self.swarm.sleep(10)
         else:
@@ -326,7 +327,8 @@ class Model:
 
     # Volumes
 
-    def allow_sharing(self, services: Services) -> None:
+    def allow_writers(self, services: Services) -> None:
+        self.most_replicas |= Counter({name: one.replicas for name, one in services.items()})
         for (name, one), (other_name, other) in combinations(services.items(), 2):
             if one.volume and one.volume == other.volume:
                 self.sharers.add((PREFIX + one.volume, frozenset((name, other_name))))
@@ -345,5 +347,6 @@ class Model:
         require(not lost, "no volume is deleted", lost)
         copies = Counter(name for _, name in swarm.written)
         require(max(copies.values(), default=1) == 1, "no task starts on an empty copy", swarm.written)
+        require(not (self.story.is_recommended and swarm.unkept), "an image's volume is kept", swarm.unkept)
         for name, volumes in swarm.stores.items():
-            require(len(volumes) <= 2, "a replica keeps its image's volume", f"{name}: {volumes}")
+            require(len(volumes) <= self.most_replicas[name], "a replica returns to its volume", volumes)

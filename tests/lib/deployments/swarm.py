@@ -62,6 +62,7 @@ class Swarm:
         self.overlaps: list[Overlap] = []
         self.written: set[tuple[str, str]] = set()  # the host and name of each named volume with data
         self.stores: dict[str, set[str]] = {}  # the named volumes at the image's path, by service
+        self.unkept: set[str] = set()  # the services that have written to an anonymous volume
         self.spared: set[Process] | None = None  # during an outage, all other processes crash
         self._healthy: dict[Container, Process] = {}
         self._services: dict[str, Json] | None = None  # valid until the simulation runs again
@@ -91,6 +92,8 @@ class Swarm:
                 for one in others
                 if volume in _list_written(one)
             ]
+        if any(container.volumes.values()):
+            self.unkept.add(process.service)
         is_hit = self.spared is not None and process not in self.spared
         if is_hit or process.image in BAD_IMAGES or process.password.startswith(WRONG):
             lifetime = 3.0 if process.image == "late-crash:1" else 0.5
@@ -153,6 +156,16 @@ class Swarm:
 
     def count_healthy(self) -> Counter[Process]:
         return Counter(self.list_healthy().values())
+
+    def has_anonymous_volume(self, service: str) -> bool:
+        containers = (one for host in self.cluster.hosts.values() for one in host.engine.containers.values())
+        return any(_read_name(one) == service and any(one.volumes.values()) for one in containers)
+
+    def has_named_store(self, service: str) -> bool:
+        spec = self.inspect_services()[service]["Spec"]
+        return any(
+            one["Target"] == STORE for one in spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
+        )
 
     def list_volumes(self) -> set[tuple[str, str]]:
         return {(host.name, name) for host in self.cluster.hosts.values() for name in host.engine.volumes}

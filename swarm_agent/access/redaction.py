@@ -101,7 +101,12 @@ def hide_in_stack(stack: Stack) -> Stack:
 
 def _hide_in_deployment(deployment: Deployment) -> Deployment:
     services = {
-        name: replace(one, spec=hide_in_spec(one.spec), registry_auth="")
+        name: replace(
+            one,
+            spec=hide_in_spec(one.spec),
+            registry_auth="",
+            result=one.result and replace(one.result, message=hide_in_text(one.result.message)),
+        )
         for name, one in deployment.services.items()
     }
     message, failure = hide_in_text(deployment.message), hide_in_text(deployment.failure)

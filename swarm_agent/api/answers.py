@@ -65,7 +65,7 @@ class NumberedView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):
-    """``services``: those whose current revision uses it."""
+    """``services``: those whose current revision uses it. ``stacks``: those whose last good deployment does."""
 
     number: int
     created_at: str
@@ -73,6 +73,7 @@ class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):
     size: int
     current: bool
     services: list[str]
+    stacks: list[str]
 
 
 class StepView(ApiAnswer, frozen=True, kw_only=True):
@@ -214,6 +215,20 @@ class CrashLogView(ApiAnswer, frozen=True, kw_only=True):
     error: str
 
 
+class ServiceResultView(ApiAnswer, frozen=True, kw_only=True):
+    """Whether a service's release has worked. ``state``: ``pending``, ``succeeded``, ``failed`` or ``unproven``.
+
+    ``cause``: a code. ``route``: the URL whose requests fail. ``deployment``: the one that made the release.
+    """
+
+    service: str
+    state: str
+    cause: str
+    route: str
+    message: str
+    deployment: int
+
+
 class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
     """How one change has ended. ``state``: ``pending``, ``succeeded``, ``failed``, ``rolled back`` or ``superseded``.
     ``reason``: a code. ``message``: one sentence, once it has ended. ``services``: those that it concerns.
@@ -226,6 +241,9 @@ class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
     services: list[str]
     task_id: str = msgspec.field(name="TaskID")
     log: CrashLogView | None
+    cause: str  # the code of a failure
+    route: str  # the URL whose requests fail
+    results: list[ServiceResultView]  # of a deployment, from feature level 12
 
 
 class ProgressView(ApiAnswer, frozen=True, kw_only=True):
@@ -273,6 +291,7 @@ class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
     images: list[str]
     omitted_images: int
     warning: str  # about a release whose requests fail
+    results: list[ServiceResultView]  # while it is restorable, from feature level 12
 
 
 class DriftedView(ApiAnswer, frozen=True, kw_only=True):

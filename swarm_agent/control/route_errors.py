@@ -49,7 +49,7 @@ def describe_inherited(service: Service) -> str:
     is_strict = options(service.spec.labels).route_errors == "fail"
     if not is_strict or service.previous_revision_id not in service.unproven_revisions:
         return ""
-    return f"{errors.errors} of {errors.requests} {format_subject(errors.url)}, as they did before a rotation"
+    return f"{_format_figures(errors)}, as they did before a rotation"
 
 
 def list_warnings(service: Service) -> list[str]:
@@ -57,17 +57,22 @@ def list_warnings(service: Service) -> list[str]:
     return [f"service {service.spec.name}: {text}"] if text else []
 
 
-def format_subject(url: str) -> str:
-    """Return the words by which a stored failure names its route."""
-    return f"requests to {url} failed"
+def get_broken_route(service: Service) -> str:
+    """Return the URL whose confirmed errors are blamed on a release, or ""."""
+    errors = get_errors(service)
+    return errors.url if errors is not None and errors.is_confirmed and errors.broken_by != OUTAGE else ""
+
+
+def _format_figures(errors: RouteErrors) -> str:
+    return f"{errors.errors} of {errors.requests} requests to {errors.url} failed"
 
 
 def _describe(service: Service) -> str:
     errors = get_errors(service)
     if errors is None or not errors.is_confirmed:
         return ""
-    figures = f"{errors.errors} of {errors.requests} {format_subject(errors.url)}"
-    if errors.broken_by == OUTAGE:  # without the label, by which ``failed_releases`` knows a bad release
+    figures = _format_figures(errors)
+    if errors.broken_by == OUTAGE:
         return f"{figures}, as they did before this release"
     owner = f" of {errors.routed_service}" if errors.routed_service else ""
     past = (

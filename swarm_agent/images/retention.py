@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator
 from collections.abc import Set as AbstractSet
 
 from swarm_agent.control.deployments.history import list_restorable_specs
+from swarm_agent.control.deployments.targets import list_active_stacks, list_protected
 from swarm_agent.control.deployments.watcher import is_running
 from swarm_agent.control.orchestrator.update import is_unfinished
 from swarm_agent.images.catalog import keeps_upstream, list_holders, list_images, names_image, normalize
@@ -63,10 +64,12 @@ def list_expired(view: View, now: int, *, pressure: bool = False) -> list[Stored
 
 
 def list_needed(view: View) -> set[str]:
-    """Return the images of all current and previous revisions, normalized. Nodes keep these."""
+    """Return the images of current and previous revisions and of last good deployments. Nodes keep these."""
     services = view.services.all()
     specs = (spec for one in services for spec in (one.spec, one.previous_spec) if spec is not None)
-    return {normalize(image) for spec in specs for image in list_images(spec)}
+    good = (one for stack in list_active_stacks(view) for one in list_protected(stack))
+    deployed = (state.spec for one in good for state in one.services.values())
+    return {normalize(image) for spec in (*specs, *deployed) for image in list_images(spec)}
 
 
 def find_blocker(view: View, image: StoredImage) -> str:

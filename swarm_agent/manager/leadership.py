@@ -98,7 +98,7 @@ class Leadership:
             "autoscaling": lambda: Autoscaler(
                 store, propose, lambda: dispatcher.query_usage(UsageQuery()).nodes, now
             ).run(),
-            "stack rollback": lambda: DeploymentWatcher(store, execute, now).run(),
+            "stack rollback": lambda: DeploymentWatcher(store, propose, execute, now).run(),
             "release traffic": lambda: ReleaseWatcher(
                 store, propose, lambda: dispatcher.query_usage(UsageQuery()).nodes, now
             ).run(),

@@ -119,6 +119,22 @@ def test_rolling_versions_get_new_names_and_old_ones_go_when_unused(swarm):
     assert (store(None, state="absent")["changed"], list_secrets(swarm)) == (True, ["key_vault"])
 
 
+def test_rolling_versions_keep_the_secret_of_the_last_good_deployment(swarm):
+    def store(data):
+        return swarm.run("swarm_secret", name="key", data=data, rolling_versions=True, versions_to_keep=1)
+
+    def deploy(image, data):
+        secrets = {"key": {"external": True, "name": store(data)["secret_name"]}}
+        compose = [{"services": {"web": {"image": image, "secrets": ["key"]}}, "secrets": secrets}]
+        swarm.run("swarm_stack", name="shop", compose=compose, resolve_image="never")
+        store(data)
+        return list_secrets(swarm)
+
+    deploy("web:1", "first")
+    assert deploy("crashes:1", "second") == ["key_v1", "key_v2"]
+    assert deploy("web:2", "second") == ["key_v2"]
+
+
 def test_force_replaces_a_config_with_another_template_driver(swarm):
     options = {"name": "a", "data": "text", "template_driver": "golang"}
     swarm.run("swarm_config", name="a", data="text")

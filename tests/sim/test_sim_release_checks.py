@@ -6,6 +6,7 @@ import pytest
 
 from swarm_agent.agent.usage.cgroups import UsageCounters
 from swarm_agent.agent.usage.usage_sampler import UsageReading
+from swarm_agent.objects import features
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.reverse_proxy.configuration import BACKENDS
@@ -75,6 +76,11 @@ async def deploy(c, image, labels, **options):
         if stack["Outcome"]["State"] != "pending":
             return stack["Outcome"]["State"], stack
     raise AssertionError("the deployment does not end")
+
+
+def forget_results(monkeypatch):
+    """Stay at a level without results, where an automatic rollback knows no last good deployment."""
+    monkeypatch.setattr(features, "LEVELS", {n: level for n, level in features.LEVELS.items() if n <= 11})
 
 
 def list_ready(c):
@@ -286,7 +292,10 @@ def test_outage_that_hits_the_old_tasks_too_is_a_warning():
 
 
 @pytest.mark.parametrize("options", [{}, {"guarded": True}, {"update": {"FailureAction": "rollback"}}])
-def test_release_that_fails_like_the_one_before_fails_without_a_rollback(options):
+def test_release_that_fails_like_the_one_before_fails_without_a_rollback(monkeypatch, options):
+    if "guarded" in options:
+        forget_results(monkeypatch)
+
     async def story(c):
         assert (await deploy(c, "errors:1", FAIL))[0] == "failed"
         for image in ("errors:2", "errors:3"):
@@ -300,7 +309,10 @@ def test_release_that_fails_like_the_one_before_fails_without_a_rollback(options
 
 
 @pytest.mark.parametrize("guarded", [False, True])
-def test_release_must_pass_the_check_that_the_one_before_failed(guarded):
+def test_release_must_pass_the_check_that_the_one_before_failed(monkeypatch, guarded):
+    if guarded:
+        forget_results(monkeypatch)
+
     async def story(c):
         await deploy(c, "web:1", CHECKED, order="stop-first")
         assert (await deploy(c, "errors:1", CHECKED, order="stop-first"))[0] == "failed"
@@ -309,6 +321,18 @@ def test_release_must_pass_the_check_that_the_one_before_failed(guarded):
         assert (await deploy(c, "warms:1", CHECKED, order="stop-first", guarded=guarded))[0] == "succeeded"
 
     play(story)
+
+
+def test_release_that_fails_like_the_one_before_returns_to_the_last_good_one():
+    async def story(c):
+        assert (await deploy(c, "errors:1", FAIL))[0] == "failed"
+        state, stack = await deploy(c, "errors:2", FAIL, guarded=True)
+        assert (state, list_ready(c)) == ("rolled back", ["web:1"])
+        (result,) = stack["Deployments"][1]["Results"]
+        for one in (stack["Outcome"], result):
+            assert (one["Cause"], one["Route"]) == ("route_errors", "https://shop.internal")
+
+    play_with_traffic("web:1", story)
 
 
 def test_outage_after_the_success_does_not_change_the_verdict():
@@ -411,7 +435,10 @@ def test_backend_that_fails_the_route_fails_the_deployment(labels, guarded, acti
 
 
 @pytest.mark.parametrize("guarded", [False, True])
-def test_backend_that_fails_like_the_one_before_fails_without_a_rollback(guarded):
+def test_backend_that_fails_like_the_one_before_fails_without_a_rollback(monkeypatch, guarded):
+    if guarded:
+        forget_results(monkeypatch)
+
     async def story(c):
         for image, option in (("errors:1", False), ("errors:2", guarded)):
             state, _ = await deploy(c, "web:1", FAIL, guarded=option, peers=[build_backend(image)])
@@ -448,7 +475,7 @@ def test_backend_that_fails_the_route_after_a_crashing_release_has_failed():
 def test_release_is_rolled_back_to_a_failed_one_that_has_recovered(labels):
     async def story(c):
         assert (await deploy(c, "errors:1", FAIL))[0] == "failed"
-        assert (await deploy(c, "errors:2", FAIL, guarded=True))[0] == "failed"
+        assert (await deploy(c, "errors:2", FAIL))[0] == "failed"
         c["m1"].engine.registry["errors:2"] = Program()
         for container in c["m1"].engine.running():
             container.responds_at = 0

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -16,6 +17,10 @@ from tests.sim.test_sim_outcomes import STACK, deploy, play, release, routed, se
 async def start(c, *services):
     await c.until("level 10", lambda: "" if c.store.feature_level >= 10 else "lower")
     assert (await release(c, *services))["State"] == "succeeded"
+
+
+def limit_level(monkeypatch, most):
+    monkeypatch.setattr(features, "LEVELS", {n: level for n, level in features.LEVELS.items() if n <= most})
 
 
 async def preview(c, **body):
@@ -146,6 +151,7 @@ def test_deployment_that_worked_before_or_after_a_rotation_is_a_target(action, r
         await rotate(c)
         latest = c.service("shop_web").revision_id
         assert any(task.revision_id == latest for task in c.running("shop_web")) == repairs
+        await asyncio.sleep(10)  # a repair counts once its task has run for a minute
         await release(c, with_secret("web:2", action))
         assert (await preview(c))["To"] == 2
 
@@ -153,16 +159,19 @@ def test_deployment_that_worked_before_or_after_a_rotation_is_a_target(action, r
 
 
 @pytest.mark.parametrize(
-    ("works", "target"),
+    ("level", "works", "target"),
     [
-        ((False, False), 1),
-        ((False, False, False), 1),
-        ((False, True, False), 2),
-        ((True, False, False), 2),
+        (12, (False, False), 1),
+        (12, (False, True, False), 1),
+        (12, (True, False, False), 2),
+        (11, (False, False, False), 1),
+        (11, (False, True, False), 2),
+        (11, (True, False, False), 2),
     ],
 )
-def test_verdict_before_a_rotation_outlives_the_task_history(works, target):
+def test_verdict_before_a_rotation_outlives_the_task_history(monkeypatch, level, works, target):
     """``works``: whether the image works with each version of the secret."""
+    limit_level(monkeypatch, level)
 
     async def story(c):
         with_secret, registry = await create_secret(c), c["m1"].engine.registry
@@ -184,10 +193,12 @@ def test_verdict_before_a_rotation_outlives_the_task_history(works, target):
 
 
 @pytest.mark.parametrize(
-    ("works", "target"),
-    [((False, False), 1), ((False, False, False), 1), ((False, True), 2), ((True, False), 2)],
+    ("level", "works", "target"),
+    [(12, (False, False), 1), (12, (False, True), 1), (12, (True, False), 2), (11, (False, False, False), 1)],
 )
-def test_failure_of_requests_outlives_a_rotation(works, target):
+def test_failure_of_requests_outlives_a_rotation(monkeypatch, level, works, target):
+    limit_level(monkeypatch, level)
+
     async def story(c):
         spec, registry = (await create_secret(c))("app:1"), c["m1"].engine.registry
         first, *later = (Program() if one else registry["errors:1"] for one in works)
@@ -250,7 +261,7 @@ def test_bad_rotation_is_not_blamed_on_a_deployment_without_tasks():
 
 
 def test_failed_deployment_is_skipped_despite_a_rotation_at_level_10(monkeypatch):
-    monkeypatch.setattr(features, "LEVELS", {n: level for n, level in features.LEVELS.items() if n <= 10})
+    limit_level(monkeypatch, 10)
 
     async def story(c):
         with_secret = await create_secret(c)
@@ -288,13 +299,16 @@ def test_deployment_whose_service_was_rolled_back_on_request_is_skipped():
     play(story)
 
 
-def test_failed_service_that_a_later_deployment_kept_is_not_restored():
+@pytest.mark.parametrize(("level", "target"), [(11, 3), (12, 1)])
+def test_failed_service_that_a_later_deployment_kept_is_not_restored(monkeypatch, level, target):
+    limit_level(monkeypatch, level)
+
     async def story(c):
         await start(c, routed("web:1"), service("db", "web:1"))
         await release(c, routed("crashes:1"), service("db", "web:1"))
         await release(c, routed("crashes:1"), service("db", "web:2"))
         await release(c, routed("crashes:1"), service("db", "web:2", replicas=2))
-        assert (await preview(c))["To"] == 3, "that rollback does not concern shop_web"
+        assert (await preview(c))["To"] == target
         await release(c, routed("web:2"), service("db", "web:2", replicas=2))
         assert (await preview(c))["To"] == 1
 
@@ -329,7 +343,22 @@ def test_second_rollback_does_not_return_to_the_failure():
     play(story)
 
 
+def test_results_are_not_stored_below_their_level(monkeypatch):
+    limit_level(monkeypatch, 11)
+
+    async def story(c):
+        await start(c, routed("web:1"))
+        outcome = await release(c, routed("crashes:1"), guarded=True)
+        assert (outcome["State"], outcome["Cause"], outcome["Results"]) == ("rolled back", "task_ended", [])
+        stored = msgspec.json.encode(c.store.stacks.get("shop"))
+        assert not any(f'"{key}"'.encode() in stored for key in ("result", "blamed", "returns_to"))
+
+    play(story)
+
+
 def test_failure_is_not_stored_below_its_level(monkeypatch):
+    limit_level(monkeypatch, 11)
+
     async def story(c):
         await start(c, routed("web:1"))
         await release(c, routed("crashes:1"))

@@ -5,7 +5,8 @@ An image stays if:
 1. a container has it, running or not;
 2. it was used within ``MIN_IDLE``, because its container may be about to be created;
 3. it has a name that no pull of the agent gave it, so somebody else uses it;
-4. the current or previous revision of a service names it. A tag stands for its two most recent images;
+4. the current or previous revision of a service, or a stack's last good deployment, names it. A tag stands
+   for its two most recent images;
 5. the leader cannot be asked, or the engine refuses to remove it without force.
 """
 

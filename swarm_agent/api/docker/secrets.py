@@ -10,6 +10,7 @@ from swarm_agent.api.filters import keep, label_matches, parse_filters
 from swarm_agent.api.query import given_id, version_of
 from swarm_agent.api.resolve import content_of, resolve
 from swarm_agent.api.versions import TEMPLATES, must_have
+from swarm_agent.control.deployments.targets import list_needing_stacks
 from swarm_agent.control.references import pinned, versions
 from swarm_agent.http.server import Request, Response, json_response
 from swarm_agent.objects import commands
@@ -53,7 +54,7 @@ class SecretHandlers:
         store = backend.store
         owner = resolve(store, self._kind, wanted)
         names = {s.revision_id: s.spec.name for s in store.services.all()}
-        used = pinned(store, owner.id)
+        used, needed = pinned(store, owner.id), list_needing_stacks(store, owner.id, backend.now())
         return json_response(
             [
                 {
@@ -65,6 +66,7 @@ class SecretHandlers:
                     "Services": sorted(
                         {names[r.id] for r in used.get(content.number, ()) if names.get(r.id)}
                     ),
+                    "Stacks": sorted(needed.get(content.number, ())),
                 }
                 for content in versions(store, owner.id)
             ]

@@ -12,7 +12,7 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.log_tail import describe_log
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control import route_errors
-from swarm_agent.control.deployments import certificates
+from swarm_agent.control.deployments import certificates, results
 from swarm_agent.control.deployments.outcome import (
     ChangeOutcome,
     get_revision_number,
@@ -39,6 +39,7 @@ from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import IMAGE_LABEL
+from swarm_agent.objects.stored.deployment_records import Deployment
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import Store
 
@@ -85,7 +86,27 @@ async def describe_change(backend: Reader, request: Request, name: str) -> Json:
     if stack is None or not stack.deployments:
         raise HttpError(404, f"stack {name} has no deployment {match[1]}: the stack was removed")
     outcome = judge_deployment(backend.store, stack, int(match[1]), int(match[2]), backend.now())
-    return await _describe_outcome(backend, request, outcome)
+    if outcome.state != "pending":  # the leader may be about to store them
+        stack = results.review(backend.store, stack, backend.now())
+    own = [
+        one for entry in stack.deployments if entry.number == int(match[1]) for one in describe_results(entry)
+    ]
+    return {**await _describe_outcome(backend, request, outcome), "Results": own}
+
+
+def describe_results(deployment: Deployment) -> list[Json]:
+    """Return an ``answers.ServiceResultView`` for each service."""
+    return [
+        {
+            "Service": name,
+            "State": result.state,
+            "Cause": result.cause,
+            "Route": result.route,
+            "Message": result.message,
+            "Deployment": result.deployment,
+        }
+        for name, result in sorted(results.get_results(deployment).items())
+    ]
 
 
 async def _describe_outcome(backend: Reader, request: Request, outcome: ChangeOutcome) -> Json:
@@ -97,6 +118,9 @@ async def _describe_outcome(backend: Reader, request: Request, outcome: ChangeOu
         "Message": outcome.message,
         "Service": outcome.service,
         "Services": outcome.services,
+        "Cause": outcome.cause,
+        "Route": outcome.route,
+        "Results": [],
         "TaskID": task.id if task is not None else "",
         "Log": await describe_log(backend, task) if wants_log and task and task.status.container else None,
     }

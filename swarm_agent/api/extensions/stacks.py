@@ -11,7 +11,7 @@ import msgspec
 
 from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
-from swarm_agent.api.extensions.progress import describe_change, progress_of
+from swarm_agent.api.extensions.progress import describe_change, describe_results, progress_of
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.api.preparation.inputs import ComposeOptions, ComposeRequest
@@ -22,8 +22,8 @@ from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.relative.paths import NeededMounts
 from swarm_agent.compose.sources import FilesNeeded
 from swarm_agent.control.deployments import history, networks
-from swarm_agent.control.deployments.failures import find_failure, find_warning
 from swarm_agent.control.deployments.history import with_network_names
+from swarm_agent.control.deployments.recording import refresh
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.http.server import HttpError, Request, Response, json_response
@@ -256,9 +256,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
     services = sorted(history.list_services(store, wanted), key=lambda service: service.spec.name or "")
     if stack is None and not services:
         raise HttpError(404, f"stack {wanted} not found")
-    latest, failure, warning = None, "", find_warning(store, stack) if stack is not None else ""
-    if stack is not None and stack.deployments and stack.deployments[-1].state != "running":
-        latest, failure = stack.deployments[-1], find_failure(store, stack, now or store.now)
+    deployments = refresh(store, stack, now or store.now).deployments if stack is not None else ()
     return {
         "Name": wanted,
         "Services": [progress_of(store, service, now) for service in services],
@@ -271,14 +269,15 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
                 "Number": d.number,
                 "At": views.time_text(d.at),
                 "Changes": d.changes,
-                **_describe_result(d, d.failure or (failure if d is latest else "")),
-                "Warning": d.warning or (warning if d is latest else ""),
+                **_describe_result(d),
+                "Warning": d.warning,
+                "Results": describe_results(d),
                 "Restorable": bool(d.services),
                 "By": d.author.client if d.author is not None else "",
                 "Images": d.images,
                 "OmittedImages": d.omitted_images,
             }
-            for d in (stack.deployments if stack is not None else ())
+            for d in deployments
         ],
         "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
         **({"Backups": stores} if (stores := describe_stores(store, wanted)) else {}),
@@ -287,7 +286,8 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
     }
 
 
-def _describe_result(deployment: Deployment, failure: str) -> Json:
+def _describe_result(deployment: Deployment) -> Json:
+    failure = deployment.failure
     if failure and deployment.state == "rollback":
         return {"State": "rollback", "Message": f"{deployment.message}; failed: {failure}"}
     return {"State": deployment.state or (failure and "failed"), "Message": deployment.message or failure}

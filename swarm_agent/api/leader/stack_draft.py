@@ -17,9 +17,9 @@ from swarm_agent.api.volume_views import describe_stores
 from swarm_agent.control import http_admission, route_secrets
 from swarm_agent.control.deployments import (
     databases,
-    failures,
     history,
     private_ports,
+    recording,
     restoration,
     stack_warnings,
     texts,
@@ -538,8 +538,7 @@ class StackDraft:
         if store.feature_level >= features.LEVEL_10:
             changed = (service for service, _ in self.services)
             deployment = history.add_origin(deployment, get_author(self._backend), changed)
-        stack = failures.record_failure(store, stack, deployment.at)
-        return history.append(store, stack, deployment, self.before)
+        return recording.append(store, stack, deployment, self.before)
 
     def _list_new_versions(self) -> Iterator[ContentRef]:
         for change in self.changes:

@@ -9,9 +9,9 @@ from swarm_agent.api.leader.questions import MAX_TASKS
 from swarm_agent.api.leader.stack_draft import StackDraft
 from swarm_agent.api.leader.stack_writes import forecast_placements, survey_live_files
 from swarm_agent.api.leader.writes import check_shared_data
-from swarm_agent.control.deployments import failed_releases, history, restoration
+from swarm_agent.control.deployments import failed_releases, history, restoration, results, targets
 from swarm_agent.control.deployments.live_files import LiveFiles
-from swarm_agent.control.deployments.verdict import judge
+from swarm_agent.control.deployments.verdict import DeploymentVerdict, judge
 from swarm_agent.control.deployments.watcher import is_running
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects import features
@@ -50,11 +50,12 @@ def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackDraft, int, 
     fingerprint = history.compute_fingerprint(backend.store, stack)
     if command.fingerprint not in ("", fingerprint):
         raise HttpError(409, f"stack {command.name} has changed since the preview: review the rollback again")
-    target = restoration.choose_target(stack, command.to)
+    reviewed = results.review(backend.store, stack, backend.now())
+    target = targets.choose_target(reviewed, command.to)
     draft = StackDraft(backend, command.name)
     plan = restoration.plan_return(backend.store, stack, target)
     if not command.to:
-        plan = plan._replace(warnings=restoration.describe_skipped(stack, target) + plan.warnings)
+        plan = plan._replace(warnings=targets.describe_default(reviewed, target) + plan.warnings)
     draft.restore(stack, plan, f"rollback to deployment {target.number}")
     draft.check()
     return draft, target.number, fingerprint
@@ -91,31 +92,35 @@ async def _try_finish(backend: Leader, name: str) -> bool:
     verdict = judge(backend.store, stack, backend.now())
     if verdict.pending:
         return True
-    useless = failed_releases.explain_useless_rollback(backend.store, stack, verdict.service, verdict.failure)
-    if useless:
-        return await _end(backend, stack, f"{verdict.failure}; {useless}")
-    return await (_undo(backend, stack, verdict.failure) if verdict.failure else _end(backend, stack, ""))
+    stack = results.review(backend.store, stack, backend.now())
+    if useless := failed_releases.explain_useless_rollback(backend.store, stack, verdict):
+        return await _end(backend, stack, verdict, useless)
+    return await (_undo if verdict.failure else _end)(backend, stack, verdict)
 
 
-async def _undo(backend: Leader, stack: Stack, failure: str) -> bool:
+async def _undo(backend: Leader, stack: Stack, verdict: DeploymentVerdict) -> bool:
     """Return False if somebody else changed the stack first."""
-    deployment = stack.deployments[-1]
+    deployment, failure = stack.deployments[-1], verdict.failure
     log.warning("deployment %d of stack %s has failed: %s", deployment.number, stack.id, failure)
     present = {service.spec.name for service in history.list_services(backend.store, stack.id)}
     if not any(deployment.before.values()) and present <= deployment.before.keys():
-        return await _end(backend, stack, f"{failure}; the stack is new, so it stays for inspection")
+        return await _end(backend, stack, verdict, "the stack is new, so it stays for inspection")
     draft = StackDraft(backend, stack.id)
     try:
         plan = restoration.plan_undo(backend.store, stack)
-        ended = history.end_latest(stack, "rolled back", backend.now(), failure)
+        ended = history.end_latest(stack, "rolled back", backend.now(), failure, verdict.service)
         message = "; ".join((f"rollback of deployment {deployment.number}", *plan.warnings))
         draft.restore(ended, plan, message, always=True)
         draft.check()
         return await draft.commit()
     except UserError as err:
-        return await _end(backend, stack, f"{failure}; it cannot be rolled back: {err}")
+        return await _end(backend, stack, verdict, f"it cannot be rolled back: {err}")
 
 
-async def _end(backend: Leader, stack: Stack, failure: str) -> bool:
-    ended = history.end_latest(stack, "failed" if failure else "succeeded", backend.now(), failure)
+async def _end(backend: Leader, stack: Stack, verdict: DeploymentVerdict, why_it_stays: str = "") -> bool:
+    if verdict.failure:
+        message = f"{verdict.failure}; {why_it_stays}"
+        ended = history.end_latest(stack, "failed", backend.now(), message, verdict.service)
+    else:
+        ended = history.end_latest(stack, "succeeded", backend.now())
     return (await backend.propose((Group(f"stack/{stack.id}", (Put(ended, stack.version),)),))).accepted[0]

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.control.deployments.texts import list_service_changes
 from swarm_agent.control.diagnostics.service_state import classify_update
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
@@ -20,7 +21,7 @@ from swarm_agent.objects.stored.records import Config, Secret, Service, Stack
 from swarm_agent.store import View
 
 KEPT_DEPLOYMENTS = 20
-RESTORABLE = 6  # the current deployment and five earlier ones
+RESTORABLE = 6  # the current deployment and five earlier ones, besides the last good one
 MAX_STACK_BYTES = 1 << 20  # each deployment rewrites the whole record
 ALWAYS_RESTORABLE = 2  # whatever their size; below feature level 10, the record must fit a log entry
 MAX_IMAGES = 10  # recorded for one deployment
@@ -104,6 +105,12 @@ def list_revisions(view: View, service: Service, state: DeployedService) -> set[
     return found
 
 
+def runs_release(view: View, service: Service, state: DeployedService) -> bool:
+    """Return whether a service still has a state's revision, apart from rotations."""
+    revision_id = service.revision_id
+    return revision_id == state.revision_id or revision_id in list_revisions(view, service, state)
+
+
 def mark_held(view: View, states: States) -> States:
     """Mark the services whose revision has never passed its condition ``completed``."""
     return {name: replace(state, held=_is_held(view, name, state)) for name, state in states.items()}
@@ -148,34 +155,64 @@ def append(view: View, stack: Stack, deployment: Deployment, before: States) -> 
         # A deployment from below feature level 8 has no services; they are still as it left them.
         last = replace(last, services=mark_held(view, last.services or before))
         earlier[-1] = end(last, "superseded", deployment.at) if last.state == "running" else last
-    kept = ALWAYS_RESTORABLE if view.cluster and view.cluster.feature_level >= features.LEVEL_10 else 0
-    return _trim(replace(stack, deployments=(*earlier, deployment)[-KEPT_DEPLOYMENTS:]), kept)
+    return replace(stack, deployments=(*earlier, deployment))
+
+
+def has_failed(deployment: Deployment) -> bool:
+    return deployment.state in ("failed", "rolled back") or bool(deployment.failure)
+
+
+def list_later(stack: Stack, target: Deployment) -> list[Deployment]:
+    """Return the deployments after ``target``. The first stands for those that have left the history."""
+    forgotten = Deployment(number=0, at=0, changes=target.forgotten)
+    return [forgotten, *(one for one in stack.deployments if one.number > target.number)]
 
 
 def end(deployment: Deployment, state: str, now: int, message: str = "") -> Deployment:
     return replace(deployment, state=state, message=message, ended_at=now, before={})
 
 
-def end_latest(stack: Stack, state: str, now: int, message: str = "") -> Stack:
+def end_latest(stack: Stack, state: str, now: int, message: str = "", blamed: str = "") -> Stack:
+    """``blamed``: the service that has failed. It is stored only beside results."""
     *earlier, last = stack.deployments
+    if blamed and any(one.result is not None for one in last.services.values()):
+        last = replace(last, blamed=blamed, failure="")
     return replace(stack, deployments=(*earlier, end(last, state, now, message)))
 
 
-def _trim(stack: Stack, kept: int) -> Stack:
-    """Drop the services of the oldest deployments, to stay within ``RESTORABLE`` and ``MAX_STACK_BYTES``."""
-    deployments = list(stack.deployments)
-    size = len(msgspec.msgpack.encode(stack))
+def trim(view: View, stack: Stack, protected: Container[int]) -> Stack:
+    """Drop the oldest deployments, and the services of others, except for those with ``protected`` numbers.
+
+    Below feature level 10, a record must fit a log entry, so its size overrules the protection.
+    """
+    level = view.cluster.feature_level if view.cluster is not None else 0
+    old, recent = stack.deployments[:-KEPT_DEPLOYMENTS], stack.deployments[-KEPT_DEPLOYMENTS:]
+    rescued = [one for one in old if one.number in protected and level >= features.LEVEL_12]
+    deployments = [*(_absorb(view, one, old) for one in rescued), *recent]
+    size = len(msgspec.msgpack.encode(replace(stack, deployments=tuple(deployments))))
+    kept = ALWAYS_RESTORABLE if level >= features.LEVEL_10 else 0
     for index, deployment in enumerate(deployments[: max(0, len(deployments) - kept)]):
         surplus = index < len(deployments) - RESTORABLE or size > MAX_STACK_BYTES
+        if deployment.number in protected and (kept or size <= MAX_STACK_BYTES):
+            continue
         if surplus and deployment.services and deployment.state != "running":
             size -= len(msgspec.msgpack.encode(deployment.services))
             deployments[index] = replace(deployment, services={})
     return replace(stack, deployments=tuple(deployments))
 
 
+def _absorb(view: View, kept: Deployment, dropped: Iterable[Deployment]) -> Deployment:
+    """Note what a rollback to ``kept`` must know about the later deployments among ``dropped``."""
+    later = [one for one in dropped if one.number > kept.number]
+    changes = (change for one in later for change in (*list_service_changes(one), *one.forgotten))
+    refs = (ref for one in (kept, *later) for ref in one.contents)
+    return replace(
+        kept,
+        forgotten=tuple(dict.fromkeys((*kept.forgotten, *changes))),
+        contents=tuple(dict.fromkeys(ref for ref in refs if view.contents.get(f"{ref.owner}.{ref.number}"))),
+    )
+
+
 def list_restorable_specs(stacks: Iterable[Stack]) -> Iterator[ServiceSpec]:
     """Yield every spec that a rollback of a stack may restore."""
-    for stack in stacks:
-        for deployment in stack.deployments:
-            states = (*deployment.services.values(), *deployment.before.values())
-            yield from (state.spec for state in states if state is not None)
+    return (state.spec for stack in stacks for one in stack.deployments for state in one.list_states())

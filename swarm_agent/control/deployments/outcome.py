@@ -1,4 +1,4 @@
-"""Decides how one client's change has ended, for the commands and modules that wait for it. Pure.
+"""Reports how one client's change has ended, for the commands and modules that wait for it. Pure.
 
 A deployment concerns only the services that it changed, and those that still waited for them. The first rule
 decides:
@@ -16,32 +16,26 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from swarm_agent.control.deployments import certificates, history
+from swarm_agent.control.deployments import certificates, history, inference, results
 from swarm_agent.control.deployments.restoration import list_awaited, specs_differ
-from swarm_agent.control.deployments.texts import (
-    format_failure,
-    has_change,
-    list_changed,
-)
+from swarm_agent.control.deployments.texts import has_change, list_changed
 from swarm_agent.control.deployments.verdict import (
     MIN_MONITOR,
     DeploymentVerdict,
-    classify_stalled,
-    explain_stopped_update,
+    blame,
+    explain_undone,
     judge_current_run,
     judge_services,
     was_undone,
 )
 from swarm_agent.control.diagnostics.service_state import (
-    classify_service,
     classify_update,
     has_rolled_itself_back,
 )
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.names import meant
-from swarm_agent.control.orchestrator.restart import ended_at, has_exited
+from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import going
-from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.deployment_records import Deployment
@@ -58,6 +52,8 @@ class ChangeOutcome(NamedTuple):
     service: str = ""
     task: Task | None = None
     services: tuple[str, ...] = ()
+    cause: str = ""
+    route: str = ""
 
 
 def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: int) -> ChangeOutcome:
@@ -92,12 +88,12 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
         awaited = list_awaited(stack.id, (service.spec for service in present.values()))
         outcome = _judge(view, subject, own, awaited, (deployment.at, asked_at), now)
         if outcome.service in repeated and _is_earlier_crash(outcome, deployment):
-            outcome = outcome._replace(state="pending", message="")
+            outcome = _postpone(outcome)
         changed = (present[name] for name in names if name in present)
         if deployment.state == "running" or (
             outcome.state == "succeeded" and certificates.are_pending(view, changed, deployment.at, now)
         ):
-            outcome = outcome._replace(state="pending", message="")
+            outcome = _postpone(outcome)
     return outcome._replace(services=tuple(dict.fromkeys(names)))
 
 
@@ -114,7 +110,7 @@ def judge_revision(view: View, service: Service, number: int, now: int) -> Chang
         if outcome.state == "succeeded" and certificates.are_pending(
             view, [service], service.updated_at, now
         ):
-            outcome = outcome._replace(state="pending", message="")
+            outcome = _postpone(outcome)
     elif has_rolled_itself_back(service):
         outcome = _judge(view, subject, [service], set(), (0, 0), now)
     else:
@@ -193,12 +189,10 @@ def _judge(
     others = [one for one in services if one not in undone]
     verdict = judge_services(view, others, awaited, since, now, asked_at)
     if verdict.obstacle:  # the leader waits for a person's decision, but a client should not
-        verdict = verdict._replace(failure=format_failure(verdict.service, verdict.obstacle))
+        verdict = blame(verdict, verdict.service, verdict.obstacle)
     if not undone or (verdict.failure and verdict.reason != StateReason.DEPENDENCY_FAILED):
         return _conclude(subject, verdict)
-    name = undone[0].spec.name or ""
-    cause = explain_stopped_update(view, undone[0], classify_service(view, undone[0], now))
-    cause = cause._replace(service=name, failure=format_failure(name, cause.failure))
+    cause = explain_undone(view, undone[0], now)
     return _await_rollback(subject, cause, _name_stuck(undone), busy=any(map(going, services)))
 
 
@@ -207,7 +201,16 @@ def _conclude(subject: str, verdict: DeploymentVerdict) -> ChangeOutcome:
         state, message = "failed", f"{subject} failed: {verdict.failure}"
     else:
         state, message = ("pending", "") if verdict.pending else ("succeeded", f"{subject} has succeeded")
-    return ChangeOutcome(state, verdict.reason, message, verdict.service, verdict.task)
+    return _report(state, message, verdict)
+
+
+def _report(state: str, message: str, verdict: DeploymentVerdict) -> ChangeOutcome:
+    outcome = ChangeOutcome(state, verdict.reason, message, verdict.service, verdict.task)
+    return outcome._replace(cause=verdict.cause, route=verdict.route)
+
+
+def _postpone(outcome: ChangeOutcome) -> ChangeOutcome:
+    return outcome._replace(state="pending", message="", cause="", route="")
 
 
 def _supersede(subject: str, by: str) -> ChangeOutcome:
@@ -221,12 +224,11 @@ def _name_stuck(services: list[Service]) -> str:
 def _await_rollback(subject: str, cause: DeploymentVerdict, stuck: str, *, busy: bool) -> ChangeOutcome:
     """``stuck``: the services whose rollback has failed."""
     if busy:
-        return ChangeOutcome("pending", StateReason.ROLLING_BACK, "", cause.service, cause.task)
+        return _report("pending", "", cause._replace(reason=StateReason.ROLLING_BACK))
     if stuck:
         message = f"{subject} failed ({cause.failure}), and so did the rollback of {stuck}"
-        return ChangeOutcome("failed", cause.reason, message, cause.service, cause.task)
-    message = f"{subject} was rolled back: {cause.failure}"
-    return ChangeOutcome("rolled back", cause.reason, message, cause.service, cause.task)
+        return _report("failed", message, cause)
+    return _report("rolled back", f"{subject} was rolled back: {cause.failure}", cause)
 
 
 def _report_failure(
@@ -253,15 +255,17 @@ def _report_failure(
 
 
 def _recall_cause(view: View, deployment: Deployment, present: dict[str, Service]) -> DeploymentVerdict:
-    """Only the message of a failure is stored, which names the service. Its tasks may be gone."""
-    name = decoder.decode_failed_service(deployment.message)
-    tasks = view.tasks.by("service", present[name].id) if name in present else ()
-    own = [task for task in tasks if deployment.at <= task.created_at <= deployment.ended_at]
-    reason, task = StateReason.TASK_FAILED, max(filter(has_exited, own), key=ended_at, default=None)
-    if task is None:
-        task = next((one for one in own if one.status.container and not one.status.started_at), None)
-        reason = classify_stalled(view, task)
-    return DeploymentVerdict(reason, failure=deployment.message, task=task, service=name)
+    name, result = deployment.blamed, results.get_results(deployment).get(deployment.blamed)
+    if result is None or result.reason not in tuple(StateReason):
+        name, result = inference.recall_failure(view, deployment, present)
+    return DeploymentVerdict(
+        StateReason(result.reason),
+        failure=deployment.message,
+        task=view.tasks.get(result.task_id),
+        service=name,
+        cause=result.cause,
+        route=result.route,
+    )
 
 
 def _find_successor(
@@ -282,7 +286,10 @@ def _find_successor(
             changed = specs_differ(history.with_network_names(view, service.spec), deployed.spec)
         else:  # the specs are not kept, or the request has accepted the ones that it found
             revision = view.revisions.get(service.revision_id)
-            changed = revision is not None and revision.created_at > max(asked_at, stack.updated_at)
+            accepted_at = max(asked_at, stack.updated_at)
+            if deployed is not None and deployed.result is not None:  # results are written later
+                accepted_at = asked_at if service.revision_id != deployed.revision_id else accepted_at
+            changed = revision is not None and revision.created_at > accepted_at
         if changed and not has_rolled_itself_back(service):
             return (
                 f"another update of service {name}, which is at revision {get_revision_number(view, service)}"

@@ -28,7 +28,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
-from swarm_agent.control.deployments.failed_releases import find_previous_failure, has_broken
+from swarm_agent.control.deployments.failed_releases import find_previous_failure
 from swarm_agent.control.deployments.verdict import MIN_MONITOR
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.tasks import at_work
@@ -236,8 +236,8 @@ def _is_left_broken(
     failed = find_previous_failure(view, service)
     if failed is None:
         return False
-    age_s = (now - failed.at) / SECOND
-    return has_broken(failed, route.url) or _was_served(streaks, age_s, if_unknown=if_unknown)
+    age_s = (now - failed.deployment.at) / SECOND
+    return route.url in failed.routes or _was_served(streaks, age_s, if_unknown=if_unknown)
 
 
 def _was_served(streaks: Sequence[RequestStreak], age_s: float, *, if_unknown: bool = False) -> bool:

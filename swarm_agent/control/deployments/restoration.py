@@ -2,7 +2,7 @@
 
 The first rule that applies to a service decides:
 
-1. An automatic rollback leaves what the failed deployment did not change, and what was updated since.
+1. An automatic rollback leaves what the undone deployments did not change, and what was updated since.
 2. A service that later deployments added is removed, except a job that is still in its first attempt.
 3. A job without a schedule stays as it is, or stays removed, because any change would run it. So does a
    service that has completed, or that another one waits for to complete.
@@ -30,9 +30,7 @@ from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.revisions import canonical
 from swarm_agent.control.route_secrets import find_secret
 from swarm_agent.control.tasks import at_work
-from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.objects.labels import backup_scope, host_paths, volume_options
 from swarm_agent.objects.labels.http_routes import list_secrets
 from swarm_agent.objects.labels.options import options
@@ -60,80 +58,12 @@ class StackRestoration(NamedTuple):
     warnings: list[str]
 
 
-def choose_target(stack: Stack, number: int) -> Deployment:
-    """Return the deployment with this number or, for 0, the last earlier one that is not known to be bad.
-
-    After a rollback, that one is usually what runs already, so only the previous one is a default.
-    """
-    choice = _describe_choice(stack)
-    if not number and len(stack.deployments) < 2:
-        raise FailedPrecondition(f"stack {stack.id} has no earlier deployment")
-    wanted = number or stack.deployments[-2].number
-    target = next((one for one in stack.deployments if one.number == wanted), None)
-    if target is None:
-        raise NotFound(f"stack {stack.id} has no deployment {wanted}: {choice}")
-    if not target.services:
-        raise FailedPrecondition(f"deployment {wanted} of stack {stack.id} is no longer kept: {choice}")
-    if number or not (defect := _find_defect(stack, target)):
-        return target
-    if stack.deployments[-1].state == "rollback" or not (good := _list_good(stack)):
-        raise FailedPrecondition(f"the previous deployment, {wanted}, {defect}: {choice}")
-    return good[-1]
-
-
-def describe_skipped(stack: Stack, target: Deployment) -> list[str]:
-    """Return a warning for each deployment that the default target passes over."""
-    return [
-        f"deployment {one.number} is skipped, because it {_find_defect(stack, one) or 'is no longer kept'}"
-        for one in stack.deployments[:-1]
-        if one.number > target.number
-    ]
-
-
-def _has_failed(deployment: Deployment) -> bool:
-    return deployment.state in ("failed", "rolled back") or bool(deployment.failure)
-
-
-def _never_started(state: DeployedService) -> bool:
-    """A job is held before each run, and a service without replicas has nothing to start."""
-    is_stopped = defaults.is_replicated(state.spec) and not defaults.replicas(state.spec)
-    return state.held and not defaults.is_job(state.spec) and not is_stopped
-
-
-def _find_defect(stack: Stack, deployment: Deployment) -> str:
-    """Return why a deployment is no default target, as the end of a sentence; "" if it is one."""
-    if held := sorted(name for name, state in deployment.services.items() if _never_started(state)):
-        return f"never started {held[0]}"
-    if _has_failed(deployment):
-        return "has failed"
-    # A service that is still the same does not count, because the rollback would not change it.
-    replaced = {n for one in stack.deployments if one.number > deployment.number for n in list_changed(one)}
-    for one in reversed([one for one in stack.deployments if one.number <= deployment.number]):
-        name = decoder.decode_failed_service(one.failure or (one.message if one.state == "failed" else ""))
-        if name in replaced:
-            return f"has the {name} that failed in deployment {one.number}"
-        replaced.difference_update(list_changed(one))
-    return ""
-
-
-def _list_good(stack: Stack) -> list[Deployment]:
-    return [one for one in stack.deployments[:-1] if one.services and not _find_defect(stack, one)]
-
-
-def _describe_choice(stack: Stack) -> str:
-    """Offer the earlier deployments that are kept and not known to be bad; ``--to`` accepts others too."""
-    good = ", ".join(str(one.number) for one in _list_good(stack))
-    if not good:
-        return f"no good earlier deployment is kept; see swarmctl stack history {stack.id}"
-    return f"choose a deployment with --to (restorable: {good})"
-
-
 def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoration:
     """Restore the services as ``target`` left them."""
-    later = [one for one in stack.deployments if one.number > target.number]
+    later = history.list_later(stack, target)
     present = history.capture(view, stack.id)
     wanted: dict[str, DeployedService | None] = dict(target.services)
-    warnings = [f"deployment {target.number} had failed"] if _has_failed(target) else []
+    warnings = [f"deployment {target.number} had failed"] if history.has_failed(target) else []
     for name in sorted(present.keys() & wanted.keys()):
         spec, kept = private_ports.keep_private(target.services[name].spec, present[name].spec)
         wanted[name] = replace(target.services[name], spec=spec)
@@ -173,17 +103,34 @@ def _describe_other_data(present: ServiceSpec, restored: ServiceSpec) -> list[st
 
 
 def plan_undo(view: View, stack: Stack) -> StackRestoration:
-    """Restore the services that the running deployment changed, as they were before it."""
+    """Restore the services that the running deployment changed, as they were before it.
+
+    With ``returns_to``, all that was changed after that deployment is restored as it was there.
+    """
     deployment = stack.deployments[-1]
-    wanted, warnings = {}, []
     present = {service.spec.name: service for service in history.list_services(view, stack.id)}
-    for name, state in deployment.before.items():
+    states, undone, warnings = dict(deployment.before), [deployment], []
+    if good := next((one for one in stack.deployments if one.number == deployment.returns_to), None):
+        undone = history.list_later(stack, good)
+        states |= {
+            name: good.services.get(name)
+            for one in undone
+            for name in list_changed(one)
+            if name in good.services or has_change(one, name, "create")
+        }
+        warnings.append(f"it returns to deployment {good.number}, the last one that worked")
+    wanted = {}
+    for name, state in states.items():
         if was_changed_since(deployment, name, present.get(name)):
             warnings.append(f"service {name} stays, because it was changed during the deployment")
-        else:
-            wanted[name] = state
+            continue
+        wanted[name] = state
+        if good is not None and state is not None and name in present:
+            spec, kept = private_ports.keep_private(state.spec, present[name].spec)
+            wanted[name] = replace(state, spec=spec)
+            warnings += kept
     plan = _plan(view, stack, wanted)
-    warnings += _describe_route_secrets(view, stack, plan, [deployment])
+    warnings += _describe_route_secrets(view, stack, plan, undone)
     return plan._replace(warnings=warnings + plan.warnings)
 
 

@@ -19,6 +19,10 @@ def list_changed(deployment: Deployment) -> list[str]:
     return [name for kind, name, _ in map(decoder.decode_change, deployment.changes) if kind in _OF_SERVICES]
 
 
+def list_service_changes(deployment: Deployment) -> list[str]:
+    return [change for change in deployment.changes if decoder.decode_change(change)[0] in _OF_SERVICES]
+
+
 def has_change(deployment: Deployment, service: str, action: str) -> bool:
     return ("service", service, _DONE[action]) in map(decoder.decode_change, deployment.changes)
 

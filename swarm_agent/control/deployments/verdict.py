@@ -1,6 +1,7 @@
 """Judges a change by the services that it concerns: applies thresholds to their states. Pure.
 
-It has failed as soon as one service has, and has succeeded once all have. For each, the first rule decides:
+This is the only judge: ``results`` stores its verdicts, and ``outcome`` reports them to waiting clients.
+A change has failed as soon as one service has, and has succeeded once all have. The first rule decides:
 
 1. It is a job with a schedule: it does not count.
 2. Its update was paused because of failures, or rolled itself back: failed.
@@ -10,7 +11,8 @@ It has failed as soon as one service has, and has succeeded once all have. For e
    policy gives up, after ``MAX_FAILURES`` early exits in a row or one start timeout, or if it does not run
    by its deadline.
 6. Its requests fail (``route_errors``): pending while that is suspected, then failed unless it only warns.
-7. Its new tasks have run for its ``monitor`` period or, in a job, have completed: succeeded.
+7. A new task has crashed: pending until its slot has recovered (``orchestrator.recovery``) or failed.
+8. Its new tasks have run for its ``monitor`` period or, in a job, have completed: succeeded.
 
 Programs often exit until their database is up, so a new service's exits count once the others have started.
 All times come from the store, so a new leader reaches the same verdict.
@@ -28,16 +30,19 @@ from swarm_agent.control.deployments.texts import format_failure
 from swarm_agent.control.diagnostics.service_state import (
     ServiceState,
     classify_service,
+    classify_update,
     find_culprit,
     has_rolled_itself_back,
+    is_slot_settled,
 )
 from swarm_agent.control.diagnostics.slots import SlotState, StateReason, classify_slot, describe_exit
 from swarm_agent.control.orchestrator import global_
-from swarm_agent.control.orchestrator.restart import ended_at, has_failed
+from swarm_agent.control.orchestrator.restart import ended_at, has_failed, ran_long
 from swarm_agent.control.orchestrator.update import get_rollback_reason, is_unfinished
 from swarm_agent.control.orchestrator.update_budget import get_start_deadline
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.control.revisions import up_to_date
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.causes.sentences import PAUSED_ON_REQUEST
 from swarm_agent.objects.durations import duration_text
@@ -50,10 +55,22 @@ from swarm_agent.store import View, slot_index_key
 MAX_FAILURES = 3  # unless the restart policy has a limit
 MIN_MONITOR = 5 * defaults.SECOND
 _STARTING = (StateReason.STARTING, StateReason.NOT_LISTENING, StateReason.PULL_STALLED)
+_RETURNING = (StateReason.ROLLING_BACK, StateReason.ROLLED_BACK)
+_CAUSES = {
+    StateReason.TASK_FAILED: Cause.TASK_ENDED,
+    StateReason.CRASH_LOOP: Cause.TASK_ENDED,
+    StateReason.GIVEN_UP: Cause.TASK_ENDED,
+    StateReason.NO_NODE: Cause.NO_NODE,
+    StateReason.NOT_LISTENING: Cause.NOT_LISTENING,
+    StateReason.DEPENDENCY: Cause.DEPENDENCY,
+    StateReason.DEPENDENCY_FAILED: Cause.DEPENDENCY,
+    StateReason.PAUSED: Cause.REQUESTED,
+    StateReason.VOLUME_DECISION: Cause.VOLUME_HELD,
+}
 
 
 class DeploymentVerdict(NamedTuple):
-    """``failure``: its cause, if any. ``task``: the one whose log may explain a failure or a delay."""
+    """``failure``: a sentence, if any. ``task``: the one whose log may explain a failure or a delay."""
 
     reason: StateReason = StateReason.RUNNING
     pending: bool = False
@@ -62,6 +79,8 @@ class DeploymentVerdict(NamedTuple):
     service: str = ""
     obstacle: str = ""  # what stays pending until a person acts
     started_at: int = 0  # of the last task that has started
+    cause: str = ""  # the failure's ``Cause``
+    route: str = ""  # the URL whose requests fail
 
 
 def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
@@ -87,32 +106,97 @@ def judge_services(
 
     ``asked_at``: the time of a later request that repeats it. A rollback before that is no failure.
     """
+    verdicts = judge_each(view, [(service, since) for service in services], awaited, now, asked_at)
+    return next((verdict for verdict in verdicts if verdict.failure), None) or min(
+        (verdict for verdict in verdicts if verdict.pending),
+        key=lambda v: (not v.obstacle, v.task is None, v.reason == StateReason.DEPENDENCY),
+        default=DeploymentVerdict(),
+    )
+
+
+def judge_each(
+    view: View, changes: Iterable[tuple[Service, int]], awaited: set[str], now: int, asked_at: int
+) -> list[DeploymentVerdict]:
+    """Return the verdict on each service without a schedule. ``changes``: with the times of their changes."""
     judged = []
     # Jobs come first, because other services may have failed because of them.
-    for service in sorted(services, key=lambda s: (not runs_once(s.spec, awaited), s.spec.name)):
+    for service, since in sorted(changes, key=lambda c: (not runs_once(c[0].spec, awaited), c[0].spec.name)):
         if options(service.spec.labels).schedule is None:
-            name, once = service.spec.name or "", runs_once(service.spec, awaited)
+            once = runs_once(service.spec, awaited)
             if was_undone(service, max(since, asked_at)):
                 verdict = explain_stopped_update(view, service, classify_service(view, service, now))
             else:
                 verdict = _judge_service(view, service, since, now, once=once)
-            failure = verdict.failure and format_failure(name, verdict.failure, is_job=once)
-            judged.append((service, verdict._replace(service=name, failure=failure)))
+            judged.append((service, blame(verdict, service.spec.name or "", verdict.failure, is_job=once)))
     starting = any(v.pending and v.reason in _STARTING for _, v in judged)
     started_at = max((v.started_at for _, v in judged if not v.failure), default=0)
-    waiting = []
+    verdicts = []
     for service, verdict in judged:
         loops = verdict.reason == StateReason.CRASH_LOOP and service.update_status is None
         excused = loops and verdict.task is not None and (starting or ended_at(verdict.task) < started_at)
-        if verdict.failure and not excused:
-            return verdict
-        if verdict.pending or verdict.failure:
-            waiting.append(verdict._replace(pending=True, failure=""))
-    return min(
-        waiting,
-        key=lambda v: (not v.obstacle, v.task is None, v.reason == StateReason.DEPENDENCY),
-        default=DeploymentVerdict(),
-    )
+        verdicts.append(verdict._replace(pending=True, failure="", cause="") if excused else verdict)
+    return verdicts
+
+
+def blame(
+    verdict: DeploymentVerdict, service: str, failure: str, *, is_job: bool = False
+) -> DeploymentVerdict:
+    """Return the verdict with its service and, if ``failure`` is not empty, with a sentence and a cause."""
+    if not failure:
+        return verdict._replace(service=service)
+    cause = verdict.cause or get_cause(verdict.reason)
+    if cause == Cause.NOT_LISTENING and decoder.decode_ready_status(failure) is not None:
+        cause = Cause.READY_PATH  # nodes report both with one code
+    failure = format_failure(service, failure, is_job=is_job)
+    return verdict._replace(service=service, failure=failure, cause=cause)
+
+
+def get_cause(reason: StateReason) -> str:
+    """Return the cause of a failure that has no other than this reason."""
+    return _CAUSES.get(reason, Cause.NO_PROGRESS)
+
+
+def explain_return(
+    view: View, stack: Stack, service: Service, since: int, now: int
+) -> DeploymentVerdict | None:
+    """Return the failure of a release that the service no longer runs, if it has gone back from it."""
+    name = service.spec.name or ""
+    former = next((one for one in reversed(stack.deployments) if one.at < since), None)
+    state = former.services.get(name) if former is not None else None
+    earlier = history.list_revisions(view, service, state) if state is not None else set()
+    if service.revision_id not in earlier:
+        return None
+    if was_undone(service, since):
+        return explain_undone(view, service, now)
+    verdict = DeploymentVerdict(StateReason.ROLLED_BACK, cause=Cause.REQUESTED)
+    if classify_update(service) in _RETURNING and not has_rolled_itself_back(service):
+        return blame(verdict, name, "it was rolled back on request")
+    # A later rotation has replaced the status of the rollback.
+    is_rotated = service.previous_revision_id in earlier - {service.revision_id}
+    return blame(verdict, name, "it has returned to its earlier release") if is_rotated else None
+
+
+def explain_undone(view: View, service: Service, now: int) -> DeploymentVerdict:
+    """Return the failure of a service that has rolled itself back."""
+    verdict = explain_stopped_update(view, service, classify_service(view, service, now))
+    return blame(verdict, service.spec.name or "", verdict.failure)
+
+
+def explain_unfinished(
+    view: View, service: Service, awaited: set[str], since: int, now: int
+) -> DeploymentVerdict:
+    """Judge a release that is being replaced: it has also failed if a task is at fault and none works."""
+    verdict = judge_services(view, [service], awaited, since, now, now + 1)
+    task = verdict.task
+    if verdict.failure or task is None or task.revision_id != service.revision_id:
+        return verdict
+    if any(is_slot_settled(view, slot) for slot in classify_service(view, service, now).slots):
+        return verdict
+    if has_failed(task):
+        reason, text = StateReason.TASK_FAILED, describe_exit(view, task)
+    else:
+        reason, text = classify_stalled(view, task), task.status.err or task.status.message
+    return blame(DeploymentVerdict(reason, task=task), verdict.service, f"no new task has worked: {text}")
 
 
 def judge_current_run(view: View, service: Service, now: int) -> DeploymentVerdict:
@@ -120,8 +204,7 @@ def judge_current_run(view: View, service: Service, now: int) -> DeploymentVerdi
     assert service.job is not None
     name = service.spec.name or ""
     verdict = _judge_service(view, service, service.job.last_execution, now, once=True)
-    failure = verdict.failure or verdict.obstacle
-    return verdict._replace(service=name, failure=failure and format_failure(name, failure, is_job=True))
+    return blame(verdict, name, verdict.failure or verdict.obstacle, is_job=True)
 
 
 def was_undone(service: Service, since: int) -> bool:
@@ -137,7 +220,10 @@ def explain_stopped_update(view: View, service: Service, state: ServiceState) ->
     is_forgotten = state.update == StateReason.ROLLED_BACK and not get_rollback_reason(status)
     if task is not None and has_failed(task) and (status.cause.code == Cause.TASK_ENDED or is_forgotten):
         return DeploymentVerdict(StateReason.TASK_FAILED, failure=describe_exit(view, task), task=task)
-    return DeploymentVerdict(classify_stalled(view, task), failure=status.message, task=task)
+    stop = status.cause
+    return DeploymentVerdict(
+        classify_stalled(view, task), failure=status.message, task=task, cause=stop.code, route=stop.route
+    )
 
 
 def classify_stalled(view: View, task: Task | None) -> StateReason:
@@ -173,7 +259,8 @@ def _judge_service(view: View, service: Service, since: int, now: int, *, once: 
 def _judge_requests(view: View, service: Service, now: int) -> DeploymentVerdict | None:
     if service.route_errors is not None and (failure := route_errors.describe_failure(service)):
         task = view.tasks.get(service.route_errors.task_id)
-        return DeploymentVerdict(StateReason.UPDATE_FAILED, failure=failure, task=task)
+        verdict = DeploymentVerdict(StateReason.UPDATE_FAILED, failure=failure, task=task)
+        return verdict._replace(cause=Cause.ROUTE_ERRORS, route=service.route_errors.url)
     return DeploymentVerdict(pending=True) if now < route_errors.get_decision_time(service) else None
 
 
@@ -223,6 +310,9 @@ def _judge_slot(
     if slot.is_resting or (once and last is not None and last.status.state == TaskState.COMPLETE):
         return DeploymentVerdict()
     if slot.working is not None:
+        if last is not None and not once and _counts_as_crash(last, since):
+            started_at = task.status.started_at
+            return DeploymentVerdict(StateReason.TASK_FAILED, pending=True, task=last, started_at=started_at)
         is_new = max(task.created_at, task.status.started_at) >= since
         pending = once or (is_new and not _is_steady(service, task, now))
         return DeploymentVerdict(pending=pending, started_at=task.status.started_at)
@@ -243,6 +333,11 @@ def _judge_slot(
     return DeploymentVerdict(
         slot.reason, failure=f"a task did not start within {allowed}{cause}", task=culprit
     )
+
+
+def _counts_as_crash(last: Task, since: int) -> bool:
+    """A worker may exit on purpose after a while, so a success counts only if it came early."""
+    return ended_at(last) >= since and (has_failed(last) or not ran_long(last, ended_at(last)))
 
 
 def _is_steady(service: Service, task: Task, now: int) -> bool:

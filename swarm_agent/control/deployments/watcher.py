@@ -1,4 +1,4 @@
-"""Follows, on the leader, the deployments that are to roll back on failure."""
+"""Follows, on the leader, each deployment until its results are stored, and ends those that roll back."""
 
 from __future__ import annotations
 
@@ -6,28 +6,39 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
+from swarm_agent.control.deployments import results
 from swarm_agent.control.deployments.history import LEADER
 from swarm_agent.control.deployments.verdict import judge
 from swarm_agent.objects.commands import FinishDeployment
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.deployment_records import PENDING
 from swarm_agent.objects.stored.records import Stack
 from swarm_agent.rpc.messages import CommandReply, Order
-from swarm_agent.store import Store
+from swarm_agent.store import ApplyResult, Group, Put, Store
 from swarm_agent.system import supervision
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
 INTERVAL_S = 1.0
+PROBATION_INTERVAL_S = 5.0
+MAX_INTERVAL_S = 30.0  # for a deployment that waits for a person
 RETRY_S = 10.0
 
 
 class DeploymentWatcher:
-    """Has no state, so a new leader continues. It writes by a command, which is checked like a client's."""
+    """Has no state, so a new leader continues. Its rollback is a command, checked like a client's."""
 
     def __init__(
-        self, store: Store, execute: Callable[[Order], Awaitable[CommandReply]], now: Callable[[], int]
+        self,
+        store: Store,
+        propose: Callable[[tuple[Group, ...]], Awaitable[ApplyResult]],
+        execute: Callable[[Order], Awaitable[CommandReply]],
+        now: Callable[[], int],
     ) -> None:
         self._store = store
+        self._propose = propose
         self._execute = execute
         self._now = now
 
@@ -37,11 +48,14 @@ class DeploymentWatcher:
         try:
             while True:
                 changed.clear()
-                names = [stack.id for stack in self._store.stacks.all() if is_running(stack)]
+                delays = {stack.id: compute_delay_s(stack, self._now()) for stack in self._store.stacks.all()}
+                names = [name for name, delay in delays.items() if delay]
                 if not names:
                     await changed.wait()
                     continue
                 await asyncio.sleep(INTERVAL_S)
+                if rest := min(delays[name] for name in names) - INTERVAL_S:
+                    await wait_for_event(changed, rest)
                 checked = 0
                 for name in names:
                     with supervision.contain():
@@ -52,10 +66,15 @@ class DeploymentWatcher:
             unwatch()
 
     async def _check(self, name: str) -> bool:
-        """Finish the stack's deployment if it is decided. Return False after an error."""
+        """Write what is decided about the stack's latest deployment. Return False after an error."""
         stack = self._store.stacks.get(name)
+        if stack is None or not stack.deployments:
+            return True
         try:
-            if stack is None or not is_running(stack) or judge(self._store, stack, self._now()).pending:
+            if not is_running(stack) or judge(self._store, stack, self._now()).pending:
+                if (recorded := results.record(self._store, stack, self._now())) is not None:
+                    # After a conflict, the next round decides again.
+                    await self._propose((Group(f"stack/{name}", (Put(recorded, stack.version),)),))
                 return True
             reply = await self._execute(Order(FinishDeployment(name), LEADER))
         except SwarmError as err:
@@ -64,6 +83,16 @@ class DeploymentWatcher:
         if reply.status >= 400:
             log.warning("cannot finish the deployment of stack %s: %s", name, reply.body.decode())
         return reply.status < 400
+
+
+def compute_delay_s(stack: Stack, now: int) -> float:
+    """Return the time until the stack's next check, which grows with its age; 0 if it needs none."""
+    if is_running(stack):
+        return INTERVAL_S
+    stored = [one for last in stack.deployments[-1:] for one in results.get_results(last).values()]
+    if pending := [max(one.since, one.judged_at) for one in stored if one.state == PENDING]:
+        return min(max(INTERVAL_S, (now - max(pending)) / SECOND / 300), MAX_INTERVAL_S)
+    return PROBATION_INTERVAL_S if any(results.is_open(one, now) for one in stored) else 0
 
 
 def is_running(stack: Stack) -> bool:

@@ -143,7 +143,7 @@ def _following(view: View, service: Service, revision: Revision, newest: dict[st
 
 
 def reap_contents(p: Transaction, owner_id: str) -> None:
-    """Delete old versions, except those that a revision uses and the last ten; if the owner was deleted, delete all.
+    """Delete old versions, except the last ten and those that a revision or a rollback uses; without an owner, delete all.
 
     A password of backups keeps more, because the repository of a removed service gets no new keys.
     """
@@ -154,7 +154,11 @@ def reap_contents(p: Transaction, owner_id: str) -> None:
     kept = backups.FORMER_PASSWORDS + 1 if backups.is_password(p.view, owner_id) else KEPT_VERSIONS
     spare = found if gone else found[:-kept]
     p.charge(len(p.view.revisions))
-    used = {} if gone else pinned(p.view, owner_id)
+    states = (
+        state for stack in p.view.stacks.all() for one in stack.deployments for state in one.list_states()
+    )
+    deployed = (ref.number for state in states for ref in state.contents if ref.owner == owner_id)
+    used = set() if gone else {*pinned(p.view, owner_id), *deployed}
     for content in spare:
         if content.number not in used:
             p.delete(content)

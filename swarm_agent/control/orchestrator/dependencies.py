@@ -228,8 +228,8 @@ def get_settle_time(view: View, service: Service, now: int) -> int:
     if not name or now >= began + SETTLE:
         return 0
     stack = view.stacks.get(name)
-    # The end of a running deployment writes the stack too.
-    ended = stack is not None and any(one.ended_at >= began for one in stack.deployments[-1:])
+    # The end of a running deployment writes the stack too, and so do its results.
+    ended = stack is not None and any(one.judged_at >= began for one in stack.deployments[-1:])
     if stack is not None and stack.version >= service.spec_version and not ended:
         return 0  # swarmctl deployed all services at once
     for other in _resolve_awaited(view, service):

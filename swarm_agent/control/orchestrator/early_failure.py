@@ -15,9 +15,9 @@ from __future__ import annotations
 
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.labels import readiness
 from swarm_agent.objects.labels.options import PREFIX, START_TIMEOUT, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
@@ -56,7 +56,7 @@ def _get_failure_time(service: Service, task: Task) -> int:
     if task.status.cause == Cause.STILL_UNHEALTHY:
         is_default = START_TIMEOUT in list_defaults(service.spec).labels
         return task.updated_at if start_period and is_default else 0
-    has_errors = task.awaits_port and readiness.format_status(500) in task.status.message
+    has_errors = task.awaits_port and decoder.decode_ready_status(task.status.message) == 500
     return task.updated_at + max(ERRORS_FOR, start_period) if has_errors else 0
 
 

@@ -35,6 +35,7 @@ from swarm_agent.control.revisions import carry_volumes, previous_of
 from swarm_agent.control.service_logins import assign_logins
 from swarm_agent.control.tasks import live, make, stores_causes
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.objects import features
 from swarm_agent.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.objects.causes.sentences import format_update_stop
 from swarm_agent.objects.durations import duration_text
@@ -224,13 +225,10 @@ def _is_held_by_errors(p: Transaction, service: Service, status: UpdateStatus | 
     if errors.routed_service and rules.config.failure_action == "pause":
         return False  # no task is left to replace, and the remedy may be a change of another service
     if detail := route_errors.describe_failure(service):
-        _fail(
-            p,
-            service,
-            status,
-            rules,
-            UpdateCause(code=Cause.ROUTE_ERRORS, task_id=errors.task_id, detail=detail),
-        )
+        has_results = p.view.cluster is not None and p.view.cluster.feature_level >= features.LEVEL_12
+        route = errors.url if has_results else ""
+        cause = UpdateCause(code=Cause.ROUTE_ERRORS, task_id=errors.task_id, detail=detail, route=route)
+        _fail(p, service, status, rules, cause)
         return True
     until = route_errors.get_decision_time(service) if route_errors.is_fatal(service) else 0
     if p.now < until:

@@ -33,6 +33,8 @@ class Cause(StrEnum):
     NO_PROGRESS = "no_progress"
     ROUTE_ERRORS = "route_errors"  # its tasks fail the requests that the previous ones served
     DEPENDENCY = "dependency"  # a job that it waits for failed or took too long
+    # of a failed release, besides those of an update
+    READY_PATH = "ready_path"  # its tasks listen, but fail the request that checks them
     # of a node that is down
     HEARTBEAT_FAILURE = "heartbeat_failure"
     # of a refused attachment or an API error
@@ -50,3 +52,4 @@ class UpdateCause(Part, frozen=True, kw_only=True):
     code: str = ""
     task_id: str = ""  # the task that stopped it
     detail: str = ""  # for display; empty if a user paused it or a task ended
+    route: str = ""  # the URL whose requests fail; feature level 12

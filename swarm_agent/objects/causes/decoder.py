@@ -34,6 +34,9 @@ _UPDATE_DETAILS = (
     (re.compile(r"task (\S+) made no progress within"), Cause.NO_PROGRESS),
 )
 
+_READY_CHECK = re.compile(r"GET \S+ gets (?:status (\d+)|no )")
+_BLAMED_ROUTE = re.compile(r"requests to (\S+) failed, (?:which|and) the previous release")
+
 _API_ERRORS = (
     ("has an operation in progress (backup)", Cause.BACKUP_RUNNING),
     ("update out of sequence", Cause.OUT_OF_SEQUENCE),
@@ -132,6 +135,19 @@ def decode_change(change: str) -> tuple[str, str, str]:
     kind, _, rest = change.partition(" ")
     name, _, done = rest.partition(" ")
     return kind, name, done
+
+
+def decode_ready_status(message: str) -> int | None:
+    """Return the status with which a waiting task fails its ready path: 0 for no response, else None."""
+    found = _READY_CHECK.search(message)
+    return int(found[1] or 0) if found else None
+
+
+def decode_release_failure(text: str) -> tuple[str, str]:
+    """Return the cause and the route's URL in the failure or warning of a deployment without results."""
+    if found := _BLAMED_ROUTE.search(text):
+        return Cause.ROUTE_ERRORS, found[1]
+    return "" if decode_ready_status(text) is None else Cause.READY_PATH, ""
 
 
 def decode_failed_service(failure: str) -> str:

@@ -69,5 +69,5 @@ def _build_request(route: HttpRoute, path: str) -> ReadyRequest:
 
 
 def format_status(status: int) -> str:
-    """Return the part of a waiting task's message by which the leader knows the status."""
+    """Return the part of a waiting task's message from which ``causes.decoder`` reads the status."""
     return f"gets status {status}"

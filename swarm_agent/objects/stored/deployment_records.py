@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from swarm_agent.objects.base import Part
 from swarm_agent.objects.spec.specs import ServiceSpec
 
@@ -13,6 +15,27 @@ class ContentRef(Part, frozen=True, kw_only=True):
     number: int
 
 
+PENDING: Final = "pending"
+SUCCEEDED: Final = "succeeded"
+FAILED: Final = "failed"
+UNPROVEN: Final = "unproven"  # it was replaced or changed before it was decided
+
+
+class ServiceResult(Part, frozen=True, kw_only=True):
+    """Whether the release of a service has worked (feature level 12). ``deployments.results`` decides."""
+
+    state: str
+    deployment: int  # the number of the one that made or first found the release
+    since: int = 0  # the time of that deployment
+    judged_at: int = 0  # when the state last changed
+    cause: str = ""  # a ``Cause``
+    route: str = ""  # the URL whose requests fail; a success has it if the errors only warn
+    # These describe a failure to clients:
+    reason: str = ""  # a ``StateReason``
+    message: str = ""
+    task_id: str = ""
+
+
 class DeployedService(Part, frozen=True, kw_only=True):
     """What a rollback of a stack needs of a service. It outlives the service and its revisions."""
 
@@ -22,6 +45,7 @@ class DeployedService(Part, frozen=True, kw_only=True):
     tracked: tuple[ContentRef, ...] = ()
     registry_auth: str = ""
     held: bool = False  # the revision never ran, because it waited for a job
+    result: ServiceResult | None = None  # feature level 12
 
     def __post_init__(self) -> None:
         """Let other threads run: decoding a large stack would otherwise hold up Raft's heartbeats."""
@@ -51,8 +75,24 @@ class Deployment(Part, frozen=True, kw_only=True):
     author: DeploymentAuthor | None = None
     images: tuple[str, ...] = ()  # of the services that it created or updated; they outlive ``services``
     omitted_images: int = 0
-    failure: str = ""  # of one that the leader had not judged when the next one replaced it
+    failure: str = ""  # of its first service that failed, unless ``message`` has that
     warning: str = ""  # level 11: its requests still failed when the next one replaced it
+    # Feature level 12:
+    blamed: str = ""  # the service that its failure names
+    returns_to: int = (
+        0  # the good deployment that its automatic rollback restores, if undoing it is not enough
+    )
+    forgotten: tuple[str, ...] = ()  # the changes of services by later deployments that have left the history
+
+    def list_states(self) -> list[DeployedService]:
+        """Return every state that a rollback may restore from this entry."""
+        return [one for one in (*self.services.values(), *self.before.values()) if one is not None]
+
+    @property
+    def judged_at(self) -> int:
+        """When the leader last wrote its end or a result."""
+        results = (one.result for one in self.services.values())
+        return max([self.ended_at, *(one.judged_at for one in results if one is not None)])
 
 
 class RouteErrors(Part, frozen=True, kw_only=True):

@@ -64,3 +64,22 @@ def test_redeployment_replaces_no_task(shop, path, setting):
             assert changed.keys() == {"shop_app", "shop_db"}  # their anonymous volumes get names
 
     shop(story)
+
+
+@pytest.mark.parametrize("path", sorted(STACK_FIXTURES.glob("*.xz")), ids=lambda path: path.name[:8])
+def test_rollback_returns_to_the_deployment_of_a_release(shop, path):
+    async def story(s):
+        text = restore(s, path)
+        tasks, revisions = list_tasks(s)
+        assert (await s.deploy())[0] == "nothing has changed"
+        s.write("compose.yaml", text.replace("nginx:1", "nginx:2"))
+        assert "service shop_proxy updated" in await s.deploy()
+        assert list_tasks(s)[1] != revisions
+        old, new = (await s.home.get("/swarm-agent/stacks/shop"))["Deployments"]
+        assert (old["Results"], len(new["Results"])) == ([], 7)
+        plan = (await s.home.ask("POST", "/swarm-agent/stacks/shop/rollback", {}))[1]
+        assert (plan["To"], [change["Name"] for change in plan["Changes"]]) == (1, ["shop_proxy"])
+        others = {id_: task for id_, task in tasks.items() if task[0] != revisions["shop_proxy"]}
+        assert (others.items() <= list_tasks(s)[0].items(), list_tasks(s)[1]) == (True, revisions)
+
+    shop(story)

@@ -2,6 +2,7 @@
 
 from swarm_agent.control.deployments import texts
 from swarm_agent.objects.causes import decoder
+from swarm_agent.objects.labels.readiness import format_status
 from swarm_agent.objects.stored.deployment_records import Deployment
 
 
@@ -19,3 +20,16 @@ def test_failure_names_its_service_and_not_one_in_its_cause():
         texts.format_failure("b", "cannot reach a: timeout", is_job=True) == "job b: cannot reach a: timeout"
     )
     assert decoder.decode_failed_service("job b: cannot reach a: timeout") == "b"
+
+
+def test_failure_of_an_older_record_is_decoded():
+    route = "service a: 9 of 9 requests to https://a.internal/x failed"
+    ready = f"service a: waiting for port 80: GET / {format_status(500)} (the label sets another path)"
+    for text, expected in (
+        (f"{route}, which the previous release served", ("route_errors", "https://a.internal/x")),
+        (f"{route}, and the previous release had failed too", ("route_errors", "https://a.internal/x")),
+        (f"{route}, as they did before this release", ("", "")),
+        (ready, ("ready_path", "")),
+    ):
+        assert decoder.decode_release_failure(text) == expected
+    assert [decoder.decode_ready_status(text) for text in (ready, route)] == [500, None]

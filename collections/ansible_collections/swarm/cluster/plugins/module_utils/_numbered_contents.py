@@ -23,10 +23,18 @@ def list_numbered(client: Client, kind: str, name: str) -> dict[int, Json]:
     return dict(sorted(((int(match[1]), row) for match, row in matches if match), key=lambda one: one[0]))
 
 
+def list_needing_stacks(client: Client, kind: str, id_: str) -> list[str]:
+    """Return the stacks whose last good deployment uses a secret or config. Older agents name none."""
+    versions = client.get(f"/swarm-agent/{kind}s/{id_}/versions") or ()
+    return sorted({stack for version in versions for stack in version.get("Stacks") or ()})
+
+
 def remove_surplus(client: Client, kind: str, older: list[Json], keep: int) -> list[str]:
     """Remove the oldest objects that are unused, and return their names. ``keep`` counts the current one."""
     removed = []
     for row in older[: max(0, len(older) + 1 - max(keep, 1))] if keep >= 0 else ():
+        if list_needing_stacks(client, kind, row["ID"]):
+            continue
         try:
             client.change("DELETE", f"/{kind}s/{row['ID']}")
         except ApiError as error:

@@ -1,0 +1,54 @@
+"""Adds a deployment to its stack's history, and shows that history as it is now. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.control import route_errors
+from swarm_agent.control.deployments import history, inference, results, targets
+from swarm_agent.control.deployments.texts import list_changed
+from swarm_agent.objects import features
+from swarm_agent.objects.stored.deployment_records import Deployment
+from swarm_agent.objects.stored.records import Stack
+from swarm_agent.store import View
+
+
+def append(view: View, stack: Stack, deployment: Deployment, before: history.States) -> Stack:
+    """Add a deployment to the history. ``view``: the store without it; ``before``: the services there."""
+    level = view.cluster.feature_level if view.cluster is not None else 0
+    if level >= features.LEVEL_10:
+        stack = _add_sentences(view, stack, deployment.at, is_final=True)
+    if level >= features.LEVEL_12:
+        stack, deployment = results.hand_over(view, stack, deployment)
+        added = replace(stack, deployments=(*stack.deployments, deployment))
+        deployment = replace(deployment, returns_to=targets.choose_fallback(view, added))
+    stack = history.append(view, stack, deployment, before)
+    return history.trim(view, stack, {one.number for one in targets.list_protected(stack)})
+
+
+def refresh(view: View, stack: Stack, now: int) -> Stack:
+    """Return the stack with what is known by now about its latest deployment, unless that is running."""
+    if not stack.deployments or stack.deployments[-1].state == "running":
+        return stack
+    return _add_sentences(view, results.review(view, stack, now), now, is_final=False)
+
+
+def _add_sentences(view: View, stack: Stack, now: int, *, is_final: bool) -> Stack:
+    if not stack.deployments:
+        return stack
+    *earlier, last = stack.deployments
+    failure = last.failure or inference.find_failure(view, stack, now, is_final=is_final)
+    last = replace(last, failure=failure, warning=_find_warning(view, stack))
+    return replace(stack, deployments=(*earlier, last))
+
+
+def _find_warning(view: View, stack: Stack) -> str:
+    """Return the warning about a release of the stack's latest deployment whose requests fail, or ""."""
+    last = stack.deployments[-1]
+    for service in history.list_services(view, stack.id):
+        name = service.spec.name or ""
+        if warnings := route_errors.list_warnings(service):
+            deployed = last.services.get(name)
+            if deployed and deployed.revision_id == service.revision_id and name in list_changed(last):
+                return warnings[0]
+    return ""

@@ -1,0 +1,239 @@
+"""Turns verdicts into the results that a deployment stores for its services (feature level 12). Pure.
+
+Only the latest deployment is reviewed. A service that it did not change inherits its result, so a release is
+still watched when the next deployment has begun. For each service, the first rule decides:
+
+1. It has returned to its earlier release, by itself or on request: failed.
+2. A client has changed or removed it: a decided result stays, and a pending one becomes unproven.
+3. It is pending: the verdict. A failure after a rotation leaves a release unproven if it had run before.
+4. It has succeeded: that is final, unless a task exits early or the verdict fails within ``PROBATION``.
+5. It has failed: that stays until its tasks work. After a rotation they must have run for ``PROBATION``,
+   and a failure of requests stays, because running tasks show nothing about these.
+
+A failure also applies to the earlier deployments in which the same release was not final. A success does not,
+because a later change of another service may have brought it about.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarm_agent.control import route_errors
+from swarm_agent.control.deployments import history
+from swarm_agent.control.deployments.restoration import list_awaited
+from swarm_agent.control.deployments.texts import list_changed
+from swarm_agent.control.deployments.verdict import (
+    DeploymentVerdict,
+    explain_return,
+    explain_undone,
+    explain_unfinished,
+    judge_each,
+    was_undone,
+)
+from swarm_agent.control.diagnostics.slots import StateReason
+from swarm_agent.control.orchestrator.restart import STABLE
+from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.spec.defaults import MINUTE
+from swarm_agent.objects.stored.deployment_records import (
+    FAILED,
+    PENDING,
+    SUCCEEDED,
+    UNPROVEN,
+    DeployedService,
+    Deployment,
+    ServiceResult,
+)
+from swarm_agent.objects.stored.records import Service, Stack
+from swarm_agent.store import View
+
+PROBATION = STABLE
+PATIENCE = 10 * MINUTE  # for which successes wait to be stored together with those that are still pending
+_EXITS = (StateReason.TASK_FAILED, StateReason.CRASH_LOOP)
+
+Results = dict[str, ServiceResult]
+
+
+def get_results(deployment: Deployment) -> Results:
+    """Return the results by the services' names; none for an older or a trimmed record."""
+    return {name: one.result for name, one in deployment.services.items() if one.result is not None}
+
+
+def is_open(result: ServiceResult, now: int) -> bool:
+    """Return whether the leader still watches the release."""
+    return result.state == PENDING or (result.state == SUCCEEDED and now < result.judged_at + PROBATION)
+
+
+def review(view: View, stack: Stack, now: int) -> Stack:
+    """Return the stack with the present results of its latest deployment."""
+    return _store(stack, dict(_judge(view, stack, now))) if stack.deployments else stack
+
+
+def record(view: View, stack: Stack, now: int) -> Stack | None:
+    """Return the stack if it has results to write. Successes are written together, which usually is once."""
+    last = stack.deployments[-1]
+    stored = get_results(last)
+    news = {name: one for name, one in _judge(view, stack, now) if one.state != stored[name].state}
+    if now < last.at + PATIENCE and any(one.state == PENDING for one in (stored | news).values()):
+        news = {name: one for name, one in news.items() if one.state != SUCCEEDED}
+    return _store(stack, news) if news else None
+
+
+def hand_over(view: View, stack: Stack, new: Deployment) -> tuple[Stack, Deployment]:
+    """Close the results of the stack's latest deployment, and open those of the one that replaces it."""
+    stack = review(view, stack, new.at)
+    last = stack.deployments[-1] if stack.deployments else replace(new, services={})
+    present, changed = _map_services(view, stack), set(list_changed(new))
+    opened = dict.fromkeys(new.services, ServiceResult(state=PENDING, deployment=new.number, since=new.at))
+    closed: Results = {}
+    for name, result in get_results(last).items():
+        service, deployed = present.get(name), last.services[name]
+        is_running = service is not None and history.runs_release(view, service, deployed)
+        is_kept = is_running and name in opened and name not in changed
+        if is_kept:
+            opened[name] = _inherit(result, deployed, new.services[name])
+        if result.state != PENDING:
+            continue
+        closed[name] = replace(result, state=UNPROVEN, judged_at=new.at)
+        if service is not None and not is_kept:
+            awaited = list_awaited(stack.id, (one.spec for one in present.values()))
+            if (verdict := explain_unfinished(view, service, awaited, result.since, new.at)).failure:
+                closed[name] = _fail(result, verdict, new.at)
+    return _store(stack, closed), _assign(new, opened)
+
+
+def _inherit(result: ServiceResult, old: DeployedService, new: DeployedService) -> ServiceResult:
+    """Nothing shows whether a rotation has repaired the requests, so they count neither way from now on."""
+    is_unknown = result.cause == Cause.ROUTE_ERRORS and old.revision_id != new.revision_id
+    return replace(result, state=UNPROVEN) if is_unknown and result.state == FAILED else result
+
+
+def _map_services(view: View, stack: Stack) -> dict[str, Service]:
+    return {service.spec.name or "": service for service in history.list_services(view, stack.id)}
+
+
+def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceResult]]:
+    """Yield the results that may have changed."""
+    last = stack.deployments[-1]
+    stored = get_results(last)
+    present = _map_services(view, stack) if stored else {}
+    awaited = list_awaited(stack.id, (service.spec for service in present.values()))
+    judged: list[tuple[Service, int]] = []
+    for name, result in stored.items():
+        service = present.get(name)
+        if service is not None and history.runs_release(view, service, last.services[name]):
+            if result.state == FAILED or is_open(result, now):
+                judged.append((service, result.since))
+            elif result.state == SUCCEEDED and result.route:
+                yield name, _note_route(result, service)
+        else:
+            yield name, _judge_replaced(view, stack, service, result, now)
+    # A service that runs its release has not undone it, so any rollback of its own concerned a later change.
+    verdicts = {one.service: one for one in judge_each(view, judged, awaited, now, now + 1)}
+    for service, _ in judged:
+        name = service.spec.name or ""
+        verdict = verdicts.get(name, DeploymentVerdict())  # a job with a schedule has none
+        yield name, _decide(stored[name], service, last.services[name].revision_id, verdict, now)
+
+
+def _judge_replaced(
+    view: View, stack: Stack, service: Service | None, result: ServiceResult, now: int
+) -> ServiceResult:
+    """Apply rules 1 and 2 to a release that the service no longer runs."""
+    is_pending = result.state == PENDING
+    is_own = is_pending or result.deployment == stack.deployments[-1].number
+    if service is not None and is_pending and was_undone(service, result.since):
+        return _fail(result, explain_undone(view, service, now), now)
+    may_fail = is_own and result.state != FAILED
+    if (
+        service is not None
+        and may_fail
+        and (verdict := explain_return(view, stack, service, result.since, now))
+    ):
+        return _fail(result, verdict, now)
+    return replace(result, state=UNPROVEN, judged_at=now) if is_pending else result
+
+
+def _decide(
+    result: ServiceResult, service: Service, revision_id: str, verdict: DeploymentVerdict, now: int
+) -> ServiceResult:
+    """Apply rules 3 to 5. ``revision_id``: as it was deployed, before any rotation."""
+    is_rotated = service.revision_id != revision_id
+    blank = ServiceResult(state=PENDING, deployment=result.deployment, since=result.since, judged_at=now)
+    success = _note_route(replace(blank, state=SUCCEEDED), service)
+    if result.state == FAILED:
+        return success if _has_recovered(result, service, verdict, now, is_rotated=is_rotated) else result
+    if result.state == SUCCEEDED:
+        if is_rotated or service.job is not None:
+            return result
+        if not verdict.failure:
+            return blank if verdict.pending and verdict.reason in _EXITS else _note_route(result, service)
+    if not verdict.failure:
+        return result if verdict.pending else success
+    if is_rotated and revision_id not in service.unproven_revisions:
+        return replace(blank, state=UNPROVEN)
+    return _fail(result, verdict, now)
+
+
+def _has_recovered(
+    result: ServiceResult, service: Service, verdict: DeploymentVerdict, now: int, *, is_rotated: bool
+) -> bool:
+    if verdict.pending or verdict.failure or (is_rotated and result.cause == Cause.ROUTE_ERRORS):
+        return False
+    if service.job is not None:
+        return True
+    return 0 < verdict.started_at <= now - (PROBATION if is_rotated else 0)
+
+
+def _note_route(result: ServiceResult, service: Service) -> ServiceResult:
+    """Errors that only warn leave a success, but the next release is compared with it."""
+    route = route_errors.get_broken_route(service)
+    return replace(result, cause=Cause.ROUTE_ERRORS.value if route else "", route=route)
+
+
+def _fail(result: ServiceResult, verdict: DeploymentVerdict, now: int) -> ServiceResult:
+    return replace(
+        result,
+        state=FAILED,
+        judged_at=now,
+        cause=str(verdict.cause),
+        route=verdict.route,
+        reason=verdict.reason.value,
+        message=verdict.failure,
+        task_id=verdict.task.id if verdict.task is not None else "",
+    )
+
+
+def _store(stack: Stack, news: Results) -> Stack:
+    if not news:
+        return stack
+    *earlier, last = stack.deployments
+    stored = get_results(last)
+    # A success that is taken back is withdrawn from every deployment that has inherited it.
+    doubts = {name: one for name, one in news.items() if one.state != SUCCEEDED and one != stored[name]}
+    for index, entry in enumerate(earlier if doubts else ()):
+        revised = {
+            name: new if new.state == FAILED else replace(new, state=UNPROVEN)
+            for name, old in get_results(entry).items()
+            if (new := doubts.get(name)) is not None
+            and old.deployment == new.deployment
+            and (old.state == UNPROVEN or (old == stored[name] and is_open(old, new.judged_at)))
+        }
+        earlier[index] = _assign(entry, revised) if revised else entry
+    return replace(stack, deployments=(*earlier, _assign(last, news)))
+
+
+def _assign(deployment: Deployment, news: Results) -> Deployment:
+    """Set results, and the sentence about the first service that the deployment changed and that failed."""
+    services = {
+        name: replace(one, result=news[name]) if name in news else one
+        for name, one in deployment.services.items()
+    }
+    deployment = replace(deployment, services=services)
+    if deployment.state in ("failed", "rolled back"):  # its message has the failure that ended it
+        return deployment
+    results = get_results(deployment)
+    failed = [name for name in list_changed(deployment) if name in results and results[name].state == FAILED]
+    blamed = min(failed, key=lambda name: results[name].judged_at, default="")
+    return replace(deployment, blamed=blamed, failure=results[blamed].message if blamed else "")

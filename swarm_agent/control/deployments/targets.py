@@ -1,0 +1,194 @@
+"""Chooses the deployment to which a rollback returns, by the stored results. Pure.
+
+A deployment is *good* if all its services have worked. A one-time job of an earlier deployment does not
+count, because no rollback changes it, and neither does an undecided release that is still the present one.
+A deployment is *tolerable* if returning to it brings back no release that has failed. The default target is:
+
+1. the last good one, unless that would undo more than ``MAX_UNDONE`` deployments that have succeeded:
+   a service that has been broken for long must not take all the others back with it;
+2. otherwise the last tolerable one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from swarm_agent.control.deployments import history, inference
+from swarm_agent.control.deployments.restoration import list_awaited, runs_once
+from swarm_agent.control.deployments.results import get_results, is_open, review
+from swarm_agent.objects.errors import FailedPrecondition, NotFound
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.deployment_records import (
+    FAILED,
+    PENDING,
+    SUCCEEDED,
+    DeployedService,
+    Deployment,
+)
+from swarm_agent.objects.stored.records import Stack
+from swarm_agent.store import View
+
+MAX_UNDONE = 5
+
+
+class _Defect(NamedTuple):
+    is_tolerable: bool
+    text: str  # the end of a sentence about the deployment
+
+
+def choose_target(stack: Stack, number: int) -> Deployment:
+    """Return the deployment with this number or, for 0, the default target.
+
+    After a rollback, that one is usually what runs already, so only the previous one is a default.
+    """
+    choice = _describe_choice(stack)
+    if not number and len(stack.deployments) < 2:
+        raise FailedPrecondition(f"stack {stack.id} has no earlier deployment")
+    wanted = number or stack.deployments[-2].number
+    target = next((one for one in stack.deployments if one.number == wanted), None)
+    if target is None:
+        raise NotFound(f"stack {stack.id} has no deployment {wanted}: {choice}")
+    if not target.services:
+        raise FailedPrecondition(f"deployment {wanted} of stack {stack.id} is no longer kept: {choice}")
+    if number or (defect := _find_defect(stack, target)) is None:
+        return target
+    best = _find_recent_good(stack) or next(reversed(_list_tolerable(stack)), None)
+    if best is None or (stack.deployments[-1].state == "rollback" and best is not target):
+        raise FailedPrecondition(f"the previous deployment, {wanted}, {defect.text}: {choice}")
+    return best
+
+
+def describe_default(stack: Stack, target: Deployment) -> list[str]:
+    """Return a warning for each deployment that the default target passes over, and for its own defect."""
+    warnings = []
+    for one in stack.deployments[:-1]:
+        defect = _find_defect(stack, one) if one.number >= target.number else None
+        if one.number > target.number:
+            why = defect.text if defect is not None else "is no longer kept"
+            warnings.append(f"deployment {one.number} is skipped, because it {why}")
+        elif defect is not None:
+            warnings.insert(0, f"deployment {one.number} {defect.text}, but no recent one is better")
+    return warnings
+
+
+def choose_fallback(view: View, stack: Stack) -> int:
+    """Return ``returns_to`` for the stack's new deployment. ``view``: the store without its changes."""
+    if len(stack.deployments) < 2 or stack.deployments[-1].state != "running":
+        return 0
+    *_, last, new = stack.deployments
+    if last.returns_to and last.state == "running":  # both are undone together
+        return last.returns_to
+    present = {service.spec.name: service for service in history.list_services(view, stack.id)}
+    is_needed = any(
+        name in new.before.keys() - last.before.keys()
+        and name in present
+        and history.runs_release(view, present[name], state)
+        for name, state in _list_doubtful(stack, last)
+    )
+    good = _find_recent_good(stack) if is_needed else None
+    return good.number if good is not None else 0
+
+
+def list_protected(stack: Stack) -> list[Deployment]:
+    """Return the deployments that trimming and pruning must leave restorable: at most three.
+
+    These are the last one in which everything has worked, a later default target, and that of an automatic
+    rollback. Once the latest deployment has succeeded, it is the only one.
+    """
+    kept = [one for one in reversed(stack.deployments) if one.services]
+    decided = (one for one in kept if all(result.state != PENDING for result in get_results(one).values()))
+    good = [one for one in decided if _find_defect(stack, one) is None]
+    if good and good[0] is stack.deployments[-1] and not get_results(good[0]):
+        return good[:2]  # an older record shows a failure only once it is replaced
+    proven = [one for one in good if _is_proven(stack, one)]
+    numbers = {one.number for one in (*good[:1], *proven[:1])}
+    numbers.update(one.returns_to for one in kept if one.state == "running")
+    return [one for one in kept if one.number in numbers]
+
+
+def _is_proven(stack: Stack, deployment: Deployment) -> bool:
+    """A success that was still watched when the latest deployment began may yet be taken back."""
+    latest = stack.deployments[-1]
+    is_watched = any(is_open(result, latest.at) for result in get_results(deployment).values())
+    return not any(_list_doubtful(stack, deployment)) and (deployment is latest or not is_watched)
+
+
+def list_active_stacks(view: View) -> list[Stack]:
+    """Leave out those without services: ``docker stack rm`` does not remove a stack's history."""
+    names = {service.spec.labels.get(STACK_LABEL) for service in view.services.all()}
+    return [stack for stack in view.stacks.all() if stack.id in names]
+
+
+def list_needing_stacks(view: View, owner_id: str, now: int) -> dict[int, set[str]]:
+    """Return the stacks whose protected deployments use a secret or config, by the number of its version."""
+    found: dict[int, set[str]] = {}
+    for stack in list_active_stacks(view):
+        if any(_list_versions(stack.deployments, owner_id)):
+            for number in _list_versions(list_protected(review(view, stack, now)), owner_id):
+                found.setdefault(number, set()).add(stack.id)
+    return found
+
+
+def _list_versions(deployments: Iterable[Deployment], owner_id: str) -> Iterator[int]:
+    states = (state for one in deployments for state in one.services.values())
+    return (ref.number for state in states for ref in state.contents if ref.owner == owner_id)
+
+
+def _never_started(state: DeployedService) -> bool:
+    """A job is held before each run, and a service without replicas has nothing to start."""
+    is_stopped = defaults.is_replicated(state.spec) and not defaults.replicas(state.spec)
+    return state.held and not defaults.is_job(state.spec) and not is_stopped
+
+
+def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, DeployedService]]:
+    """Yield the services that a rollback could restore, and whose stored result is no success."""
+    states = deployment.services
+    doubtful = sorted(name for name, result in get_results(deployment).items() if result.state != SUCCEEDED)
+    awaited = list_awaited(stack.id, (one.spec for one in states.values())) if doubtful else set()
+    return ((name, states[name]) for name in doubtful if not runs_once(states[name].spec, awaited))
+
+
+def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
+    """Return the worst reason why a deployment is not good."""
+    if held := sorted(name for name, state in deployment.services.items() if _never_started(state)):
+        return _Defect(False, f"never started {held[0]}")
+    if history.has_failed(deployment):
+        return _Defect(False, "has failed")
+    if stored := get_results(deployment):
+        doubtful = {name: stored[name] for name, _ in _list_doubtful(stack, deployment)}
+    else:
+        doubtful = inference.list_inherited_failures(stack, deployment)
+    latest, defects = get_results(stack.deployments[-1]), []
+    for name, result in doubtful.items():
+        stays = name in latest and latest[name].deployment == result.deployment
+        if result.state == FAILED:
+            defects.append(_Defect(stays, f"has the {name} that failed in deployment {result.deployment}"))
+        elif not stays or latest[name].state == FAILED:
+            defects.append(_Defect(True, f"was replaced before {name} had worked"))
+    return min(defects, default=None)
+
+
+def _find_recent_good(stack: Stack) -> Deployment | None:
+    undone = 0
+    for one in reversed(stack.deployments[:-1]):
+        if one.services and _find_defect(stack, one) is None:
+            return one
+        undone += not history.has_failed(one)
+        if undone > MAX_UNDONE:
+            break
+    return None
+
+
+def _list_tolerable(stack: Stack) -> list[Deployment]:
+    defects = ((one, _find_defect(stack, one)) for one in stack.deployments[:-1] if one.services)
+    return [one for one, defect in defects if defect is None or defect.is_tolerable]
+
+
+def _describe_choice(stack: Stack) -> str:
+    """Offer the earlier deployments that are kept and not known to be bad; ``--to`` accepts others too."""
+    offered = ", ".join(str(one.number) for one in _list_tolerable(stack))
+    if not offered:
+        return f"no good earlier deployment is kept; see swarmctl stack history {stack.id}"
+    return f"choose a deployment with --to (restorable: {offered})"

@@ -15,6 +15,7 @@ MAX_LINES = 600  # of a module
 MAX_MODULES = 30  # in a folder
 DECODER = "objects/causes/decoder.py"
 TEXT_FIELDS = frozenset({"message", "err", "error", "refused", "text", "what", "failure"})
+SENTENCE_WORDS = frozenset({"message", "failure", "warning", "err"})  # the last word of a name that holds one
 # These packages run no other programs, so an exception's text is ours.
 DECIDING = frozenset({"access", "api", "cli", "control", "dispatcher", "manager"})
 FOREIGN = frozenset({"unknown field"})  # the words of libraries, which these packages may match
@@ -86,9 +87,31 @@ def _list_reading_lines(tree: ast.Module, package: str) -> list[int]:
         operands = _list_operands(node)
         names = {one.id for operand in operands for one in ast.walk(operand) if isinstance(one, ast.Name)}
         is_text = package in DECIDING and any(map(_is_text, operands))
-        if names & shared or (is_text and any(_has_words(one, local) for one in operands)):
+        is_search = package in DECIDING and _searches_sentence(node)
+        if names & shared or is_search or (is_text and any(_has_words(one, local) for one in operands)):
             lines.add(operands[0].lineno)
     return sorted(lines)
+
+
+def _searches_sentence(node: ast.AST) -> bool:
+    """Whether ``in`` looks into a sentence. What it looks for may be a label's name or a function's result."""
+    if not isinstance(node, ast.Compare) or not isinstance(node.ops[0], ast.In | ast.NotIn):
+        return False
+    is_foreign = isinstance(node.left, ast.Constant) and node.left.value in FOREIGN
+    is_users = (
+        isinstance(node.left, ast.Name) and node.left.id == "name"
+    )  # no rewording changes a user's name
+    return not (is_foreign or is_users) and _is_sentence(node.comparators[0])
+
+
+def _is_sentence(node: ast.expr) -> bool:
+    """Judge by the name of a variable, field or function, such as ``failure`` or ``get_message``."""
+    if isinstance(node, ast.BinOp):
+        return _is_sentence(node.left) or _is_sentence(node.right)
+    if isinstance(node, ast.Call):
+        return _is_sentence(node.func)
+    name = node.attr if isinstance(node, ast.Attribute) else node.id if isinstance(node, ast.Name) else ""
+    return name.rpartition("_")[2] in SENTENCE_WORDS
 
 
 def _list_operands(node: ast.AST) -> list[ast.expr]:

@@ -59,6 +59,11 @@ def test_crowded_folder_is_found(tmp_path):
         ("api/a.py", 'status.message.partition("; ")', True),
         ("agent/a.py", "from swarm_agent.objects.causes.sentences import UNFIT\nblame == UNFIT", True),
         ("agent/a.py", '"is too new" in str(err)', False),  # the engine's words
+        ("control/a.py", "format_status(500) in task.status.message", True),
+        ("control/a.py", "readiness.LABEL in _get_failure(deployment)", True),
+        ("control/a.py", "LABEL in failure + deployment.warning", True),
+        ("control/a.py", "task in failures", False),
+        ("cli/a.py", "name in message", False),
         ("control/a.py", "old.message == new.message", False),
         ("control/a.py", "status.cause == Cause.NODE_FAULT", False),
         ("objects/causes/decoder.py", 'status.message == "the node is gone"', False),

@@ -251,6 +251,8 @@ ROUTES = add_dry_runs(
           "Pause a rolling update; the next update resumes it"),
     route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/retry", revisions.parse_retry,
           "Retry failed tasks without waiting", answers.RetriedView),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/recover", revisions.parse_recover,
+          "Repeat the failed release of a service", answers.RecoveredView, query=("plan",)),
     route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/run", revisions.parse_run,
           "Run a job now", answers.JobStartedView, query=("force",), dry_run=True),
     route(LEADER, VIEWER, "GET /swarm-agent/services/{id}/why", explain.parse_why,

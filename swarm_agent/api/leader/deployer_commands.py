@@ -128,6 +128,7 @@ STACK_OF: dict[type[Any], FindStack] = {
             commands.SetRegistryAuth,
             commands.PauseUpdate,
             commands.RetryService,
+            commands.RecoverService,
             commands.RunJob,
             commands.CreateOneOff,
             commands.RenewOneOff,

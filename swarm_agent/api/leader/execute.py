@@ -75,6 +75,7 @@ EXECUTE: dict[type[Any], Callable[[Leader, Any], Awaitable[Response]]] = {
     commands.SetRegistryAuth: registry_auth.replace,
     commands.PauseUpdate: revision_writes.pause,
     commands.RetryService: retry_writes.retry,
+    commands.RecoverService: retry_writes.recover,
     commands.RunJob: revision_writes.run,
     commands.CreateOneOff: one_off_writes.create,
     commands.RenewOneOff: one_off_writes.renew,

@@ -252,9 +252,18 @@ class ServiceModule:
         if not changed:
             progress = _change.find_progress(self.client, service["ID"])
             self.revision = progress.get("Revision")
-            if self.recovery.start([progress]):
+            if self.retry(service["ID"], progress):
                 result.update(changed=True, changes=[*result["changes"], "Retry"])
         return self.settle(service["ID"], result, stale)
+
+    def retry(self, service_id: str, progress: Json) -> bool:
+        """Return whether the unchanged service has failed, and is tried again."""
+        if progress.get("Reason") not in ("given_up", "crash_loop", "update_failed"):
+            return False
+        if not _older_agents.is_current(self.client):
+            return bool(self.recovery.start([progress]))
+        path, query = f"/swarm-agent/services/{service_id}/recover", {"plan": int(self.module.check_mode)}
+        return bool(self.client.call("POST", path, query)["Recovered"])
 
     def replace_credentials(self, service_id: str) -> bool:
         """Return whether the stored registry credentials differed."""

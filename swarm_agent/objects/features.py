@@ -186,6 +186,7 @@ LEVELS: dict[int, Level] = {
             "services that record which of their values are defaults",
             "new volumes that wait for an unmounted backup directory",
             "stacks that record whether they are deployed with an env file",
+            "deployments that remove listed services, and that retry failed ones",
             "mounts that are declared as data, and plans and rollbacks of the files that services have written",
         ),
     ),

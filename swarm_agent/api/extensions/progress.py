@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from swarm_agent.control.deployments.retries import await_retried
 from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.log_tail import describe_log
@@ -86,6 +87,7 @@ async def describe_change(backend: Reader, request: Request, name: str) -> Json:
     if stack is None or not stack.deployments:
         raise HttpError(404, f"stack {name} has no deployment {match[1]}: the stack was removed")
     outcome = judge_deployment(backend.store, stack, int(match[1]), int(match[2]), backend.now())
+    outcome = await_retried(backend.store, name, outcome, int(match[2]), backend.now())
     if outcome.state != "pending":  # the leader may be about to store them
         stack = results.review(backend.store, stack, backend.now())
     own = [

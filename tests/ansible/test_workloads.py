@@ -320,6 +320,18 @@ def test_secrets_of_backup_targets_and_routes_are_not_pruned(lists):
     ]
 
 
+def test_secret_of_the_last_good_deployment_is_not_pruned(lists):
+    lists.converge(secrets=[{"name": "key", "data": PASSWORD}])
+    good = stack({"web": {"image": "web:1", "secrets": ["key"]}}, secrets={"key": {"external": True}})
+    assert not lists.swarm.run("swarm_stack", **good).get("failed")
+    assert lists.swarm.deploy({"web": "crashes:1"})["failed"]
+    assert lists.run(secrets=[], prune=True)["warnings"] == [
+        "secret key is no longer declared, but stays: the last good deployment of stack shop uses it"
+    ]
+    assert not lists.swarm.deploy({"web": "web:2"}).get("failed")
+    assert lists.run(secrets=[], prune=True)["changes"] == ["remove secret key"]
+
+
 def test_service_stays_if_an_anonymous_volume_would_or_might_be_deleted(lists):
     named = service("named", mounts=[{"type": "volume", "source": "data", "target": "/data"}])
     lists.converge(services=[service(mounts=[{"type": "volume", "target": "/data"}]), named])

@@ -25,7 +25,12 @@ def list_numbered(client: Client, kind: str, name: str) -> dict[int, Json]:
 
 def list_needing_stacks(client: Client, kind: str, id_: str) -> list[str]:
     """Return the stacks whose last good deployment uses a secret or config. Older agents name none."""
-    versions = client.get(f"/swarm-agent/{kind}s/{id_}/versions") or ()
+    try:
+        versions = client.get(f"/swarm-agent/{kind}s/{id_}/versions") or ()
+    except ApiError as error:
+        if error.status != 404:  # another client has removed it just now
+            raise
+        return []
     return sorted({stack for version in versions for stack in version.get("Stacks") or ()})
 
 

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._numbered_contents import list_needing_stacks
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import Objects, SwarmObject
 
 Json = dict[str, Any]
@@ -44,6 +45,16 @@ class Pruner:
             found = self._client.get(f"/swarm-agent/nodes/{node}/engine/containers", {"all": "1"})
             self._containers[node] = found or []
         return self._containers[node]
+
+    def find_needing_deployment(self, undeclared: SwarmObject) -> str:
+        """Name a last good deployment that uses a secret or config; "" if none does.
+
+        In check mode, that is still the deployment which the run would replace, so it does not count.
+        """
+        if self._client.check_mode or undeclared.kind not in ("secret", "config"):
+            return ""
+        stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id)
+        return f"the last good deployment of stack {stacks[0]}" if stacks else ""
 
     def remove(self, undeclared: SwarmObject) -> str:
         """Return why the swarm refuses to remove an object, or "" on success."""

@@ -233,7 +233,8 @@ class Workloads:
                 services = [spec for spec in services if spec["Name"] != one.name]
         users = rules.map_users(services, self._client.get("/swarm")["Spec"].get("Labels") or {}, objects)
         for one in (one for one in undeclared if one.kind != "service"):
-            self._prune_unless(one, one.key in users and f"{users[one.key]} uses it")
+            user = users.get(one.key) or (self._is_pruned(one) and self._pruner.find_needing_deployment(one))
+            self._prune_unless(one, user and f"{user} uses it")
         for entry in self._entries:
             if entry.is_absent and not entry.has_tasks:
                 self._remove_absent(entry, users.get(entry.key, ""))

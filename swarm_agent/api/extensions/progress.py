@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from swarm_agent.control.deployments.retries import await_retried
 from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.log_tail import describe_log
@@ -21,6 +20,7 @@ from swarm_agent.control.deployments.outcome import (
     judge_revision,
     judge_run,
 )
+from swarm_agent.control.deployments.retries import await_retried
 from swarm_agent.control.diagnostics import volume_data, volumes
 from swarm_agent.control.diagnostics.service_state import (
     classify_service,

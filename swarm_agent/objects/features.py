@@ -184,6 +184,7 @@ LEVELS: dict[int, Level] = {
             "the result of each service of a deployment, and automatic rollbacks to the last good deployment",
             "the permission shared-volumes in stack policies",
             "services that record which of their values are defaults",
+            "plans of several services, and writes that replace other services",
             "new volumes that wait for an unmounted backup directory",
             "stacks that record whether they are deployed with an env file",
             "deployments that remove listed services, and that retry failed ones",

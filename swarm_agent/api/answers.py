@@ -13,7 +13,9 @@ from msgspec import UNSET, UnsetType
 
 from swarm_agent.compose.builds import ServiceBuild
 from swarm_agent.compose.relative.paths import NeededMounts
+from swarm_agent.control.diagnostics.service_state import ServiceSummary
 from swarm_agent.manager.overview import TaskFact
+from swarm_agent.objects.errors import Conflict
 from swarm_agent.objects.spec.diff import FieldChange
 from swarm_agent.objects.spec.specs import (
     StackSpec,
@@ -44,6 +46,12 @@ class RetriedView(ApiAnswer, frozen=True, kw_only=True):
     retried: int
 
 
+class RecoveredView(ApiAnswer, frozen=True, kw_only=True):
+    """``Recovered``: whether the service had failed, and is being tried again."""
+
+    recovered: bool
+
+
 class JobStartedView(ApiAnswer, frozen=True, kw_only=True):
     """``Iteration``: the new run's ``JobIteration``. A warning names an active run that it has replaced."""
 
@@ -57,7 +65,7 @@ class NumberedView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):
-    """``services``: those whose current revision uses it."""
+    """``services``: those whose current revision uses it. ``stacks``: those whose last good deployment does."""
 
     number: int
     created_at: str
@@ -65,6 +73,7 @@ class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):
     size: int
     current: bool
     services: list[str]
+    stacks: list[str]
 
 
 class StepView(ApiAnswer, frozen=True, kw_only=True):
@@ -181,8 +190,11 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class StackListedView(ApiAnswer, frozen=True, kw_only=True):
+    """``removed``: Docker's API has removed all its objects, and only its history is left."""
+
     name: str
     services: int
+    removed: Maybe[bool] = UNSET
 
 
 class JobProgressView(ApiAnswer, frozen=True, kw_only=True):
@@ -203,6 +215,20 @@ class CrashLogView(ApiAnswer, frozen=True, kw_only=True):
     error: str
 
 
+class ServiceResultView(ApiAnswer, frozen=True, kw_only=True):
+    """Whether a service's release has worked. ``state``: ``pending``, ``succeeded``, ``failed`` or ``unproven``.
+
+    ``cause``: a code. ``route``: the URL whose requests fail. ``deployment``: the one that made the release.
+    """
+
+    service: str
+    state: str
+    cause: str
+    route: str
+    message: str
+    deployment: int
+
+
 class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
     """How one change has ended. ``state``: ``pending``, ``succeeded``, ``failed``, ``rolled back`` or ``superseded``.
     ``reason``: a code. ``message``: one sentence, once it has ended. ``services``: those that it concerns.
@@ -215,6 +241,9 @@ class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
     services: list[str]
     task_id: str = msgspec.field(name="TaskID")
     log: CrashLogView | None
+    cause: str  # the code of a failure
+    route: str  # the URL whose requests fail
+    results: list[ServiceResultView]  # of a deployment, from feature level 12
 
 
 class ProgressView(ApiAnswer, frozen=True, kw_only=True):
@@ -244,6 +273,7 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     revision: int
     outdated: int
     serving: bool
+    status: ServiceSummary
     outcome: Maybe[OutcomeView] = UNSET
 
 
@@ -261,6 +291,7 @@ class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
     images: list[str]
     omitted_images: int
     warning: str  # about a release whose requests fail
+    results: list[ServiceResultView]  # while it is restorable, from feature level 12
 
 
 class DriftedView(ApiAnswer, frozen=True, kw_only=True):
@@ -298,6 +329,7 @@ class StackView(ApiAnswer, frozen=True, kw_only=True):
     deployments: list[DeploymentView]
     urls: dict[str, list[str]] = msgspec.field(name="URLs")
     drift: list[DriftedView]
+    removed: Maybe[bool] = UNSET  # as in the list of stacks
     backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
     outcome: Maybe[OutcomeView] = UNSET
 
@@ -338,6 +370,8 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     change: Maybe[str] = UNSET  # for the query that gets its outcome
     fingerprint: Maybe[str] = UNSET  # only in the plan of a rollback
     files: Maybe[list[LiveFileView]] = UNSET  # those that the change deletes, replaces or brings back
+    conflicts: Maybe[list[Conflict]] = UNSET  # those that cause only a warning
+    retried: Maybe[list[str]] = UNSET  # unchanged services; only with Retry, from feature level 12
 
 
 class StackRemovedView(ApiAnswer, frozen=True, kw_only=True):

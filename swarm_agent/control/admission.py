@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from swarm_agent.control import http_admission
 from swarm_agent.objects import ports
 from swarm_agent.objects.enums import NodeState
-from swarm_agent.objects.errors import AlreadyInUse, InvalidSpec
+from swarm_agent.objects.errors import AlreadyInUse, Conflict, InvalidSpec
 from swarm_agent.objects.labels import handover
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
@@ -15,7 +15,7 @@ from swarm_agent.objects.spec.specs import PortConfig, ServiceSpec
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.policy.lookup import describe_outsider, find_policy
 from swarm_agent.store import View
-from swarm_agent.store.uniqueness import taken_port
+from swarm_agent.store.uniqueness import list_taken_ports, list_taken_routes, taken_port
 
 
 def must_not_be_the_swarms(
@@ -106,6 +106,16 @@ def _stated(spec: ServiceSpec) -> Iterator[PortConfig]:
     yield from (p for p in (spec.endpoint_spec and spec.endpoint_spec.ports) or () if p.published_port)
 
 
+def list_holders(view: View, service: Service) -> Iterator[tuple[str, str, Service]]:
+    """Yield the kind, name and holder of everything that ``must_be_free`` would find in use."""
+    for route, other in list_taken_routes(view.services, service, None):
+        yield "route", route, other
+    for host, other, _value in http_admission.list_other_certificates(view, service):
+        yield "certificate", host, other
+    for taken in list_taken_ports(view.services, service, None):
+        yield "port", str(taken.port[1]), taken.holder
+
+
 def must_be_free(view: View, service: Service) -> None:
     """Check a service, as it would be stored, for conflicts of ports and routes. The store repeats this check when it applies the write.
 
@@ -119,5 +129,8 @@ def must_be_free(view: View, service: Service) -> None:
         kind = "an ingress port" if taken.mode == "ingress" else "a host-published port"
         other = taken.holder
         holder = describe_outsider(view, service.spec.labels, other)
+        conflict = Conflict("in_use", "port", str(taken.port[1]), "" if holder else other.spec.name or "")
         holder = holder or f"service '{other.spec.name}' ({other.id})"
-        raise AlreadyInUse(f"port '{taken.port[1]}' is already in use by {holder} as {kind}", holder=other.id)
+        raise AlreadyInUse(
+            f"port '{taken.port[1]}' is already in use by {holder} as {kind}", holder=other.id
+        ).with_conflicts(conflict)

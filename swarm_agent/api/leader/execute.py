@@ -56,6 +56,7 @@ _SECRETS = secret_writes.SecretWrites(Secret)
 _CONFIGS = secret_writes.SecretWrites(Config)
 QUESTIONS: dict[type[Any], Callable[[Reader, Any], Awaitable[Response]]] = {
     commands.ExplainService: why.explain,
+    commands.PlanServices: questions.plan_services,
     commands.QueryVolumes: volume_operations.query,
 }
 """What every role may ask. They are answered from the identity's scoped view."""
@@ -74,6 +75,7 @@ EXECUTE: dict[type[Any], Callable[[Leader, Any], Awaitable[Response]]] = {
     commands.SetRegistryAuth: registry_auth.replace,
     commands.PauseUpdate: revision_writes.pause,
     commands.RetryService: retry_writes.retry,
+    commands.RecoverService: retry_writes.recover,
     commands.RunJob: revision_writes.run,
     commands.CreateOneOff: one_off_writes.create,
     commands.RenewOneOff: one_off_writes.renew,

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.api.backend import Leader
-from swarm_agent.api.leader import network_writes, registry_auth, service_rows
+from swarm_agent.api.leader import network_writes, registry_auth, retry_writes, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
@@ -17,9 +17,9 @@ from swarm_agent.api.volume_views import describe_stores
 from swarm_agent.control import http_admission, route_secrets
 from swarm_agent.control.deployments import (
     databases,
-    failures,
     history,
     private_ports,
+    recording,
     restoration,
     stack_warnings,
     texts,
@@ -34,12 +34,14 @@ from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.control.references import dealt_with, references
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.restore import migrations
+from swarm_agent.control.scheduler.predecessors import record_predecessors
 from swarm_agent.objects import features, kept_volumes
 from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import (
     AlreadyExists,
     AlreadyInUse,
+    Conflict,
     FailedPrecondition,
     InvalidSpec,
     UserError,
@@ -71,6 +73,7 @@ from swarm_agent.objects.stored.records import (
     UpdateStatus,
 )
 from swarm_agent.policy.quota import list_members
+from swarm_agent.recommended.defaulted import list_defaults
 from swarm_agent.recommended.successors import check_successors
 from swarm_agent.store import PendingView, Put, View
 
@@ -104,6 +107,8 @@ class StackDraft:
         self.services: list[tuple[Service, Revision]] = []  # that change
         self.networks: list[Network] = []  # new ones
         self.removed: list[Service] = []
+        self.retried: list[Service] | None = None  # unchanged ones; None if no retry was requested
+        self._conflicts: list[Conflict] = []  # that only cause warnings
         self._number = 0  # of the new deployment
         self._change = ""  # with which the client asks for the outcome
 
@@ -111,20 +116,18 @@ class StackDraft:
         """``early``: changes of this deployment that were made before."""
         spec, store = command.spec, self._backend.store
         wanted = {(service.name or "").lower() for service in spec.services}
-        kept = [one.spec for name, one in self.before.items() if name.lower() not in wanted]
-        stack_checks.check_size(self._name, spec, command.registry_auth, () if command.prune else kept)
+        removed = self._list_removed(command, wanted)
+        kept = [
+            one.spec
+            for name, one in self.before.items()
+            if name.lower() not in wanted and name not in removed
+        ]
+        stack_checks.check_size(self._name, spec, command.registry_auth, kept)
         stack_checks.check_names(spec)
         spec = stack_checks.drop_repeats(spec)
-        for network in spec.networks:
-            with name_errors("network", network):
-                self._network(network)
-        for secret in spec.secrets:
-            with name_errors("secret", secret):
-                self.content(Secret, secret)
-        for config in spec.configs:
-            with name_errors("config", config):
-                self.content(Config, config)
-        self._release(wanted, self.before if command.prune else ())
+        self._deploy_resources(spec)
+        self._release(wanted, removed)
+        self._replace_others(command.replaces)
         stored = store.stacks.get(self._name)
         last = stored.deployments[-1] if stored is not None and stored.deployments else None
         after_rollback = last is not None and last.state == "rollback"
@@ -135,7 +138,9 @@ class StackDraft:
         # Before conflicts of ports and routes, which a client may resolve by removing the old service.
         check_successors([one.spec for one in self.before.values()], spec.services)
         added = [one for one in spec.services if one.name not in self.before]
-        self.warnings += check_second_writers(() if command.prune else kept, added)
+        for warning, conflicts in check_second_writers(kept, added).items():
+            self.warnings.append(warning)
+            self._conflicts += conflicts
         given = []
         for one in spec.services:
             with name_errors("service", one), self._suggest_pruning(wanted):
@@ -170,8 +175,19 @@ class StackDraft:
                 f"nothing changes, and deployment {last.number} was made without rollback on failure: "
                 f"if it fails, run swarmctl stack rollback {self._name}"
             )
-        self._follow(stack)
+        asked_at = self._follow(stack)
         self.view.put(stack)
+        if command.retry:
+            self._retry_unchanged(wanted, asked_at)
+
+    def _retry_unchanged(self, wanted: Container[str], asked_at: int) -> None:
+        changed = {service.id for service, _ in self.services}
+        self.retried = []
+        for service in history.list_services(self.view, self._name):
+            is_unchanged = (service.spec.name or "").lower() in wanted and service.id not in changed
+            if is_unchanged and (marked := retry_writes.mark(self._backend, service, asked_at)):
+                self.view.put(marked)
+                self.retried.append(marked)
 
     def restore(self, stack: Stack, plan: StackRestoration, message: str, *, always: bool = False) -> None:
         """``always``: record the rollback even if it changes no service."""
@@ -237,12 +253,40 @@ class StackDraft:
             "Changes": changes,
             "Warnings": list(dict.fromkeys(self.warnings)),
             "Deployment": self._number,
+            **({} if self.retried is None else {"Retried": sorted(s.spec.name or "" for s in self.retried)}),
+            **({"Conflicts": msgspec.to_builtins(self._conflicts)} if self._conflicts else {}),
             **({"Backups": stores} if (stores := describe_stores(self.view, self._name, images)) else {}),
             **({"Change": self._change} if self._change else {}),
         }
 
     def count_tasks(self) -> int:
         return sum(service_rows.size(self.view, service.spec) for service, _ in self.services)
+
+    def _deploy_resources(self, spec: StackSpec) -> None:
+        for network in spec.networks:
+            with name_errors("network", network):
+                self._network(network)
+        for secret in spec.secrets:
+            with name_errors("secret", secret):
+                self.content(Secret, secret)
+        for config in spec.configs:
+            with name_errors("config", config):
+                self.content(Config, config)
+
+    def _list_removed(self, command: ApplyStack, wanted: set[str]) -> set[str]:
+        """Return the stack's services that the deployment removes. ``wanted``: names in lower case."""
+        listed = {name.lower() for name in command.remove}
+        if both := sorted(listed & wanted):
+            raise InvalidSpec(f"service {both[0]} is in the stack's spec, so it cannot be removed", "Remove")
+        dropped = (name for name in self.before if name.lower() not in wanted)
+        return {name for name in dropped if command.prune or name.lower() in listed}
+
+    def _replace_others(self, ids: Iterable[str]) -> None:
+        for service in filter(None, map(self._backend.store.services.get, ids)):
+            if service.spec.name in self.before:
+                raise InvalidSpec(f"service {service.spec.name} is the stack's own: list it in Remove")
+            self.view.delete(service)
+            self.removed.append(service)
 
     def _release(self, wanted: Container[str], removed: Container[str]) -> None:
         """Prepare for the ``wanted`` names, which are in lower case, and delete others in ``removed``."""
@@ -270,10 +314,15 @@ class StackDraft:
                 error.args = (f"{error.conflict}: {advice}",)
             raise
 
-    def _follow(self, stack: Stack) -> None:
-        """Have the client wait for the latest deployment, which a request without changes repeats."""
+    def _follow(self, stack: Stack) -> int:
+        """Have the client wait for the latest deployment, which a request without changes repeats.
+
+        Return the time of the request.
+        """
         last = stack.deployments[-1]
-        self._change = f"{last.number}-{last.at if self._number else max(self._backend.now(), last.at + 1)}"
+        asked_at = last.at if self._number else max(self._backend.now(), last.at + 1)
+        self._change = f"{last.number}-{asked_at}"
+        return asked_at
 
     def _warn(self) -> None:
         """Call this at the end, because one service may free what another needs."""
@@ -437,6 +486,9 @@ class StackDraft:
                 if registry_auth.is_new(auth, there):
                     there = msgspec.structs.replace(there, registry_auth=auth)
                     self._note("update", "credentials", spec.name)
+                if list_defaults(service.spec) != list_defaults(there.spec):  # a default is now stated
+                    recorded = msgspec.structs.replace(there.spec, defaulted=service.spec.defaulted)
+                    there = msgspec.structs.replace(there, spec=recorded)
                 view.put(there)
                 self.warnings += stack_warnings.name_service(there.spec, volumes.list_warnings(view, there))
                 return False
@@ -452,6 +504,7 @@ class StackDraft:
                 self.changes[-1]["Changes"] += _list_version_changes(present, revision)
         if view.revisions.get(revision.id) is None:
             view.put(revision)
+        service = record_predecessors(view, service, self.removed)
         view.put(service)
         self.services.append((service, revision))
         return True
@@ -485,8 +538,7 @@ class StackDraft:
         if store.feature_level >= features.LEVEL_10:
             changed = (service for service, _ in self.services)
             deployment = history.add_origin(deployment, get_author(self._backend), changed)
-        stack = failures.record_failure(store, stack, deployment.at)
-        return history.append(store, stack, deployment, self.before)
+        return recording.append(store, stack, deployment, self.before)
 
     def _list_new_versions(self) -> Iterator[ContentRef]:
         for change in self.changes:

@@ -107,12 +107,14 @@ def test_every_change_has_one() -> None:
     }
     assert left == {
         "/swarm-agent/plan",
+        "/swarm-agent/services/plan",
         "/swarm-agent/rebalance",
         "/swarm-agent/state-backup",
         "/swarm-agent/restored-data/give-up",
         "/swarm-agent/services/x/rollback",
         "/swarm-agent/services/x/pause",
         "/swarm-agent/services/x/retry",
+        "/swarm-agent/services/x/recover",  # takes plan=1
         "/swarm-agent/services/x/runs",
         "/swarm-agent/runs/x/renew",
         "/swarm-agent/runs/x/start",

@@ -6,7 +6,6 @@ from __future__ import annotations
 import base64
 import functools
 import json
-import random
 import re
 import time
 from collections.abc import Callable
@@ -17,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _change,
     _client,
     _compare,
+    _conflicts,
     _content_versions,
     _converge,
     _deprecated,
@@ -25,12 +25,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _kept_volumes,
     _logins,
     _missing,
+    _older_agents,
     _port_addresses,
-    _recovery,
     _revisions,
     _service,
     _service_defaults,
     _service_options,
+    _succession,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
@@ -51,19 +52,6 @@ PRIVATE_OPTIONS = (
 )
 
 
-def _list_route_labels(labels: Json) -> Json:
-    return {key: value for key, value in labels.items() if key.startswith("swarm-agent.http.")}
-
-
-def _release_routes(labels: Json, unique: str) -> Json:
-    """Return labels whose routes are on paths of their own, so that they conflict with no service."""
-    routes = _list_route_labels(labels)
-    shared = {key for key in routes if key.endswith((".redirect-from", ".certificate"))}
-    prefixes = [key.removesuffix("hosts") for key in routes if key.endswith(".hosts")]
-    paths = {f"{prefix}path": f"/{unique}-{number}" for number, prefix in enumerate(prefixes)}
-    return {key: value for key, value in labels.items() if key not in shared} | paths
-
-
 class ServiceModule:
     """Applies the module's options to the swarm."""
 
@@ -82,9 +70,10 @@ class ServiceModule:
         # What an earlier task may have created, had this not been check mode.
         self.missing: list[str] = []
         self.created: Json | None = None  # the specification of a new service, with its defaults
+        self.defaulted: Json = {}  # the field that records which values are defaults
         self.revision: int | None = None  # of an unchanged service
         self.level = 1  # the swarm's feature level
-        self.recovery = _recovery.Recovery(self.client, self.params["resume"])
+        self.recovery = _older_agents.Recovery(self.client, self.params["resume"])
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
 
@@ -243,7 +232,8 @@ class ServiceModule:
         if changed:
             stale = service.get("UpdateStatus") or {}
             query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec"}
-            self.send("/services/{}/update".format(service["ID"]), query, after)
+            query.update(_succession.build_query(self.params))
+            self.send("/services/{}/update".format(service["ID"]), query, after | self.defaulted)
         # The swarm would refuse versions that do not exist yet.
         if predicted := self.versions.predict_labels(after):
             after = dict(after, Labels=dict(after["Labels"], **predicted))
@@ -262,9 +252,18 @@ class ServiceModule:
         if not changed:
             progress = _change.find_progress(self.client, service["ID"])
             self.revision = progress.get("Revision")
-            if self.recovery.start([progress]):
+            if self.retry(service["ID"], progress):
                 result.update(changed=True, changes=[*result["changes"], "Retry"])
         return self.settle(service["ID"], result, stale)
+
+    def retry(self, service_id: str, progress: Json) -> bool:
+        """Return whether the unchanged service has failed, and is tried again."""
+        if progress.get("Reason") not in ("given_up", "crash_loop", "update_failed"):
+            return False
+        if not _older_agents.is_current(self.client):
+            return bool(self.recovery.start([progress]))
+        path, query = f"/swarm-agent/services/{service_id}/recover", {"plan": int(self.module.check_mode)}
+        return bool(self.client.call("POST", path, query)["Recovered"])
 
     def replace_credentials(self, service_id: str) -> bool:
         """Return whether the stored registry credentials differed."""
@@ -294,40 +293,37 @@ class ServiceModule:
             **self.describe_change(_compare.readable("", replaces or {}), _compare.readable("", spec)),
             "service": {"Spec": spec},
         }
+        query = _succession.build_query(self.params)
         if replaced:
-            self.make_room(spec, replaced)
+            self.check_data(spec, replaced["Spec"])
+        if replaced and _older_agents.is_current(self.client):
+            query = _succession.build_query(self.params, replaced["ID"])
+            for warning in _kept_volumes.describe_remains(replaced["Spec"]):
+                self.module.warn(warning)
+        elif replaced:
+            _older_agents.check_replacement(
+                spec, replaced, functools.partial(self.request, call=self.client.call)
+            )
+            self.absent(is_replaced=True)
             if self.module.check_mode:
                 return result
-        answer = self.send("/services/create", None, spec)
+        answer = self.send("/services/create", query, spec | self.defaulted)
         return self.settle(answer.get("ID", ""), result, {})
 
-    def make_room(self, spec: Json, replaced: Json) -> None:
-        """Remove the service that ``spec`` replaces, unless the swarm would refuse this one.
-
-        Its name, ports and routes are still taken during the dry run, so the new routes are checked as an
-        update of the old service.
-        """
-        before = replaced["Spec"]
-        if problem := _kept_volumes.describe_empty_start(spec, before, [spec]):
+    def check_data(self, spec: Json, before: Json) -> None:
+        request = {"Entries": [{"Name": self.name, "Services": [spec]}], "Dropped": [self.name]}
+        plan = _succession.fetch_plan(self.client, request, {self.name: before})
+        for _name, problem in _succession.describe_conflicts(plan["Conflicts"]):
             raise Invalid("mode", f"the recreated service {problem}")
-        alone = dict(_port_addresses.release_ports(spec), Name=f"check-{random.getrandbits(128):032x}")
-        old, new = (_list_route_labels(one["Labels"]) for one in (before, spec))
-        if old and new:
-            alone["Labels"] = _release_routes(alone["Labels"], alone["Name"])
-            labels = {key: value for key, value in before["Labels"].items() if key not in old}
-            path, version = f"/services/{replaced['ID']}/update", {"version": replaced["Version"]["Index"]}
-            self.request(_client.DRY_RUN + path, version, dict(before, Labels=labels | new), self.client.call)
-        self.request(_client.DRY_RUN + "/services/create", None, alone, self.client.call)
-        self.absent(is_replaced=True)
 
     def request(self, path: str, query: Json | None, spec: Json, call: Callable[..., Any]) -> Json:
         """The swarm's response; {} in check mode if it lacks an object that the service needs."""
         try:
             return {} if self.missing else call("POST", path, query, spec, self.auth_header())
         except ApiError as error:
-            if not self.module.check_mode or not _missing.parse_refusal(error):
+            if not self.module.check_mode or not _conflicts.list_missing(error):
                 raise
-            self.missing += map(" ".join, _missing.parse_refusal(error))
+            self.missing += map(" ".join, _conflicts.list_missing(error))
             return {}
 
     def send(self, path: str, query: Json | None, spec: Json) -> Json:
@@ -469,9 +465,10 @@ class ServiceModule:
         if self.level < _service_defaults.LEVEL or not (is_new or has_choice):
             return wanted
         is_partial = not (is_new or self.params["exclusive"])
-        return _service_defaults.add(
+        wanted, self.defaulted = _service_defaults.add(
             self.client, wanted, before, after, is_partial=is_partial, headers=self.auth_header()
         )
+        return wanted
 
     def add_omitted(self, wanted: list[Any], before: Json) -> tuple[list[Any], list[str]]:
         """With exclusive, the assignments for the whole specification, and the paths that they reset."""

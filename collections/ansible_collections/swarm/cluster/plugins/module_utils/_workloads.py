@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """PRIVATE to this collection: converge the lists of ``swarm_workloads``.
 
-1. A dry run of all entries finds what the swarm would refuse. Nothing changes unless all pass.
+1. A dry run of all entries finds what the swarm would refuse, and the leader plans which services make room
+   for which. Nothing changes unless all pass.
 2. New logins, networks, secrets and configs are created. Only now can the swarm check the services that need
    them, so the dry run is repeated.
-3. Services that are declared absent are removed, and undeclared ones that are in the way.
-4. All other entries are applied without waiting, and recorded as owned.
+3. Services that are declared absent are removed, and those that the plan stops first.
+4. All other entries are applied in the plan's order without waiting, and recorded as owned. The request of
+   an entry also removes the services that it replaces.
    If no entry differs, services whose revision has succeeded skip this step and the next.
 5. The services and stacks are awaited. A long wait is divided between several runs of the module.
 6. If all have succeeded, the remaining objects that are absent or were undeclared at the start are removed.
@@ -48,7 +50,7 @@ class Workloads:
         self._kinds = {kind for option, kind in LISTS.items() if module.params[option] is not None}
 
     def run(self) -> None:
-        self._connection["manager_info"] = _client.require_manager(self._client)
+        self._connection["manager_info"] = self._client.manager_info = _client.require_manager(self._client)
         state = self._params["resume"] or self._start()
         if state is None:
             return
@@ -68,22 +70,20 @@ class Workloads:
         record = Record(self._params["owner"], objects)
         plan = Plan(self._entries, self._connection, objects, is_final=not self._check_mode)
         undeclared = self._list_undeclared(plan, record)
-        obstacles = self._list_obstacles(plan, undeclared)
-        if not self._check(plan, record, undeclared, obstacles, "nothing was changed"):
+        if not self._check(plan, record, undeclared, "nothing was changed"):
             return None
         self.report.changes += [f"adopt {entry.label}" for entry in plan.list_adopted(record)]
         if self._check_mode:
-            self._predict(plan, undeclared, obstacles)
+            self._predict(plan, undeclared)
             return None
         state: Json = {"undeclared": [one.key for one in undeclared], "pending": {}, "errors": []}
         self._create_prerequisites(plan, record, state)
         if not state["errors"] and any(run.missing for run in plan.runs):
             plan = Plan(self._entries, self._connection, fetch_objects(self._client), is_final=True)
-            obstacles = self._list_obstacles(plan, undeclared)
-            if not self._check(plan, record, undeclared, obstacles, "no service was changed"):
+            if not self._check(plan, record, undeclared, "no service was changed"):
                 return None
         if not state["errors"]:
-            self._make_room(plan, obstacles, state)
+            self._make_room(plan, state)
         if not state["errors"]:
             self._apply_all(plan.list_updates(), plan, record, state)
         return {**state, "started": time.monotonic()}
@@ -96,18 +96,14 @@ class Workloads:
             del record.owned[one.key]
         return [one for one in found if one.key in record.owned]
 
-    def _check(
-        self,
-        plan: Plan,
-        record: Record,
-        undeclared: list[SwarmObject],
-        obstacles: list[SwarmObject],
-        summary: str,
-    ) -> bool:
-        """Report the plan's problems, and return whether it has none."""
-        problems = list(plan.list_problems(record, {one.key for one in obstacles}))
-        problems += plan.list_second_writers([one for one in undeclared if one not in obstacles])
-        problems += plan.list_empty_starts(undeclared)
+    def _check(self, plan: Plan, record: Record, undeclared: list[SwarmObject], summary: str) -> bool:
+        """Complete the plan, report its problems, and return whether it has none."""
+        dropped = [one for one in undeclared if one.kind == "service"]
+        prunable = [
+            one for one in dropped if self._is_pruned(one) and not self._pruner.find_data_problem(one)
+        ]
+        plan.arrange(self._client, dropped, prunable)
+        problems = list(plan.list_problems(record))
         if problems:
             self.report.errors += [*problems, summary]
         return not problems
@@ -120,14 +116,14 @@ class Workloads:
         if runs:
             self._apply_all(runs, plan, record, state)
 
-    def _make_room(self, plan: Plan, obstacles: list[SwarmObject], state: Json) -> None:
-        for one in obstacles:
+    def _make_room(self, plan: Plan, state: Json) -> None:
+        for one in plan.stops:
             self._prune(one)
         for planned in plan.list_removals():
             self._apply(planned, plan, state)
         if not state["errors"]:
             removed = [plan.objects[key] for key in plan.removed if key in plan.objects]
-            self._wait_until_stopped([*obstacles, *removed])
+            self._wait_until_stopped([*plan.stops, *removed])
 
     def _wait_until_stopped(self, removed: list[SwarmObject]) -> None:
         """A successor may write to the same data."""
@@ -139,33 +135,24 @@ class Workloads:
         owned: dict[Key, str] = {}
         try:
             for planned in runs:
+                if planned.entry.params.get("rollback_on_failure"):
+                    replaced = plan.replaced[planned.entry.key]
+                    record.restorable.update(one.key for one in replaced if one.stack == planned.entry.name)
                 owned.update(dict.fromkeys(self._apply(planned, plan, state), planned.entry.kind))
                 if state["errors"] and not planned.entry.has_tasks:
                     break  # services would start without it
         finally:
             record.store(self._client, fetch_objects(self._client), owned)
 
-    def _list_obstacles(self, plan: Plan, undeclared: list[SwarmObject]) -> list[SwarmObject]:
-        claims = plan.list_new_claims()
-        return [
-            one
-            for one in undeclared
-            if one.kind == "service"
-            and self._is_pruned(one)
-            and claims & rules.list_claims(one.spec)
-            and not self._pruner.find_data_problem(one)
-        ]
-
-    def _predict(self, plan: Plan, undeclared: list[SwarmObject], obstacles: list[SwarmObject]) -> None:
+    def _predict(self, plan: Plan, undeclared: list[SwarmObject]) -> None:
         for run in plan.list_prerequisites():
             self.report.add_run(run, is_new=True)
-        for one in obstacles:
+        for one in plan.stops:
             self._prune(one)
         for run in [*plan.list_removals(), *plan.list_updates()]:
-            self.report.add_run(run, is_new=plan.members[run.entry.key].isdisjoint(plan.objects))
-        gone = {one.key for one in obstacles}.union(
-            *(plan.members[run.entry.key] for run in plan.list_removals())
-        )
+            self._report_run(run, plan)
+        gone = {one.key for services in (plan.stops, *plan.replaced.values()) for one in services}
+        gone.update(*(plan.members[run.entry.key] for run in plan.list_removals()))
         objects = {key: one for key, one in plan.objects.items() if key not in gone}
         others = [
             one.spec for key, one in objects.items() if one.kind == "service" and key not in plan.declared
@@ -177,14 +164,21 @@ class Workloads:
         entry, run = planned.entry, planned
         is_settled = plan.is_unchanged and self._has_succeeded(planned)
         if not is_settled and (entry.has_tasks or planned.result["changed"]):
-            run = EntryRun(entry, self._connection, check_mode=False).run()
+            run = EntryRun(entry, self._connection, check_mode=False, replaces=plan.replaced[entry.key]).run()
         if run.error:
             state["errors"].append(f"{entry.label}: {run.error}")
             return plan.members[entry.key].difference(plan.objects)  # it may have failed after its effect
-        self.report.add_run(run, is_new=plan.members[entry.key].isdisjoint(plan.objects))
+        self._report_run(run, plan)
         if "resume" in run.result:
             state["pending"][entry.label] = run.result["resume"]
         return plan.list_owned(planned)
+
+    def _report_run(self, run: EntryRun, plan: Plan) -> None:
+        for one in plan.replaced[run.entry.key]:
+            self.report.add_removal(one)
+            if run.entry.params.get("rollback_on_failure") and one.stack != run.entry.name:
+                run.warnings.append(f"a rollback cannot bring back {one.label}, which is not of this stack")
+        self.report.add_run(run, is_new=plan.members[run.entry.key].isdisjoint(plan.objects))
 
     def _has_succeeded(self, planned: EntryRun) -> bool:
         """Whether waiting for an unchanged service would end at once, and without a warning."""
@@ -239,11 +233,13 @@ class Workloads:
                 services = [spec for spec in services if spec["Name"] != one.name]
         users = rules.map_users(services, self._client.get("/swarm")["Spec"].get("Labels") or {}, objects)
         for one in (one for one in undeclared if one.kind != "service"):
-            self._prune_unless(one, one.key in users and f"{users[one.key]} uses it")
+            user = users.get(one.key) or (self._is_pruned(one) and self._pruner.find_needing_deployment(one))
+            self._prune_unless(one, user and f"{user} uses it")
         for entry in self._entries:
             if entry.is_absent and not entry.has_tasks:
                 self._remove_absent(entry, users.get(entry.key, ""))
-        if not self._check_mode and self.report.changes:
+        if not self._check_mode and (self.report.changes or record.restorable):
+            record.restorable.clear()  # all deployments have succeeded
             remaining = fetch_objects(self._client)
             self._pruner.forget_empty_stacks({one.stack for one in undeclared if one.stack}, remaining)
             record.store(self._client, remaining, {})

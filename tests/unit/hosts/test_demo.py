@@ -3,6 +3,7 @@
 import ipaddress
 import json
 import os
+import re
 import shlex
 import shutil
 import socket
@@ -172,7 +173,9 @@ def demo_hosts(tmp_path):
 def test_demo_host_is_confined(demo_hosts):
     demo_hosts._start_host(1, "image")
     options = demo_hosts.engine.calls[-1]
-    assert {"--cap-drop=SYS_TIME", "--cap-drop=SYS_MODULE", "--pull=never"} <= set(options)
+    assert {"--cap-add=SYS_ADMIN", "--pull=never"} <= set(options)
+    # An engine may refuse even to drop a capability that its machine lacks.
+    assert not re.search("=ALL|--cap-drop|SYS_(TIME|MODULE|RAWIO|RESOURCE)", " ".join(options))
     assert [option for option in options if option.startswith("--device")] == ["--device=/dev/net/tun"]
     assert not [option for option in options if option.startswith("--volume") and ":" in option]
 

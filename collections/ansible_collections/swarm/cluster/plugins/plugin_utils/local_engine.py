@@ -64,8 +64,10 @@ def read_definition() -> dict[str, Any]:
 
 def list_run_options() -> list[str]:
     """Return the options of ``docker run`` for a host."""
-    host = read_definition()
-    return [*host["container"]["options"], *host["confinement"]["options"]]
+    container = read_definition()["container"]
+    last = int(Path("/proc/sys/kernel/cap_last_cap").read_text())
+    newer = [name for name, number in container["newer_capabilities"].items() if number <= last]
+    return [*container["options"], *(f"--cap-add={name}" for name in container["capabilities"] + newer)]
 
 
 def read_build_context() -> dict[str, str]:

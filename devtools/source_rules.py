@@ -6,8 +6,11 @@ usage: source_rules.py     (lint.py runs it as "source rules")
 from __future__ import annotations
 
 import ast
+import functools
+import gc
 import sys
 from collections import Counter, defaultdict
+from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -24,12 +27,26 @@ MATCHERS = frozenset(
 )
 
 
+@functools.cache
+def _parse(source: str) -> ast.Module:
+    return ast.parse(source)
+
+
+def _list_classes(node: ast.AST) -> Iterator[ast.ClassDef]:
+    """Like ``ast.walk``, but without the expressions, which are most nodes and define no class."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.ClassDef):
+            yield child
+        if not isinstance(child, ast.expr):
+            yield from _list_classes(child)
+
+
 def shared_names(package: Path) -> list[str]:
     """A class name means one thing: no two public classes of the package share one."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     for path in sorted(package.rglob("*.py")):
-        for node in ast.walk(ast.parse(path.read_text())):
-            if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
+        for node in _list_classes(_parse(path.read_text())):
+            if not node.name.startswith("_"):
                 found[node.name].append(f"{path.relative_to(package.parent)}:{node.lineno}")
     return [
         f"{len(places)} classes are called {name}: {', '.join(places)}. Rename all but one, so that the name means one thing"
@@ -66,7 +83,7 @@ def find_read_sentences(package: Path) -> list[str]:
         f"Decide on a code of objects/causes/codes.py; only {DECODER} reads sentences"
         for path in sorted(package.rglob("*.py"))
         if path != package / DECODER
-        for line in _list_reading_lines(ast.parse(path.read_text()), path.relative_to(package).parts[0])
+        for line in _list_reading_lines(_parse(path.read_text()), path.relative_to(package).parts[0])
     ]
 
 
@@ -77,6 +94,8 @@ def _list_reading_lines(tree: ast.Module, package: str) -> list[int]:
         if isinstance(node, ast.ImportFrom) and node.module == "swarm_agent.objects.causes.sentences"
         for alias in node.names
     }
+    if not shared and package not in DECIDING:
+        return []
     local = {
         ast.unparse(node.targets[0])
         for node in tree.body
@@ -143,6 +162,7 @@ def _has_words(node: ast.expr, constants: set[str]) -> bool:
 
 
 def main() -> int:
+    gc.disable()  # it would scan the syntax trees again and again
     package = ROOT / "swarm_agent"
     breaches = shared_names(package) + long_modules(package) + find_crowded_folders(package)
     breaches += find_read_sentences(package)

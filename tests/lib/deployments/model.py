@@ -18,6 +18,7 @@ from tests.lib.deployments.stories import STORE_IMAGES, Edit, Project, Service, 
 from tests.lib.deployments.swarm import DATA, PREFIX, Json, Process, hide_unseen, read_spec
 
 KEPT_DEPLOYMENTS = 6
+MAX_UNDONE = 5  # a service that has long been broken takes the others no further back
 SETTLE_S = 20  # for what no client waits for
 
 
@@ -36,7 +37,8 @@ def require(is_kept: object, rule: str, details: object) -> None:
 
 class Deployment(NamedTuple):
     services: Services
-    has_worked: bool  # it was reported as a success, and all its services ran
+    is_ok: bool  # as the client reported
+    has_run: bool  # all its services, including those that it did not change
     is_rollback: bool = False
 
 
@@ -59,6 +61,7 @@ class Model:
         self.token = "first"
         self.history: dict[int, Deployment] = {}
         self.worked: list[Services] = []  # each state in which all services ran
+        self.releases: set[tuple[str, Service]] = set()  # each service that ran
         self.sharers: set[tuple[str, frozenset[str]]] = set()  # the writers that the user has asked for
         self.most_replicas: Counter[str] = Counter()
         self.exception = ""
@@ -71,13 +74,18 @@ class Model:
                 self.live or (edit.verb == "deploy" and self.project.services)
             ):
                 continue
+            self.note_what_works()
             before = self.live
             result = getattr(self, edit.verb.replace("-", "_"))(*edit.arguments) or Result(True, "")
             specs = {name: one["Spec"] for name, one in self.swarm.inspect_services().items()}
             self.steps.append(Step(edit, result.is_ok, self.live, specs, result.text, self.exception))
             self.check_volumes(before)
-            if not self.list_failing(self.live):
-                self.worked.append(self.live)
+
+    def note_what_works(self) -> None:
+        failing = self.list_failing(self.live)
+        self.releases |= {(name, one) for name, one in self.live.items() if name not in failing}
+        if not failing:
+            self.worked.append(self.live)
 
     # Observations
 
@@ -228,43 +236,74 @@ class Model:
         require(is_right, "the plan names the services that change", f"{sorted(needed)}\n{plan.text}")
 
     def check_undone(self, result: Result, before: Services, failing: set[str]) -> None:
-        """A service whose last update had failed may return to the release that still served."""
-        rule, specs = "a failed deployment is undone", self.read_specs()
-        self.live = dict(before)
-        for name in failing & specs.keys() & before.keys():
-            earlier = (one.services.get(name) for one in reversed(self.history.values()))
-            choices = [one for one in (before[name], *earlier) if one and hide_unseen(one) == specs[name]]
-            serving = (one for one in choices if name not in self.list_failing({name: one}))
-            self.live[name] = next(serving, next(iter(choices), before[name]))
-        require(self.has_specs(self.live), rule, self.describe(result))
-        self.check_running((before.keys() | self.project.services.keys()) - failing, rule, result)
+        """The services return to their state just before, unless some were failing in that.
+
+        Then they may return to the last good deployment, or one by one to the release that still served.
+        """
+        rule, wanted, specs = "a failed deployment is undone", self.live, self.read_specs()
+        good = self.find_recent_good(self.list_good())
+        deployed = self.history[max(self.history)].services
+        choices = [
+            before,
+            *([self.history[good].services] if good and (failing or before != deployed) else []),
+        ]
+        self.live = {}
+        for name in specs:
+            earlier = [one.services for one in reversed(self.history.values()) if name in failing]
+            fitting = [
+                one[name]
+                for one in choices + earlier
+                if name in one and hide_unseen(one[name]) == specs[name]
+            ]
+            require(fitting, rule, self.describe(result))
+            self.live[name] = min(fitting, key=lambda one: self.lacks_tasks(name, one))
+        require(any(one.keys() == specs.keys() for one in choices), rule, self.describe(result))
+        restored = {name for name, one in self.live.items() if one != before.get(name)}
+        self.check_running((before.keys() | wanted.keys()) - (failing - restored), rule, result)
+        again = {
+            n for n, one in self.live.items() if one.is_broken and one == deployed.get(n) != wanted.get(n)
+        }
+        require(
+            not (good and again), "an automatic rollback brings back no failed release", self.describe(result)
+        )
+
+    def lacks_tasks(self, name: str, service: Service) -> bool:
+        return name in self.list_failing({name: service})
 
     def record(self, previous: int, result: Result, wanted: Services, *, is_rollback: bool = False) -> None:
         """Note the entries that the history has gained. An automatic rollback is the second of two."""
         latest, runs = self.swarm.read_deployment(), not self.list_failing(self.live)
         if latest > previous + 1:
-            self.history[latest - 1] = Deployment(wanted, has_worked=False)
-            self.history[latest] = Deployment(self.live, runs, is_rollback=True)
+            self.history[latest - 1] = Deployment(wanted, is_ok=False, has_run=False)
+            self.history[latest] = Deployment(self.live, is_ok=True, has_run=runs, is_rollback=True)
         elif latest > previous:
-            self.history[latest] = Deployment(self.live, runs and result.is_ok, is_rollback)
+            self.history[latest] = Deployment(self.live, result.is_ok, runs, is_rollback)
 
     # Rollbacks
 
     def list_good(self) -> list[int]:
-        """Return the earlier deployments that worked and must still be kept, the latest first."""
-        latest = max(self.history)
-        good = [number for number, one in reversed(self.history.items()) if one.has_worked]
-        return [n for n in good if n != latest and (n == good[0] or n > latest - KEPT_DEPLOYMENTS)]
+        """Return the deployments that worked and must still be kept, the latest first."""
+        good = [number for number, one in reversed(self.history.items()) if one.is_ok and one.has_run]
+        return [n for n in good if n == good[0] or n > max(self.history) - KEPT_DEPLOYMENTS]
+
+    def list_earlier_good(self) -> list[int]:
+        return [number for number in self.list_good() if number != max(self.history)]
+
+    def find_recent_good(self, good: list[int]) -> int:
+        """Return the last good deployment, or 0 if returning to it would undo too many successful ones."""
+        last = max(good, default=0)
+        return last if sum(one.is_ok for n, one in self.history.items() if n > last) <= MAX_UNDONE else 0
 
     def rollback(self) -> Result | None:
         return self.roll_back(0) if self.client.is_stack else None
 
     def rollback_to(self, age: int) -> Result | None:
-        good = self.list_good() if self.client.is_stack else []
+        good = self.list_earlier_good() if self.client.is_stack else []
         return self.roll_back(good[min(age, len(good)) - 1]) if good else None
 
     def roll_back(self, number: int) -> Result:
-        state, good = self.read_state(), self.list_good()
+        state, good = self.read_state(), self.list_earlier_good()
+        failing = self.list_failing(self.live)
         result = self.client.roll_back(number)
         chosen = re.search(r"rollback of stack \w+ to deployment (\d+)", result.text)
         if not result.is_ok and not chosen and self.read_state() == state:
@@ -274,12 +313,19 @@ class Model:
             require(not good or must_choose, "the last good deployment can be restored", details)
             return result
         target = number or int(chosen[1])
-        self.live = self.history[target].services
-        details = f"to deployment {target}{self.describe(result)}"
-        require(self.live in self.worked, "a rollback chooses a state that once worked", details)
-        require(number or target >= max(good, default=0), "a rollback skips no good deployment", details)
-        require(result.is_ok and self.has_specs(self.live), "a rollback restores its target exactly", details)
-        self.check_running(self.live.keys() | state[1].keys(), "a rollback's services run", result)
+        before, self.live = self.live, self.history[target].services
+        details, staying = f"to deployment {target}{self.describe(result)}", set()
+        if not (number or self.find_recent_good(good)):  # it may then leave a failing service as it is
+            staying = {name for name, one in self.live.items() if one == before.get(name)} & failing
+            restored = [item for item in self.live.items() if item[0] not in staying]
+            has_worked = all(item in self.releases for item in restored)
+            require(has_worked, "a rollback brings back no failed release", details)
+        else:
+            require(self.live in self.worked, "a rollback chooses a state that once worked", details)
+            require(number or target >= good[0], "a rollback skips no good deployment", details)
+        require(self.has_specs(self.live), "a rollback restores its target exactly", details)
+        require(result.is_ok or staying, "a rollback succeeds", details)
+        self.check_running((self.live.keys() | before.keys()) - staying, "a rollback's services run", result)
         self.record(state[0], result, self.live, is_rollback=True)
         return result
 

@@ -98,6 +98,7 @@ _FORMATS += _collection("playbooks/upgrade.yml plugins/modules/swarm_migration.p
 _TAKEOVER = (
     "tests/takeover/ " + _daemon("takeover/") + _collection("playbooks/migrate.yml playbooks/tasks/migrate")
 )
+_PREINSTALLED = "SWARM_TEST_PREINSTALLED=1"  # see devtools/hosts/preinstall.py
 _BARE = f"{PREPARE}, devtools.hosts.mirror"
 _ONLY_CUTS = "PYTEST_ADDOPTS='-k \"test_bare_hosts or every_task\"'"  # the first installs the hosts
 
@@ -154,6 +155,7 @@ _FEATURES = (
         "compose",
         "identities",
         setup=f"{UNPACK}, devtools.hosts.releases",
+        env=_PREINSTALLED,
         covers=_AGENT
         + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ discovery/ access/ policy/ recommended/")
         + _daemon("control/deployments/")
@@ -195,6 +197,7 @@ _FEATURES = (
         20,
         HOSTS,
         f"{_RESTIC}, devtools.hosts.images.vendors",
+        env=_PREINSTALLED,
         timeout=2400,
         covers="tests/vendors/ devtools/hosts/images/vendors.py "
         + _NETWORK
@@ -217,6 +220,7 @@ _FEATURES = (
         f"{HOSTS} rsync btrfs restic",
         "volume-backups",
         setup=f"{UNPACK}, {_RESTIC}, devtools.hosts.images.vendors, devtools.hosts.images.rabbitmq",
+        env=_PREINSTALLED,
         timeout=1500,
         covers="devtools/hosts/images/rabbitmq.py " + _VOLUMES + _BACKUPS + _daemon("control/host_names/"),
     ),
@@ -246,6 +250,7 @@ _FEATURES = (
         10,
         f"{HOSTS} rsync",
         UNPACK,
+        env=_PREINSTALLED,
         split="loadfile",
         aliases=("certificates", "cluster-https", "https-role"),
         covers="tests/cluster/https/ "
@@ -262,6 +267,7 @@ _FAULTS = (
         20,
         HOSTS,
         PREPARE,
+        env=_PREINSTALLED,
         timeout=1800,
         split="loadgroup",
         aliases=("fault-notifications",),
@@ -364,6 +370,7 @@ _MOLECULE = (
     _molecule(
         "workloads",
         15,
+        env=_PREINSTALLED,
         covers="molecule/workloads/ "
         + _collection("roles/swarm_workloads/ playbooks/site.yml plugins/module_utils/_workload")
         + _collection("plugins/action/swarm_workloads.py plugins/module_utils/_service"),

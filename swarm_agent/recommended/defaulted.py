@@ -147,4 +147,4 @@ def _remove(spec: ServiceSpec, values: DefaultedValues) -> ServiceSpec:
 
 
 def _list_orders(spec: ServiceSpec) -> list[str | None]:
-    return [config and config.order for config in (spec.update_config, spec.rollback_config)]
+    return [config.order if config else None for config in (spec.update_config, spec.rollback_config)]

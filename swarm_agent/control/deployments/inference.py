@@ -59,7 +59,7 @@ def _decode(deployment: Deployment, state: str, text: str) -> tuple[str, Service
 def list_inherited_failures(stack: Stack, deployment: Deployment) -> dict[str, ServiceResult]:
     """Return the failed releases that the deployment still has, and that a later one has replaced."""
     replaced = {n for one in stack.deployments if one.number > deployment.number for n in list_changed(one)}
-    found = {}
+    found: dict[str, ServiceResult] = {}
     for one in reversed([one for one in stack.deployments if one.number <= deployment.number]):
         found |= {n: r for n, r in decode_results(one).items() if r.state == FAILED and n in replaced}
         replaced.difference_update(list_changed(one))

@@ -231,9 +231,10 @@ class HostSet:
                 ["-o", f'UserKnownHostsFile="{known}"', "-o", "IdentitiesOnly=yes"]
             ),
             "swarm_engine_registries": registries,
-            "swarm_agent_index": "none",  # these hosts contact no real index
             "cluster_backup_dir": str(self.directory / "backups"),
         }
+        if not self.isolated:  # the others reach no index, and may run a release that refuses this variable
+            variables["swarm_agent_index"] = "none"
         groups = {
             group: {"hosts": {self.name(n): self._variables(n) for n in numbers}}
             for group, numbers in (("managers", managers), ("workers", workers))

@@ -194,6 +194,13 @@ def test_ssh_files_allow_a_space(demo_hosts, monkeypatch):
         assert subprocess.check_output([directory / "bin/ssh", host], text=True) == f"{options}{host}\n"
 
 
+@pytest.mark.parametrize(("isolated", "index"), [(False, "none"), (True, None)])
+def test_only_hosts_with_a_way_out_set_the_index(demo_hosts, isolated, index):
+    """The upgrade tests run earlier releases on isolated hosts, and those refuse an unknown variable."""
+    inventory = json.loads(replace(demo_hosts, isolated=isolated).write_inventory([1], []).read_text())
+    assert inventory["all"]["children"]["swarm"]["vars"].get("swarm_agent_index") == index
+
+
 def test_last_line_provides_swarmctl(demo_hosts, tmp_path):
     (demo_hosts.directory / "bin").mkdir()
     demo.write_swarmctl(demo_hosts.directory / "bin")

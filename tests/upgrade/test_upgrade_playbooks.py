@@ -175,7 +175,7 @@ def fetch_backup(swarm):
 
 
 def check_failed_upgrade_is_rolled_back(swarm):
-    """The version passes the state check. It fails slowly on host 1, or with format 1, on the worker."""
+    """It loads, and passes the state check. It fails slowly on host 1, or with format 1, on the worker."""
     together = swarm.commit == released.FORMAT_1
     source = swarm.hosts.directory / "broken"
     shutil.copytree(ROOT / "swarm_agent", source / "swarm_agent", dirs_exist_ok=True)
@@ -184,7 +184,8 @@ def check_failed_upgrade_is_rolled_back(swarm):
     with (source / "swarm_agent" / "daemon.py").open("a") as file:
         host = swarm.hosts.name(4 if together else 1)
         file.write(
-            f"if __name__ != '__main__' and os.uname().nodename == '{host}': "
+            "import os\n"
+            f"if sys.argv[0].endswith('/bin/swarm-agent') and os.uname().nodename == '{host}': "
             "os.system('sleep 20'); sys.exit('planted fault')\n"
         )
     before = list_versions(swarm)

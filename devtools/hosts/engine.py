@@ -193,13 +193,15 @@ def _remove_data() -> None:
     # Another engine that runs by now uses the same bridge and the same chains.
     if BEFORE.exists() and not answers(DEFAULT_SOCKET):
         traces.take_away(traces.decode(BEFORE.read_bytes()))
+    for mount in list_own_mounts(Path("/proc/self/mounts").read_text()):
+        run(["umount", "--lazy", mount], check=False)
     for directory in (RUN_DIR, DATA_DIR):
         if directory.exists():
-            run(
-                [
-                    "sh",
-                    "-c",
-                    f"umount -R {directory}/netns {directory}/exec {directory} 2>/dev/null; rm -rf {directory}",
-                ],
-                timeout=120,
-            )
+            run(["rm", "-rf", "--one-file-system", str(directory)], timeout=120)
+
+
+def list_own_mounts(table: str) -> list[str]:
+    """Return what the engine has left mounted, innermost first. A build leaves this machine's network namespace."""
+    mounts = [Path(line.split()[1]) for line in table.splitlines()]
+    own = [path for path in mounts if path.is_relative_to(RUN_DIR) or path.is_relative_to(DATA_DIR)]
+    return sorted(map(str, own), reverse=True)

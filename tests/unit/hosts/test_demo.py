@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from devtools.hosts import apt_sources, demo, hosts, image, pki, requirements, traces
+from devtools.hosts import apt_sources, demo, engine, hosts, image, pki, requirements, traces
 from devtools.hosts.collection import local_engine
 from devtools.hosts.images import debian, programs
 from devtools.hosts.requirements import ROOT, DemoMachine, plan_packages
@@ -222,6 +222,12 @@ def test_registry_ca_passes_strict_verification(tmp_path):
     ca, _, _ = pki.make(tmp_path, "registry.invalid", "192.0.2.2")
     extensions = x509.load_pem_x509_certificate(ca.read_bytes()).extensions
     assert extensions.get_extension_for_class(x509.KeyUsage).value.key_cert_sign
+
+
+def test_every_mount_of_the_engine_is_found():
+    inner, outer = f"{engine.RUN_DIR}/exec/netns/default", str(engine.RUN_DIR)
+    table = "".join(f"none {path} any rw 0 0\n" for path in ("/run", outer, inner, f"{outer}-other"))
+    assert engine.list_own_mounts(table) == [inner, outer]
 
 
 def test_traces_survive_storage():

@@ -7,9 +7,9 @@ import subprocess
 from typing import Any, NamedTuple
 
 ENGINE = "root dockerd docker nft conntrack iptables ip gcc busybox openssl curl wireguard-go"
-HOSTS = f"{ENGINE} mmdebstrap ssh"
+HOSTS = f"{ENGINE} apt-get ssh"
 MACHINES = "root qemu-system-x86_64 mmdebstrap mkfs.ext4 ip ssh gcc busybox"
-_UNPACKERS = "apt-get mmdebstrap zstd"  # for the downloads of a part without test hosts
+_UNPACKERS = "apt-get zstd"  # for the downloads of a part without test hosts
 BROWSER = "chromium-headless-shell"
 PREPARE = "devtools.hosts prepare"
 PACKAGES = "tests.install.downloads"
@@ -392,7 +392,7 @@ _MOLECULE = (
         "long",
         10,
         HOSTS,
-        f"{PREPARE}, devtools.hosts.images.debian",
+        PREPARE,
         timeout=2400,
         covers="examples/ansible/ devtools/hosts/images/debian.py "
         + _ROLES

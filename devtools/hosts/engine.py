@@ -7,6 +7,8 @@ known as ours and can be taken away without a trace.
 from __future__ import annotations
 
 import contextlib
+import fcntl
+import functools
 import http.client
 import os
 import shutil
@@ -17,7 +19,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from devtools.hosts import apt_sources, traces
-from devtools.hosts.packages import hold_lock
+from devtools.hosts.packages import CACHE, hold_lock
 from devtools.hosts.shell import Failure, run, say, wait_for
 
 RUN_DIR = Path("/run/swarm-demo-engine")
@@ -107,9 +109,16 @@ class Engine:
         return (done.stdout + done.stderr).strip()
 
 
+@functools.cache
+def _open_users() -> int:
+    """Return the file on which each process that uses the engine keeps a shared lock until it ends."""
+    return os.open(CACHE / "engine-users.lock", os.O_RDWR | os.O_CREAT, 0o644)
+
+
 @hold_lock("engine")
 def start() -> Engine:
     """An engine that answers: the running one, else one started here."""
+    fcntl.flock(_open_users(), fcntl.LOCK_SH)
     found = find()
     if found is not None:
         return Engine(found)
@@ -155,13 +164,16 @@ def start() -> Engine:
 
 @contextlib.contextmanager
 def borrow() -> Iterator[Engine]:
-    """Provide an engine for a build, and stop it afterwards if none ran before."""
+    """Provide an engine for a build, and stop it afterwards if none ran before and nobody else uses it."""
     was_running = find() is not None
     try:
         yield start()
     finally:
         if not was_running:
-            stop()
+            with hold_lock("engine"), contextlib.suppress(BlockingIOError):
+                fcntl.flock(_open_users(), fcntl.LOCK_EX | fcntl.LOCK_NB)
+                fcntl.flock(_open_users(), fcntl.LOCK_UN)
+                stop()
 
 
 def stop() -> str | None:
@@ -201,7 +213,7 @@ def _remove_data() -> None:
 
 
 def list_own_mounts(table: str) -> list[str]:
-    """Return what the engine has left mounted, innermost first. A build leaves this machine's network namespace."""
+    """Return what the engine has left mounted, innermost first. A build leaves a network namespace."""
     mounts = [Path(line.split()[1]) for line in table.splitlines()]
     own = [path for path in mounts if path.is_relative_to(RUN_DIR) or path.is_relative_to(DATA_DIR)]
     return sorted(map(str, own), reverse=True)

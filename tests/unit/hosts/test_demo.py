@@ -1,5 +1,6 @@
 """Where the demo runs, what it builds on, and what it leaves for the user."""
 
+import fcntl
 import ipaddress
 import json
 import os
@@ -16,7 +17,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from devtools.hosts import apt_sources, demo, engine, hosts, image, pki, requirements, traces
+from devtools.hosts import apt_sources, demo, engine, hosts, image, packages, pki, requirements, traces
 from devtools.hosts.collection import local_engine
 from devtools.hosts.images import debian, programs
 from devtools.hosts.requirements import ROOT, DemoMachine, plan_packages
@@ -228,6 +229,20 @@ def test_every_mount_of_the_engine_is_found():
     inner, outer = f"{engine.RUN_DIR}/exec/netns/default", str(engine.RUN_DIR)
     table = "".join(f"none {path} any rw 0 0\n" for path in ("/run", outer, inner, f"{outer}-other"))
     assert engine.list_own_mounts(table) == [inner, outer]
+
+
+@pytest.mark.parametrize(("has_other_user", "stops"), [(False, 1), (True, 0)])
+def test_borrowed_engine_stays_for_other_users(tmp_path, monkeypatch, has_other_user, stops):
+    stopped, found = [], iter([None, engine.OWN_SOCKET])
+    monkeypatch.setattr(packages, "CACHE", tmp_path)
+    monkeypatch.setattr(engine, "find", lambda: next(found))
+    monkeypatch.setattr(engine, "stop", lambda: stopped.append(True))
+    with (tmp_path / "users").open("w") as ours, (tmp_path / "users").open() as theirs:
+        monkeypatch.setattr(engine, "_open_users", ours.fileno)
+        with engine.borrow():
+            if has_other_user:
+                fcntl.flock(theirs, fcntl.LOCK_SH)
+    assert len(stopped) == stops
 
 
 def test_traces_survive_storage():

@@ -13,11 +13,12 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
+from swarm_agent.objects.data_surveys import is_system_path
 from swarm_agent.objects.labels.options import DEFAULTS, PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.project_files import parse_part
 from swarm_agent.objects.spec.specs import Labels, Mount, ServiceSpec, TaskTemplate
-from swarm_agent.objects.volumes import TEMPLATED, classify_mount, list_mounts
+from swarm_agent.objects.volumes import TEMPLATED, classify_mount, list_binds, list_mounts
 
 AFFINITY = f"{PREFIX}volume-affinity"
 UNREAD_IMAGE = f"{PREFIX}unread-image"
@@ -159,6 +160,16 @@ def list_unmounted(before: ServiceSpec, after: Iterable[ServiceSpec]) -> dict[st
 def get_first_volume(mount: Mount) -> str:
     """Return the name of the volume that the first replica mounts."""
     return (mount.source or "").replace(_PER_SLOT, "_1")
+
+
+def list_written(spec: ServiceSpec) -> set[str]:
+    """Return the writable volumes and host paths. Sockets and the system's paths are no data."""
+    binds = (one for one in list_binds(spec.task_template) if not (one.source or "").endswith(".sock"))
+    mounts = [
+        *list_mounts(spec.task_template),
+        *(one for one in binds if not is_system_path(one.source or "")),
+    ]
+    return {get_first_volume(mount) for mount in mounts if not mount.read_only}
 
 
 def describe_unmounted(mount: Mount) -> str:

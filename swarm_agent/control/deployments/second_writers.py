@@ -13,11 +13,9 @@ from collections.abc import Collection, Iterator, Sequence
 
 from swarm_agent.backup_methods.server_data import may_be_server
 from swarm_agent.objects import kept_volumes
-from swarm_agent.objects.data_surveys import is_system_path
 from swarm_agent.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec
-from swarm_agent.objects.volumes import list_binds, list_mounts
 from swarm_agent.recommended.choice import is_recommended
 from swarm_agent.recommended.successors import get_repository
 
@@ -60,18 +58,9 @@ def list_second_writers(
 
 
 def list_shared_data(spec: ServiceSpec, old: ServiceSpec) -> list[str]:
-    """Return the volumes and host paths that both write to. Sockets and the system's paths are no data."""
-    shared = _list_written(spec) & _list_written(old)
+    """Return the volumes and host paths that both write to."""
+    shared = kept_volumes.list_written(spec) & kept_volumes.list_written(old)
     return sorted(name for name in shared if not any(field in name for field in _PER_SERVICE))
-
-
-def _list_written(spec: ServiceSpec) -> set[str]:
-    binds = (one for one in list_binds(spec.task_template) if not (one.source or "").endswith(".sock"))
-    mounts = [
-        *list_mounts(spec.task_template),
-        *(one for one in binds if not is_system_path(one.source or "")),
-    ]
-    return {kept_volumes.get_first_volume(mount) for mount in mounts if not mount.read_only}
 
 
 def _is_refused(spec: ServiceSpec, old: ServiceSpec) -> bool:

@@ -7,29 +7,42 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.objects import features, kept_volumes
+from swarm_agent.objects import features
+from swarm_agent.objects.kept_volumes import list_written
 from swarm_agent.objects.stored.records import Service
-from swarm_agent.objects.volumes import list_binds, list_mounts
+from swarm_agent.objects.volumes import is_within
 from swarm_agent.store import View
 
 
 def record_predecessors(view: View, service: Service, removed: Iterable[Service]) -> Service:
-    """Return the service with those of the ``removed`` ones that write to its volumes or host paths."""
+    """Return the service with those of the ``removed`` ones that write to data which it takes over.
+
+    ``view`` still has its earlier spec. Data that it already shares with them is no reason to interrupt it.
+    """
     if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
         return service
-    ids = tuple(one.id for one in removed if _list_written(one) & _list_written(service))
-    return replace(service, predecessors=ids) if ids else service
+    taken, stored = list_written(service.spec), view.services.get(service.id)
+    if stored is not None and any(task.ready for task in view.tasks.by("service", service.id)):
+        taken -= list_written(stored.spec)
+    writers = [one for one in removed if _overlaps(taken, list_written(one.spec))]
+    if not writers:
+        return service
+    # A removed service may itself have been waiting, as when a rename is rolled back.
+    earlier = (id_ for one in (service, *writers) for id_ in one.predecessors if _is_running(view, id_))
+    return replace(service, predecessors=tuple(dict.fromkeys((*earlier, *(one.id for one in writers)))))
 
 
-def _list_written(service: Service) -> set[str]:
-    mounts = [*list_mounts(service.spec.task_template), *list_binds(service.spec.task_template)]
-    return {kept_volumes.get_first_volume(mount) for mount in mounts if not mount.read_only}
+def _overlaps(sources: set[str], others: set[str]) -> bool:
+    return any(is_within(one, other) or is_within(other, one) for one in sources for other in others)
 
 
 def describe_running(view: View, service: Service | None) -> str:
-    """Return why the service's tasks have to wait; "" if they need not. A lost node reports no end."""
-    for id_ in service.predecessors if service is not None else ():
-        for task in view.tasks.by("service", id_):
-            if task.node_id and not (task.status.state.terminal or lost_node(view.nodes.get(task.node_id))):
-                return "its data is still in use by a removed service"
-    return ""
+    """Return why the service's tasks have to wait; "" if they need not."""
+    waits = service is not None and any(_is_running(view, id_) for id_ in service.predecessors)
+    return "its data is still in use by a removed service" if waits else ""
+
+
+def _is_running(view: View, service_id: str) -> bool:
+    """A lost node reports no end."""
+    placed = (task for task in view.tasks.by("service", service_id) if task.node_id)
+    return any(not (task.status.state.terminal or lost_node(view.nodes.get(task.node_id))) for task in placed)

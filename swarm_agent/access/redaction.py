@@ -7,6 +7,7 @@ That is environment values, commands, driver options, and the output that errors
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 from msgspec.structs import replace
@@ -90,6 +91,21 @@ def hide_port_holders(task: Task) -> Task:
     return replace(task, reasons=reasons, status=replace(task.status, err=err))
 
 
+def hide_holders_in_stack(stack: Stack) -> Stack:
+    """The failures of deployments quote the errors of tasks."""
+    return replace(stack, deployments=tuple(_edit_texts(one, hide_holders) for one in stack.deployments))
+
+
+def _edit_texts(deployment: Deployment, edit: Callable[[str], str]) -> Deployment:
+    edited = {
+        name: replace(one, result=replace(one.result, message=edit(one.result.message)))
+        for name, one in deployment.services.items()
+        if one.result is not None and one.result.message
+    }
+    message, failure = edit(deployment.message), edit(deployment.failure)
+    return replace(deployment, services=deployment.services | edited, message=message, failure=failure)
+
+
 def hide_in_stack(stack: Stack) -> Stack:
     spec = replace(
         stack.spec,
@@ -101,16 +117,10 @@ def hide_in_stack(stack: Stack) -> Stack:
 
 def _hide_in_deployment(deployment: Deployment) -> Deployment:
     services = {
-        name: replace(
-            one,
-            spec=hide_in_spec(one.spec),
-            registry_auth="",
-            result=one.result and replace(one.result, message=hide_in_text(one.result.message)),
-        )
+        name: replace(one, spec=hide_in_spec(one.spec), registry_auth="")
         for name, one in deployment.services.items()
     }
-    message, failure = hide_in_text(deployment.message), hide_in_text(deployment.failure)
-    return replace(deployment, services=services, before={}, message=message, failure=failure)
+    return _edit_texts(replace(deployment, services=services, before={}), hide_in_text)
 
 
 def hide_clients(stack: Stack) -> Stack:

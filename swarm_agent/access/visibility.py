@@ -114,7 +114,7 @@ def redact_row(row: Record, scope: ReadScope) -> Record:
     if isinstance(row, Service):
         row = replace(row, registry_auth="", former_logins={})
     if isinstance(row, Stack) and ALL_STACKS not in scope.stacks:
-        row = redaction.hide_clients(row)
+        row = redaction.hide_holders_in_stack(redaction.hide_clients(row))
     if isinstance(row, Task) and ALL_STACKS not in scope.stacks:
         row = redaction.hide_port_holders(row)
     if not scope.is_viewer:

@@ -91,7 +91,9 @@ class _ChangeWatcher:
     def _refresh(self, elapsed: float) -> None:
         task_id, (logged_id, logged_at) = self.response["Outcome"]["TaskID"], self._logged
         wants_log = task_id != logged_id or elapsed - logged_at >= LOG_EVERY_S or elapsed > self._timeout
-        response = self._look("&log=1" if wants_log else "")
+        # The retry of a service that is not part of the change must not cause a timeout.
+        last = "&retries=own" if elapsed > self._timeout else ""
+        response = self._look(f"&log=1{last}" if wants_log else "")
         if not response.get("Outcome"):
             raise Failed("the agent no longer reports the result; the operation continues, see swarmctl top")
         self.response = response

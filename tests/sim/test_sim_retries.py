@@ -74,6 +74,20 @@ def test_deployment_of_another_service_waits_for_the_retry_and_does_not_fail_wit
     play(story)
 
 
+def test_outcome_can_leave_out_the_retries_of_other_services():
+    async def story(c):
+        set_program(c, Program(runs_s=8.0, exit_code=4))
+        await release(c, "app:2", service("db", "web:1"))
+        set_program(c, Program())
+        query = f"change={(await deploy(c, 'app:2', service('db', 'web:1')))['Change']}"
+        outcomes = [
+            (await c.api("GET", STACK, query=query + more))["Outcome"] for more in ("", "&retries=own")
+        ]
+        assert [one["State"] for one in outcomes] == ["pending", "succeeded"]
+
+    play(story)
+
+
 def test_new_leader_continues_a_retry():
     async def story(c):
         set_program(c, Program())

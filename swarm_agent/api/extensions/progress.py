@@ -87,7 +87,8 @@ async def describe_change(backend: Reader, request: Request, name: str) -> Json:
     if stack is None or not stack.deployments:
         raise HttpError(404, f"stack {name} has no deployment {match[1]}: the stack was removed")
     outcome = judge_deployment(backend.store, stack, int(match[1]), int(match[2]), backend.now())
-    outcome = await_retried(backend.store, name, outcome, int(match[2]), backend.now())
+    only_own = request.query.get("retries") == "own"
+    outcome = await_retried(backend.store, name, outcome, int(match[2]), backend.now(), only_own=only_own)
     if outcome.state != "pending":  # the leader may be about to store them
         stack = results.review(backend.store, stack, backend.now())
     own = [

@@ -48,16 +48,19 @@ def _is_still_starting(view: View, status: UpdateStatus) -> bool:
     )
 
 
-def await_retried(view: View, stack: str, outcome: ChangeOutcome, asked_at: int, now: int) -> ChangeOutcome:
-    """Keep a success pending until the request's retries have ended.
+def await_retried(
+    view: View, stack: str, outcome: ChangeOutcome, asked_at: int, now: int, *, only_own: bool = False
+) -> ChangeOutcome:
+    """Keep a success pending until the request's retries have ended. ``only_own``: those of its services.
 
     A retry that fails makes the deployment fail only if the service is a part of it.
     """
     if outcome.state != "succeeded":
         return outcome
     for service in history.list_services(view, stack):
-        if service.retried_at >= asked_at:
+        is_part = service.spec.name in outcome.services
+        if service.retried_at >= asked_at and (is_part or not only_own):
             own = judge_revision(view, service, get_revision_number(view, service), now)
-            if own.state == "pending" or (own.state == "failed" and service.spec.name in outcome.services):
+            if own.state == "pending" or (own.state == "failed" and is_part):
                 return own._replace(services=tuple(dict.fromkeys((*outcome.services, *own.services))))
     return outcome

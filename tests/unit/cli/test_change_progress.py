@@ -49,6 +49,15 @@ def test_other_services_are_only_a_warning(capsys):
     assert printed.err == "warning: not part of this change: api  paused  4/9\n"
 
 
+def test_retry_of_another_service_causes_no_timeout(capsys):
+    def look(query):
+        state = "succeeded" if "retries=own" in query else "pending"
+        return respond(state, service("web", "converged", 9), service("api", "starting"))
+
+    assert progress.wait_for_change(look, done="as declared", timeout=0)
+    assert "not part of this change: api" in capsys.readouterr().err
+
+
 def test_service_without_a_task_gets_a_warning(capsys):
     assert wait(respond("succeeded", service("web", "starting", 0, Reason="no_task")))
     assert "web has no task" in capsys.readouterr().err

@@ -128,6 +128,31 @@ def test_service_that_has_long_been_broken_does_not_take_the_others_back(monkeyp
     play(story)
 
 
+@pytest.mark.parametrize("guarded", [False, True])
+def test_service_that_stays_broken_does_not_make_an_unproven_release_the_target(guarded):
+    async def story(c):
+        await release(c, *pair("web:1", "crashes:1"))
+        await release(c, *pair("web:2", "crashes:1"))
+        await deploy(c, *pair("large:1", "crashes:1"))
+        await deploy(c, *pair("crashes:1", "crashes:1"), guarded=guarded)
+        returns_to = c.store.stacks.get("shop").deployments[-1].returns_to
+        assert (returns_to if guarded else (await preview(c))["To"]) == 2
+
+    play(story)
+
+
+def test_unproven_deployments_do_not_count_towards_the_limit(monkeypatch):
+    monkeypatch.setattr("swarm_agent.control.deployments.targets.MAX_UNDONE", 1)
+
+    async def story(c):
+        await start(c, service("web", "web:1"))
+        for image in ("large:1", "silent:1", "large:1"):
+            await deploy(c, service("web", image))
+        assert (await preview(c))["To"] == 1
+
+    play(story)
+
+
 def test_result_is_one_write_and_then_costs_nothing():
     async def story(c):
         await start(c, *pair("web:1", "web:1"))
@@ -155,3 +180,18 @@ def test_new_leader_stores_the_results():
         await c.until("the results", lambda: "" if read_stored(c, 1) == expected else str(read_stored(c, 1)))
 
     cluster.play(story, managers=3)
+
+
+def test_crashes_after_long_runs_do_not_keep_a_release_open():
+    async def story(c):
+        c["m1"].engine.registry["leaks:1"] = Program(runs_s=63, exit_code=1)
+        web = service("web", "leaks:1", UpdateConfig={"Monitor": 20 * 10**9})
+        await start(c, web)
+        await asyncio.sleep(2)
+        writes = []
+        c.store.watch(lambda index, _changes: writes.append(index), Stack)
+        await asyncio.sleep(140)  # the third task is running
+        assert (writes, read_stored(c, 1)) == ([], {"web": ("succeeded", "")})
+        assert (await wait(c, await deploy(c, web), seconds=10))["State"] == "succeeded"
+
+    play(story)

@@ -33,7 +33,7 @@ from swarm_agent.control.deployments.verdict import (
     was_undone,
 )
 from swarm_agent.control.diagnostics.slots import StateReason
-from swarm_agent.control.orchestrator.restart import STABLE
+from swarm_agent.control.orchestrator.restart import STABLE, ended_at, ran_long
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.deployment_records import (
@@ -168,12 +168,17 @@ def _decide(
         if is_rotated or service.job is not None:
             return result
         if not verdict.failure:
-            return blank if verdict.pending and verdict.reason in _EXITS else _note_route(result, service)
+            return blank if _has_exited_early(verdict) else _note_route(result, service)
     if not verdict.failure:
         return result if verdict.pending else success
     if is_rotated and revision_id not in service.unproven_revisions:
         return replace(blank, state=UNPROVEN)
     return _fail(result, verdict, now)
+
+
+def _has_exited_early(verdict: DeploymentVerdict) -> bool:
+    is_late = verdict.task is not None and ran_long(verdict.task, ended_at(verdict.task))
+    return verdict.pending and verdict.reason in _EXITS and not is_late
 
 
 def _has_recovered(

@@ -2,16 +2,19 @@
 
 A deployment is *good* if all its services have worked. A one-time job of an earlier deployment does not
 count, because no rollback changes it, and neither does an undecided release that is still the present one.
-A deployment is *tolerable* if returning to it brings back no release that has failed. The default target is:
+The default target is:
 
 1. the last good one, unless that would undo more than ``MAX_UNDONE`` deployments that have succeeded:
    a service that has been broken for long must not take all the others back with it;
-2. otherwise the last tolerable one.
+2. otherwise the last one within that limit that brings back only releases that have worked;
+3. otherwise the last *tolerable* one, which brings back no release that has failed. An automatic rollback
+   never returns to such a deployment.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from enum import IntEnum
 from typing import NamedTuple
 
 from swarm_agent.control.deployments import history, inference
@@ -33,8 +36,16 @@ from swarm_agent.store import View
 MAX_UNDONE = 5
 
 
+class _Effect(IntEnum):
+    """What a return to a deployment does about its defect, from the worst to the mildest."""
+
+    RESTORES_FAILED = 0
+    RESTORES_UNPROVEN = 1
+    CHANGES_NOTHING = 2
+
+
 class _Defect(NamedTuple):
-    is_tolerable: bool
+    effect: _Effect
     text: str  # the end of a sentence about the deployment
 
 
@@ -54,7 +65,7 @@ def choose_target(stack: Stack, number: int) -> Deployment:
         raise FailedPrecondition(f"deployment {wanted} of stack {stack.id} is no longer kept: {choice}")
     if number or (defect := _find_defect(stack, target)) is None:
         return target
-    best = _find_recent_good(stack) or next(reversed(_list_tolerable(stack)), None)
+    best = _find_recent(stack) or next(reversed(_list_tolerable(stack)), None)
     if best is None or (stack.deployments[-1].state == "rollback" and best is not target):
         raise FailedPrecondition(f"the previous deployment, {wanted}, {defect.text}: {choice}")
     return best
@@ -87,7 +98,7 @@ def choose_fallback(view: View, stack: Stack) -> int:
         and history.runs_release(view, present[name], state)
         for name, state in _list_doubtful(stack, last)
     )
-    good = _find_recent_good(stack) if is_needed else None
+    good = _find_recent(stack) if is_needed else None
     return good.number if good is not None else 0
 
 
@@ -153,9 +164,9 @@ def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, 
 def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
     """Return the worst reason why a deployment is not good."""
     if held := sorted(name for name, state in deployment.services.items() if _never_started(state)):
-        return _Defect(False, f"never started {held[0]}")
+        return _Defect(_Effect.RESTORES_FAILED, f"never started {held[0]}")
     if history.has_failed(deployment):
-        return _Defect(False, "has failed")
+        return _Defect(_Effect.RESTORES_FAILED, "has failed")
     if stored := get_results(deployment):
         doubtful = {name: stored[name] for name, _ in _list_doubtful(stack, deployment)}
     else:
@@ -164,26 +175,38 @@ def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
     for name, result in doubtful.items():
         stays = name in latest and latest[name].deployment == result.deployment
         if result.state == FAILED:
-            defects.append(_Defect(stays, f"has the {name} that failed in deployment {result.deployment}"))
+            effect = _Effect.CHANGES_NOTHING if stays else _Effect.RESTORES_FAILED
+            defects.append(_Defect(effect, f"has the {name} that failed in deployment {result.deployment}"))
         elif not stays or latest[name].state == FAILED:
-            defects.append(_Defect(True, f"was replaced before {name} had worked"))
+            effect = _Effect.CHANGES_NOTHING if stays else _Effect.RESTORES_UNPROVEN
+            defects.append(_Defect(effect, f"was replaced before {name} had worked"))
     return min(defects, default=None)
 
 
-def _find_recent_good(stack: Stack) -> Deployment | None:
-    undone = 0
+def _find_recent(stack: Stack) -> Deployment | None:
+    """Apply rules 1 and 2."""
+    undone, second = 0, None
     for one in reversed(stack.deployments[:-1]):
-        if one.services and _find_defect(stack, one) is None:
-            return one
-        undone += not history.has_failed(one)
+        if one.services:
+            if (defect := _find_defect(stack, one)) is None:
+                return one
+            if second is None and defect.effect == _Effect.CHANGES_NOTHING:
+                second = one
+        undone += _has_succeeded(one)
         if undone > MAX_UNDONE:
             break
-    return None
+    return second
+
+
+def _has_succeeded(deployment: Deployment) -> bool:
+    """Judge only the deployment's own changes. A trimmed one has no results, and counts unless it failed."""
+    own = (one for one in get_results(deployment).values() if one.deployment == deployment.number)
+    return not history.has_failed(deployment) and all(one.state == SUCCEEDED for one in own)
 
 
 def _list_tolerable(stack: Stack) -> list[Deployment]:
     defects = ((one, _find_defect(stack, one)) for one in stack.deployments[:-1] if one.services)
-    return [one for one, defect in defects if defect is None or defect.is_tolerable]
+    return [one for one, defect in defects if defect is None or defect.effect > _Effect.RESTORES_FAILED]
 
 
 def _describe_choice(stack: Stack) -> str:

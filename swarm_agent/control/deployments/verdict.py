@@ -336,8 +336,9 @@ def _judge_slot(
 
 
 def _counts_as_crash(last: Task, since: int) -> bool:
-    """A worker may exit on purpose after a while, so a success counts only if it came early."""
-    return ended_at(last) >= since and (has_failed(last) or not ran_long(last, ended_at(last)))
+    """After a long run, only the failure of a slot's first task counts, so that every wait ends."""
+    is_first_failure = has_failed(last) and not last.attempt
+    return ended_at(last) >= since and (is_first_failure or not ran_long(last, ended_at(last)))
 
 
 def _is_steady(service: Service, task: Task, now: int) -> bool:

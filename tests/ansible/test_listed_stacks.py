@@ -72,3 +72,17 @@ def test_invalid_removal_is_refused(swarm, lists, remove, error):
     spec = {"Services": [lists.call("GET", "/services/shop_web")["Spec"]]}
     with pytest.raises(ApiError, match=error):
         lists.call("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": spec, "Remove": remove})
+
+
+def test_dropped_secret_stays_while_a_rollback_returns_to_it(lists, tmp_path):
+    (tmp_path / "key").write_text("text")
+    secrets = {"key": {"file": str(tmp_path / "key")}}
+
+    def release(image, **options):
+        entry = stack({"web": {"image": image, **options}}, secrets=secrets if options else {})
+        return lists.converge(stacks=[entry], prune=True)
+
+    release("web:1", secrets=["key"])
+    assert release("web:2")["undeclared"] == ["secret shop_key"]
+    assert lists.call("POST", "/swarm-agent/stacks/shop/rollback", {"DryRun": True})["To"] == 1
+    assert "remove secret shop_key" in release("web:1")["changes"]

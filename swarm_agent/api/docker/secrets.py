@@ -10,7 +10,7 @@ from swarm_agent.api.filters import keep, label_matches, parse_filters
 from swarm_agent.api.query import given_id, version_of
 from swarm_agent.api.resolve import content_of, resolve
 from swarm_agent.api.versions import TEMPLATES, must_have
-from swarm_agent.control.deployments.targets import list_needing_stacks
+from swarm_agent.control.deployments.targets import list_default_target, list_needing_stacks
 from swarm_agent.control.references import pinned, versions
 from swarm_agent.http.server import Request, Response, json_response
 from swarm_agent.objects import commands
@@ -55,6 +55,7 @@ class SecretHandlers:
         owner = resolve(store, self._kind, wanted)
         names = {s.revision_id: s.spec.name for s in store.services.all()}
         used, needed = pinned(store, owner.id), list_needing_stacks(store, owner.id, backend.now())
+        returning = list_needing_stacks(store, owner.id, backend.now(), list_default_target)
         return json_response(
             [
                 {
@@ -67,6 +68,7 @@ class SecretHandlers:
                         {names[r.id] for r in used.get(content.number, ()) if names.get(r.id)}
                     ),
                     "Stacks": sorted(needed.get(content.number, ())),
+                    "RollbackStacks": sorted(returning.get(content.number, ())),
                 }
                 for content in versions(store, owner.id)
             ]

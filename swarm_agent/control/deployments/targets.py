@@ -13,7 +13,7 @@ The default target is:
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -132,12 +132,22 @@ def list_active_stacks(view: View) -> list[Stack]:
     return [stack for stack in view.stacks.all() if stack.id in names]
 
 
-def list_needing_stacks(view: View, owner_id: str, now: int) -> dict[int, set[str]]:
-    """Return the stacks whose protected deployments use a secret or config, by the number of its version."""
+def list_default_target(stack: Stack) -> list[Deployment]:
+    """Return the deployment that a rollback would choose now, if there is one."""
+    try:
+        return [choose_target(stack, 0)]
+    except FailedPrecondition:
+        return []
+
+
+def list_needing_stacks(
+    view: View, owner_id: str, now: int, select: Callable[[Stack], list[Deployment]] = list_protected
+) -> dict[int, set[str]]:
+    """Return the stacks whose selected deployments use a secret or config, by the number of its version."""
     found: dict[int, set[str]] = {}
     for stack in list_active_stacks(view):
         if any(_list_versions(stack.deployments, owner_id)):
-            for number in _list_versions(list_protected(review(view, stack, now)), owner_id):
+            for number in _list_versions(select(review(view, stack, now)), owner_id):
                 found.setdefault(number, set()).add(stack.id)
     return found
 

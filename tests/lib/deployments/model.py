@@ -309,6 +309,11 @@ class Model:
         if not result.is_ok and not chosen and self.read_state() == state:
             # A second rollback would undo the first, and asks for a number if that failed.
             must_choose = not number and self.history[state[0]].is_rollback and state[0] - 1 not in good
+            # The lists prune a stack's former secret once only a rollback with a number could need it.
+            prunes_secrets = isinstance(self.client, ListedStack) and self.story.prunes_all_lists
+            if prunes_secrets and number in good[1:] and "secret not found" in result.text:
+                self.exception = "the lists have pruned a secret of an older deployment"
+                return result
             details = f"deployments {good} worked\n{result.text}"
             require(not good or must_choose, "the last good deployment can be restored", details)
             return result

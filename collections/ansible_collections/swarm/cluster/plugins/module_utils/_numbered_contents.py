@@ -23,15 +23,18 @@ def list_numbered(client: Client, kind: str, name: str) -> dict[int, Json]:
     return dict(sorted(((int(match[1]), row) for match, row in matches if match), key=lambda one: one[0]))
 
 
-def list_needing_stacks(client: Client, kind: str, id_: str) -> list[str]:
-    """Return the stacks whose last good deployment uses a secret or config. Older agents name none."""
+def list_needing_stacks(client: Client, kind: str, id_: str, key: str = "Stacks") -> list[str]:
+    """Return the stacks whose last good deployment uses a secret or config. Older agents name none.
+
+    With the ``key`` ``RollbackStacks``, it is the deployment that a rollback would choose.
+    """
     try:
         versions = client.get(f"/swarm-agent/{kind}s/{id_}/versions") or ()
     except ApiError as error:
         if error.status != 404:  # another client has removed it just now
             raise
         return []
-    return sorted({stack for version in versions for stack in version.get("Stacks") or ()})
+    return sorted({stack for version in versions for stack in version.get(key) or ()})
 
 
 def remove_surplus(client: Client, kind: str, older: list[Json], keep: int) -> list[str]:

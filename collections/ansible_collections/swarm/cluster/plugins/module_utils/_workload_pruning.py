@@ -56,6 +56,17 @@ class Pruner:
         stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id)
         return f"the last good deployment of stack {stacks[0]}" if stacks else ""
 
+    def find_needing_rollback(self, undeclared: SwarmObject, is_replaced: bool) -> str:
+        """Name the rollback that would need a stack's own secret or config; "" if it would not.
+
+        ``is_replaced``: check mode predicts a deployment, after which a rollback chooses the last good one.
+        """
+        if undeclared.kind not in ("secret", "config"):
+            return ""
+        key = "Stacks" if is_replaced else "RollbackStacks"
+        stacks = list_needing_stacks(self._client, undeclared.kind, undeclared.id, key)
+        return f"a rollback of stack {undeclared.stack}" if undeclared.stack in stacks else ""
+
     def remove(self, undeclared: SwarmObject) -> str:
         """Return why the swarm refuses to remove an object, or "" on success."""
         if self._client.check_mode:

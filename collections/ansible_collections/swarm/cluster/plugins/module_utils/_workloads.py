@@ -47,6 +47,7 @@ class Workloads:
         self._connection = {name: module.params[name] for name in _client.ARGUMENTS}
         self._client = _client.Client.of(module)
         self._pruner = Pruner(self._client)
+        self._predicted: set[Key] = set()  # in check mode: the entries that would change
         self._kinds = {kind for option, kind in LISTS.items() if module.params[option] is not None}
 
     def run(self) -> None:
@@ -151,6 +152,7 @@ class Workloads:
             self._prune(one)
         for run in [*plan.list_removals(), *plan.list_updates()]:
             self._report_run(run, plan)
+        self._predicted = {run.entry.key for run in plan.list_updates() if run.result.get("changed")}
         gone = {one.key for services in (plan.stops, *plan.replaced.values()) for one in services}
         gone.update(*(plan.members[run.entry.key] for run in plan.list_removals()))
         objects = {key: one for key, one in plan.objects.items() if key not in gone}
@@ -233,7 +235,7 @@ class Workloads:
                 services = [spec for spec in services if spec["Name"] != one.name]
         users = rules.map_users(services, self._client.get("/swarm")["Spec"].get("Labels") or {}, objects)
         for one in (one for one in undeclared if one.kind != "service"):
-            user = users.get(one.key) or (self._is_pruned(one) and self._pruner.find_needing_deployment(one))
+            user = users.get(one.key) or (self._is_pruned(one) and self._find_needing_deployment(one))
             self._prune_unless(one, user and f"{user} uses it")
         for entry in self._entries:
             if entry.is_absent and not entry.has_tasks:
@@ -243,6 +245,12 @@ class Workloads:
             remaining = fetch_objects(self._client)
             self._pruner.forget_empty_stacks({one.stack for one in undeclared if one.stack}, remaining)
             record.store(self._client, remaining, {})
+
+    def _find_needing_deployment(self, one: SwarmObject) -> str:
+        user, stack = self._pruner.find_needing_deployment(one), ("stack", one.stack.lower())
+        if user or not any(entry.key == stack and not entry.is_absent for entry in self._entries):
+            return user
+        return self._pruner.find_needing_rollback(one, is_replaced=stack in self._predicted)
 
     def _prune_unless(self, one: SwarmObject, reason: str | bool) -> bool:
         if self._is_pruned(one) and not reason:

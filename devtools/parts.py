@@ -134,7 +134,8 @@ _WITHOUT_HOSTS = (
         + _AGENT
         + _MEMBER
         + _FINDINGS
-        + _daemon("reverse_proxy/certificates/ api/leader/ recommended/"),
+        + _daemon("reverse_proxy/certificates/ api/leader/ api/preparation/ cli/stacks/ recommended/")
+        + _collection("plugins/module_utils/"),
     ),
     Part("browser-long", "long", 4, BROWSER, covers=_DASHBOARD),
     Part(

@@ -86,3 +86,19 @@ def test_dropped_secret_stays_while_a_rollback_returns_to_it(lists, tmp_path):
     assert release("web:2")["undeclared"] == ["secret shop_key"]
     assert lists.call("POST", "/swarm-agent/stacks/shop/rollback", {"DryRun": True})["To"] == 1
     assert "remove secret shop_key" in release("web:1")["changes"]
+
+
+def test_service_that_a_later_rollback_restores_is_pruned_again(swarm, lists):
+    for name in ("old", "new"):
+        lists.converge(stacks=[declare(name)["stacks"][0] | {"rollback_on_failure": False}])
+    assert not swarm.run("swarm_stack", name="shop", state="rolled_back", deployment=1).get("failed")
+    lists.converge(**declare("new"))
+    assert lists.list_names("services") == ["shop_db", "shop_new"]
+
+
+def test_name_of_a_pruned_service_is_not_owned_outside_the_stack(swarm, lists):
+    for name in ("old", "new"):
+        lists.converge(**declare(name))
+    swarm.declare("web:1", name="shop_old")
+    lists.converge(**declare("new"), prune=True)
+    assert "shop_old" in lists.list_names("services")

@@ -72,7 +72,7 @@ def _map_existing(rows: list[list[str]], objects: Objects) -> dict[Key, str]:
     return {
         (kind, name): source
         for kind, name, id_, source in rows
-        if (kind, name) in objects and id_ in (objects[kind, name].id, _RESTORABLE)
+        if (one := objects.get((kind, name))) and (id_ == one.id or (id_ == _RESTORABLE and one.stack))
     }
 
 
@@ -104,7 +104,7 @@ class Record:
         self, client: Client, objects: Objects, added: Mapping[Key, str], begun: Iterable[Key] = ()
     ) -> None:
         """Add objects, and drop those that no longer exist. Writes nothing if the record stays the same."""
-        restored = dict.fromkeys(self.restorable & objects.keys(), "stack")
+        restored = {key: "stack" for key in self.restorable & objects.keys() if objects[key].stack}
         self.owned = {
             key: source for key, source in {**restored, **self.owned, **added}.items() if key in objects
         }

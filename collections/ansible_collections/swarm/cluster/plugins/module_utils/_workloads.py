@@ -136,7 +136,7 @@ class Workloads:
         owned: dict[Key, str] = {}
         try:
             for planned in runs:
-                if planned.entry.params.get("rollback_on_failure"):
+                if planned.entry.kind == "stack":
                     replaced = plan.replaced[planned.entry.key]
                     record.restorable.update(one.key for one in replaced if one.stack == planned.entry.name)
                 owned.update(dict.fromkeys(self._apply(planned, plan, state), planned.entry.kind))
@@ -240,9 +240,10 @@ class Workloads:
         for entry in self._entries:
             if entry.is_absent and not entry.has_tasks:
                 self._remove_absent(entry, users.get(entry.key, ""))
-        if not self._check_mode and (self.report.changes or record.restorable):
-            record.restorable.clear()  # all deployments have succeeded
+        if not self._check_mode and self.report.changes:
             remaining = fetch_objects(self._client)
+            stacks = tuple({f"{one.stack.lower()}_" for one in remaining.values() if one.stack})
+            record.restorable = {key for key in record.restorable if key[1].startswith(stacks)}
             self._pruner.forget_empty_stacks({one.stack for one in undeclared if one.stack}, remaining)
             record.store(self._client, remaining, {})
 

@@ -153,7 +153,7 @@ class HostSet:
 
     def _start_host(self, number: int, tag: str) -> bool:
         name = self.name(number)
-        options = local_engine.list_run_options()
+        options = local_engine.list_run_options(self.engine.docker("version", "--format={{.Server.Version}}"))
         if self.isolated:
             options += _TEST_DEVICES
             options.append(f"--volume={isolation.write_resolv_conf(self.directory, name)}:/etc/resolv.conf")

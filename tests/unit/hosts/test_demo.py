@@ -181,6 +181,11 @@ def test_demo_host_is_confined(demo_hosts):
     assert not [option for option in options if option.startswith("--volume") and ":" in option]
 
 
+@pytest.mark.parametrize(("version", "has_bpf"), [("20.10.24+dfsg1", False), ("26.1.5+dfsg1", True)])
+def test_hosts_get_only_capabilities_that_the_engine_knows(version, has_bpf):
+    assert ("--cap-add=BPF" in local_engine.list_run_options(version)) == has_bpf
+
+
 def test_ssh_files_allow_a_space(demo_hosts, monkeypatch):
     monkeypatch.setattr(shutil, "which", lambda *_, **__: "echo")
     demo_hosts._write_ssh_files()

@@ -125,9 +125,10 @@ class ContainerHosts:
         image = local_engine.ensure_image(
             params["base_image"], params["build_options"], params["build_timeout"]
         )
+        version = local_engine.run("docker", "version", "--format={{.Server.Version}}")
         arguments = [
             f"--network={params['network'] or self._name}",
-            *local_engine.list_run_options(),
+            *local_engine.list_run_options(version),
             *params["run_options"],
             image,
         ]

@@ -62,11 +62,13 @@ def read_definition() -> dict[str, Any]:
     return tomllib.loads((_SOURCE / "host.toml").read_text())
 
 
-def list_run_options() -> list[str]:
+def list_run_options(engine_version: str) -> list[str]:
     """Return the options of ``docker run`` for a host."""
     container = read_definition()["container"]
     last = int(Path("/proc/sys/kernel/cap_last_cap").read_text())
     newer = [name for name, number in container["newer_capabilities"].items() if number <= last]
+    if engine_version.startswith("20."):  # Debian's build rejects their names; SYS_ADMIN includes them
+        newer = []
     return [*container["options"], *(f"--cap-add={name}" for name in container["capabilities"] + newer)]
 
 

@@ -192,10 +192,13 @@ class Model:
                 return True
         added = [one for name, one in declared.items() if name not in self.live]
         left = [one for name, one in wanted.items() if name not in declared and one.volume]
-        return any(  # a renamed service would write beside its predecessor
-            old.volume == new.volume and old.image.partition(":")[0] == new.image.partition(":")[0]
-            for old, new in product(left, added)
-        )
+        writers = [(old, new) for old, new in product(left, added) if old.volume == new.volume]
+        if any(old.image.partition(":")[0] == new.image.partition(":")[0] for old, new in writers):
+            return True  # a renamed service would write beside its predecessor
+        if writers and isinstance(self.client, ListedStack | ListedServices):
+            self.exception = "the lists refuse any new writer beside a dropped service"
+            return True
+        return False
 
     def check_success(self, result: Result, failing_before: set[str]) -> None:
         """A failing service that the deployment does not change is only a warning."""

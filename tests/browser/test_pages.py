@@ -281,7 +281,7 @@ def test_a_button_does_what_its_plan_says(tmp_path: Path) -> None:
         replicas.press("Enter")
         expect(visitor.page.locator("h1")).to_have_text("Scale web: 2 created, 3 kept")
         visitor.page.get_by_role("button", name="Scale web").press("Enter")
-        expect(visitor.page.locator("h1")).to_have_text("web is degraded: 3 of 5 tasks running")
+        expect(visitor.page.locator("h1")).to_have_text("web is starting: 3 of 5 tasks running")
         change(BackendDouble.settle)
         expect(visitor.page.locator("h1")).to_have_text("web is healthy: 5 of 5 tasks running")
         assert not visitor.wrong

@@ -134,6 +134,7 @@ class Model:
         wanted, abandoned = self.predict(declared, prune=flags["prune"]), self.list_abandoned(declared)
         self.client.write_files(declared)
         state, healthy, failing = self.read_state(), self.swarm.list_healthy(), self.list_failing(before)
+        retried = failing | self.swarm.list_paused()
         plan = self.client.deploy(**flags, is_plan=True)
         require(self.read_state() == state, "a plan changes nothing", plan.text)
         self.client.meanwhile = self.swarm.change_leader if "elect" in options else None
@@ -149,7 +150,7 @@ class Model:
             )
             return result
         require(abandoned.isdisjoint(self.swarm.stores), "a rename leaves no data behind", result.text)
-        self.check_plan(plan, before, wanted, failing)
+        self.check_plan(plan, before, wanted, retried)
         self.allow_writers(wanted)
         self.live = wanted
         if result.is_ok:
@@ -225,7 +226,7 @@ class Model:
         removed = before.keys() - self.live.keys()
         require(not self.settle(removed), "a pruned service stops", self.describe(result))
 
-    def check_plan(self, plan: Result, before: Services, after: Services, failing: set[str]) -> None:
+    def check_plan(self, plan: Result, before: Services, after: Services, retried: set[str]) -> None:
         """It may also name a service that is retried, or that only states the order that applies anyway."""
         both = before.keys() & after.keys()
         changed = {name for name in both if before[name] != after[name]}
@@ -235,7 +236,7 @@ class Model:
         needed = {("create", name) for name in after.keys() - both}
         needed |= {("remove", name) for name in before.keys() - both}
         needed |= {("update", name) for name in changed - reordered}
-        is_right = needed <= plan.changes <= needed | {("update", name) for name in reordered | failing}
+        is_right = needed <= plan.changes <= needed | {("update", name) for name in reordered | retried}
         require(is_right, "the plan names the services that change", f"{sorted(needed)}\n{plan.text}")
 
     def check_undone(self, result: Result, before: Services, failing: set[str]) -> None:

@@ -161,6 +161,10 @@ class Swarm:
         containers = (one for host in self.cluster.hosts.values() for one in host.engine.containers.values())
         return any(_read_name(one) == service and any(one.volumes.values()) for one in containers)
 
+    def list_paused(self) -> set[str]:
+        statuses = {name: one.get("UpdateStatus") or {} for name, one in self.inspect_services().items()}
+        return {name for name, status in statuses.items() if status.get("State") == "paused"}
+
     def has_named_store(self, service: str) -> bool:
         spec = self.inspect_services()[service]["Spec"]
         return any(

@@ -95,15 +95,16 @@ def write_swarmctl(tools: Path) -> None:
 def describe_next_steps(hosts: HostSet, *, with_sudo: bool) -> str:
     """Return commands to try. The last line is the one to paste."""
     others = " ".join(f"--fallback ssh://root@{hosts.name(number)}" for number in range(2, COUNT + 1))
-    kill = f"{'sudo ' * with_sudo}docker --host unix://{hosts.engine.socket} kill {hosts.name(COUNT)}"
+    docker = f"{'sudo ' * with_sudo}docker --host unix://{hosts.engine.socket}"
     tools = shlex.quote(str(hosts.directory / "bin"))
     return f"""
 Things to try:
   swarmctl status
   swarmctl why {SERVICE}
   swarmctl dashboard {others}
-  {kill}  # cut a host's power
+  {docker} kill {hosts.name(COUNT)}  # cut a host's power
   docker service ps {SERVICE}  # its tasks move to the other hosts
+  {docker} start {hosts.name(COUNT)}  # bring the host back
 
 First paste this line, which points swarmctl and docker at the swarm in this shell:
   export DOCKER_HOST=ssh://root@{hosts.name(1)} PATH={tools}:"$PATH\""""

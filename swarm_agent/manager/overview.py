@@ -242,7 +242,7 @@ def _find_cause(store: Store, service: Service, state: ServiceState) -> str:
         return ""
     ended = task.status.state.terminal
     text = task.status.err or ("exited with code 0" if ended else task.status.message)
-    return f"{text} (on {host_name(store, task.node_id) or task.node_id})"
+    return f"{text} (on {host_name(store, task.node_id) or task.node_id})" if task.node_id else text
 
 
 def _node(node: Node, usage: ClusterUsage, tasks: list[TaskFact]) -> NodeFact:

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.cli.stacks.history import _describe_changes
 from swarm_agent.control.deployments import history, watcher
 from swarm_agent.images import retention
 from swarm_agent.objects.stored.records import Stack
@@ -103,7 +104,9 @@ def test_success_is_taken_back_after_an_early_crash_also_once_it_is_superseded()
     play(story)
 
 
-def test_release_that_was_replaced_before_it_had_worked_is_skipped():
+def test_release_that_was_replaced_before_it_had_worked_is_skipped(monkeypatch):
+    monkeypatch.setattr("swarm_agent.cli.stacks.history.is_terminal", lambda: True)
+
     async def story(c):
         await start(c, service("web", "web:1"))
         await deploy(c, service("web", "large:1"))
@@ -111,6 +114,10 @@ def test_release_that_was_replaced_before_it_had_worked_is_skipped():
         plan = await preview(c)
         warning = "deployment 2 is skipped, because it was replaced before shop_web had worked"
         assert (plan["To"], plan["Warnings"]) == (1, [warning])
+        rows = map(_describe_changes, (await c.api("GET", STACK))["Deployments"])
+        assert [row.endswith("(unproven)") for row in rows] == [False, True, False]
+        with pytest.raises(Exception, match=r"\(restorable: 1, 2\); unproven: 2"):
+            await preview(c, To=9)
 
     play(story)
 

@@ -34,6 +34,9 @@ def _describe_changes(deployment: Json) -> str:
     changes = ", ".join(deployment["Changes"]) or "nothing had to be changed"
     state, message = deployment.get("State"), deployment.get("Message")
     result = message if state == "rollback" else ": ".join(filter(None, (state, message)))
+    is_unproven = any(one["State"] in ("unproven", "failed") for one in deployment.get("Results", ()))
+    if not result and is_unproven and is_terminal():  # scripts read the other form
+        result = "unproven"
     if warning := deployment.get("Warning"):
         result = "; ".join(filter(None, (result, f"warning: {warning}")))
     return f"{changes} ({result})" if result else changes

@@ -221,7 +221,9 @@ def _list_tolerable(stack: Stack) -> list[Deployment]:
 
 def _describe_choice(stack: Stack) -> str:
     """Offer the earlier deployments that are kept and not known to be bad; ``--to`` accepts others too."""
-    offered = ", ".join(str(one.number) for one in _list_tolerable(stack))
+    tolerable = _list_tolerable(stack)
+    offered = ", ".join(str(one.number) for one in tolerable)
+    unproven = ", ".join(str(one.number) for one in tolerable if _find_defect(stack, one))
     if not offered:
         return f"no good earlier deployment is kept; see swarmctl stack history {stack.id}"
-    return f"choose a deployment with --to (restorable: {offered})"
+    return f"choose a deployment with --to (restorable: {offered})" + (unproven and f"; unproven: {unproven}")

@@ -247,11 +247,11 @@ class _Project:
         kind = mount.type or "volume"
         source = mount.source
         volume, bind, tmpfs = mount.volume_options, mount.bind_options, mount.tmpfs_options
-        if kind == "volume" and source and volume is not None:
+        if kind == "volume" and source:
             source = self.short("volumes", mount.source)
-            ours = (volume.labels or {}).get(STACK_LABEL) == self._stack
+            ours = ((volume and volume.labels) or {}).get(STACK_LABEL) == self._stack
             self.volumes[source] = _external(source, mount.source)
-            if ours:
+            if volume is not None and ours:
                 driver = volume.driver_config or DriverSpec()
                 self.volumes[source] = _given(
                     name=mount.source if mount.source != f"{self._stack}_{source}" else None,

@@ -9,7 +9,9 @@ import pytest
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import Project, read_stack
+from swarm_agent.objects.kept_volumes import set_mounts
 from swarm_agent.objects.spec.diff import service_diff
+from swarm_agent.objects.spec.specs import Mount
 
 STACKS = Path(__file__).parents[2] / "cluster" / "stacks"
 EVERYTHING = """
@@ -110,3 +112,10 @@ def test_what_is_ours_and_what_is_not_may_share_a_name() -> None:
     after = read(compose_file("shop", before.spec.services, before.spec.networks))
     assert [change.path for change in service_diff(before.spec.services[0], after.spec.services[0])] == []
     assert after.spec.networks == before.spec.networks
+
+
+def test_volume_that_docker_has_added_keeps_its_name():
+    before = read("services: {a: {image: a}}").spec
+    changed = set_mounts(before.services[0], [Mount(type="volume", source="up", target="/up")])
+    (after,) = read(compose_file("shop", [changed], before.networks)).spec.services
+    assert [mount.source for mount in after.task_template.container_spec.mounts] == ["up"]

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from typing import Any, NamedTuple
 
-ENGINE = "root dockerd docker nft conntrack iptables ip gcc busybox openssl curl wireguard-go"
+ENGINE = "root dockerd docker nft conntrack iptables ip gcc busybox openssl curl wireguard-go sysctl"
 HOSTS = f"{ENGINE} apt-get ssh"
 MACHINES = "root qemu-system-x86_64 mmdebstrap mkfs.ext4 ip ssh gcc busybox"
 _UNPACKERS = "apt-get zstd"  # for the downloads of a part without test hosts

@@ -24,6 +24,7 @@ _PACKAGES = {
     "qemu-system-aarch64": "qemu-system-arm",
     "qemu-system-x86_64": "qemu-system-x86",
     "ssh": "openssh-client",
+    "sysctl": "procps",
 }
 
 

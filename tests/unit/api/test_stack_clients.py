@@ -34,7 +34,7 @@ services:
   policy: {image: a, deploy: {restart_policy: {delay: 3s}, resources: {limits: {cpus: "0.3", memory: 1.5G}}}}
   health: {image: a, healthcheck: {test: [NONE], interval: 5s}, logging: {options: {max-file: "3"}}}
   files: {image: a, secrets: [z, key, {source: key, target: b, mode: 0400}], configs: [c]}
-  networks: {image: a, networks: {z: {aliases: [y, x]}, b: }, ulimits: {nproc: 9, nofile: {soft: 1, hard: 2}}}
+  networks: {image: a, networks: {z: {aliases: [v, u]}, b: }, ulimits: {nproc: 9, nofile: {soft: 1, hard: 2}}}
 volumes: {data: , nfs: {driver_opts: {type: nfs, device: ":/x", o: ""}}}
 networks: {z: , b: }
 secrets: {key: {file: key.txt}, z: {file: key.txt}}

@@ -108,7 +108,7 @@ def test_release_that_responds_with_500_gets_no_traffic(order, guarded, state, r
     play(story)
 
 
-STARTS = {**CHECKED, "swarm-agent.health.start-timeout": "5m"}
+STARTS = {**CHECKED, "swarm-agent.defaults": "recommended"}  # with a start timeout of 5m
 CHECK = {"Test": ["CMD", "true"]}
 WITH_PERIOD = {"Healthcheck": {**CHECK, "StartPeriod": 10**9}}
 
@@ -137,7 +137,7 @@ def test_release_that_keeps_its_slot_down_is_rolled_back_early(image, container,
         ("later:1", {}, {"peers": [service_spec("shop_db", 1, "db:2", Container={"Healthcheck": CHECK})]}),
         ("later:1", {READY: "/"}, {"Container": {"Healthcheck": {**CHECK, "StartPeriod": 70 * 10**9}}}),
         ("sick:1", {}, {"Container": {"Healthcheck": CHECK}}),
-        ("sick:1", {"swarm-agent.health.start-timeout": "8m"}, {"Container": WITH_PERIOD}),
+        ("sick:1", {"swarm-agent.health.start-timeout": "5m"}, {"Container": WITH_PERIOD}),
     ],
 )
 def test_release_that_may_still_be_starting_gets_its_time(image, labels, options):

@@ -65,7 +65,8 @@ class NumberedView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):
-    """``services``: those whose current revision uses it. ``stacks``: those whose last good deployment does."""
+    """``services``: those whose current revision uses it. ``stacks``: those whose last good deployment does.
+    ``rollback_stacks``: those whose default rollback would restore it."""
 
     number: int
     created_at: str
@@ -74,6 +75,7 @@ class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):
     current: bool
     services: list[str]
     stacks: list[str]
+    rollback_stacks: list[str]
 
 
 class StepView(ApiAnswer, frozen=True, kw_only=True):

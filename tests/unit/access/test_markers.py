@@ -145,6 +145,7 @@ def test_no_response_contains_a_marker(tmp_path, name):
                 text = re.sub(rf"(?<![=\w]){FOREIGN}(_\w+|/web)|(?<=stack ){FOREIGN}", "", text)
             if name == "auditor":  # the link to a stack's page looks like a variable
                 text = text.replace(f'/stacks?stack={FOREIGN}"', "")
+                text = text.replace(f'Stacks":["{FOREIGN}"]', "")  # and a list of stacks like a command
             assert [m for m in markers if m in text] == [], (method, target, text[:3000])
             assert "internal error" not in text, (method, target, text)
             assert allowed or status == 403, (method, target, text)

@@ -120,9 +120,11 @@ class TaskSocket(NamedTuple):
 
 def mounts_deleted_file(mountinfo: str, path: str) -> bool:
     """Whether a mount table has a bind mount of a file that was at ``path`` until it was deleted."""
-    # The fourth field is the source within its file system, so it lacks a prefix such as /run.
+    # The fourth field is the source within its file system, so it lacks a prefix such as /run,
+    # or has one more if the root directory is a subvolume or a bind mount.
     roots = (line.split(" ")[3] for line in mountinfo.split("\n") if line)
-    return any(root.endswith(_DELETED) and path.endswith(root.removesuffix(_DELETED)) for root in roots)
+    deleted = (root.removesuffix(_DELETED) for root in roots if root.endswith(_DELETED))
+    return any(path.endswith(source) or source.endswith(path) for source in deleted)
 
 
 def _list_spellings(path: str) -> set[PurePosixPath]:

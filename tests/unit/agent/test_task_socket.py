@@ -55,6 +55,7 @@ def test_redirected_mount_never_propagates_to_the_host(propagation, source):
     ("root", "stale"),
     [
         ("/swarm-agent/docker.sock//deleted", True),
+        ("/@/run/swarm-agent/docker.sock//deleted", True),
         ("/swarm-agent/docker.sock", False),
         ("/a//deleted", False),
     ],

@@ -106,7 +106,7 @@ def send(handler, status, headers=(), body=b""):
     ("response", "problem"),
     [
         ((200, {}, b"other"), f"{BETA} does not have the SHA-256 of the lock file"),
-        ((200, {"Content-Length": "999"}, b"PK"), "a response was cut short"),
+        ((200, {"Content-Length": "999"}, b"PK"), "a response was truncated"),
         ((200, {"Content-Encoding": "gzip"}, b"plain"), "the request failed (error)"),
         ((401,), "HTTP status 401"),
         ((302, {"Location": f"/files/{BETA}"}), "HTTP status 302"),

@@ -194,7 +194,7 @@ class _Downloads:
                     self.received += len(chunk)
                     self.received_at = time.monotonic()
             if response.length:
-                raise FetchError("a response was cut short")
+                raise FetchError("a response was truncated")
             body = b"".join(chunks)
             if response.headers.get("Content-Encoding") == "gzip":
                 body = zlib.decompressobj(16 + zlib.MAX_WBITS).decompress(body, MAX_BYTES)

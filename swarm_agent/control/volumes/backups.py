@@ -134,7 +134,16 @@ def is_excluded(service: Service, name: str, mount: Mount) -> bool:
     wanted = options_of(service)
     if wanted.volume_affinity == "ignore" and mount.type == "volume":
         return True
-    entries = wanted.no_backup
+    return is_opted_out(service, wanted.no_backup, name, mount)
+
+
+def has_no_standby(service: Service, name: str, mount: Mount) -> bool:
+    """Whether the service declares that a volume needs no standby, by its name or its target."""
+    return is_opted_out(service, options_of(service).no_standby, name, mount)
+
+
+def is_opted_out(service: Service, entries: tuple[str, ...], name: str, mount: Mount) -> bool:
+    """``entries``: the value of the label ``no-backup`` or ``no-standby``."""
     is_listed = EVERYTHING in entries or posixpath.normpath(mount.target or "/") in entries
     return is_listed or (bool(entries) and is_selected(service, entries, name, mount))
 

@@ -183,6 +183,10 @@ _LIVE_BACKUPS = LabelLevel(
     prefixes=(f"{volume_options.PREFIX}backup.",),
     applies=volume_options.is_live,
 )
+_LEVEL_12 = LabelLevel(12)
+_LEASED_WRITERS = LabelLevel(
+    12, "failover: auto without singleton: strict", applies=volume_options.leases_writers
+)
 _VERIFICATIONS = LabelLevel(10, "scheduling verifications")
 
 _PUBLIC, _SECRET = LabelSecrecy.PUBLIC, LabelSecrecy.SECRET
@@ -245,6 +249,13 @@ OPTIONS = {
         _FIRST, _FREE, _PUBLIC,
         "Decides whether a task [waits for its data](../volumes.md#when-the-node-is-unavailable). "
         "Any `volume.*` label implies `require`."),
+    "standby-group": ServiceLabel("volume.group", LabelValue(volume_options.parse_group, "a name"),
+        _LEVEL_12, _LISTED, _PUBLIC,
+        "The volumes of a stack's services with this name [fail over together](../replication.md). "
+        "It changes the defaults to 1 standby, an interval of `15s`, `failover: auto` and `max-loss: 2m`."),
+    "no-standby": ServiceLabel("no_standby",
+        LabelValue(backup_scope.parse_opt_outs, "`cache, /srv/tmp`, or `*`"), _LEVEL_12, _FREE, _PUBLIC,
+        "These volumes [get no standby](../replication.md#leave-a-volume-out)."),
     "volume.on-drain": ServiceLabel("volume.on_drain", one_of("move", "wait"), _LEVEL_5, _LISTED, _PUBLIC,
         "A drain [moves the volume](../replication.md#drains-and-host-removal), or the task waits. "
         "With `standbys`, the default is `move`."),
@@ -255,11 +266,12 @@ OPTIONS = {
     "volume.replication-interval": ServiceLabel("volume.interval",
         LabelValue(volume_options.parse_interval, "at least `1s`"), _LEVEL_5, _LISTED, _PUBLIC,
         "Sets the time between snapshots."),
-    "volume.failover": ServiceLabel("volume.failover", one_of("manual", "auto"), _LEVEL_5, _LISTED, _PUBLIC,
-        "`auto` promotes a standby, and needs `singleton=strict`."),
+    "volume.failover": ServiceLabel("volume.failover", one_of("manual", "auto"),
+        _LEASED_WRITERS, _LISTED, _PUBLIC,
+        "`auto` promotes a standby. The volume's writers are then killed after 12 s without a leader."),
     "volume.failover.max-loss": ServiceLabel("volume.max_loss", _POSITIVE_DURATION,
         _LEVEL_5, _LISTED, _PUBLIC,
-        "Limits the writes that `auto` gives up, and is required."),
+        "Limits the writes that `auto` gives up, and is required without `standby-group`."),
     "volume.failover.grace-period": ServiceLabel("volume.grace_period", _DURATION, _LEVEL_5, _LISTED, _PUBLIC,
         "The owner may be down this long before a failover."),
     "volume.backup.target": ServiceLabel("backup.target",

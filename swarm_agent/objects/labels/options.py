@@ -117,6 +117,7 @@ class Options(NamedTuple):
     volume: volume_options.VolumePolicy | None = None
     backups_per_volume: Mapping[str, Mapping[str, str]] | None = None
     no_backup: tuple[str, ...] = ()
+    no_standby: tuple[str, ...] = ()
     singleton: bool = False
     balance: str = "round-robin"  # or "source": connections from one address go to one task
     publish_tasks: str = "all"  # which tasks a host sends connections to its published ports to
@@ -257,14 +258,11 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
     if parts["pre_start"]:
         given["pre_start"] = PreStart(**parts["pre_start"])
     if parts["volume"] or parts["backup"]:
-        given["volume"] = volume_options.build_policy(
-            parts["volume"], parts["backup"], singleton="singleton" in given
-        )
+        given["volume"] = volume_options.build_policy(parts["volume"], parts["backup"])
         if given.setdefault("volume_affinity", "require") != "require":
             label = f"{PREFIX}volume-affinity"
-            raise InvalidSpec(
-                f"label {label} must be require with {PREFIX}volume.* labels", f"Labels['{label}']"
-            )
+            cause = volume_options.GROUP_LABEL if given["volume"].group else f"{PREFIX}volume.* labels"
+            raise InvalidSpec(f"label {label} must be require with {cause}", f"Labels['{label}']")
     return Options(**given, versions=tuple(versions))
 
 

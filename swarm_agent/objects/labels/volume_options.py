@@ -1,4 +1,4 @@
-"""The service labels that begin with ``swarm-agent.volume.``."""
+"""The service labels that begin with ``swarm-agent.volume.``, and ``standby-group``, which supplies some."""
 
 from __future__ import annotations
 
@@ -15,6 +15,10 @@ from swarm_agent.objects.spec.defaults import SECOND
 
 PREFIX = "swarm-agent.volume."
 TARGET_LABEL = f"{PREFIX}backup.target"
+STANDBYS_LABEL = f"{PREFIX}standbys"
+FAILOVER_LABEL = f"{PREFIX}failover"
+GROUP_LABEL = "swarm-agent.standby-group"
+NO_STANDBY = "swarm-agent.no-standby"
 TARGET_PREFIX = "swarm-agent.backup-target."  # labels of the swarm: followed by NAME.SETTING
 STATE_SECRET = "state-secret"  # noqa: S105 - a target with this setting also takes the swarm's state
 STATE_REPOSITORY = "_swarm"  # no volume can have this name
@@ -30,6 +34,8 @@ TARGET_SETTINGS = (
     STATE_SECRET,
 )
 MAX_STANDBYS = 4
+GROUP_INTERVAL = 15 * SECOND
+GROUP_MAX_LOSS = 120 * SECOND
 CONSISTENCIES = ("auto", "live", "snapshot", "stop", "dump")
 LIVE_CONSISTENCIES = ("auto", "live")  # level 11: the node reads the volume while its tasks write
 DATABASES = ("postgresql", "mariadb", "mysql", "redis", "valkey", "sqlite", "none")
@@ -68,6 +74,13 @@ class VolumePolicy(NamedTuple):
     max_loss: int = 0
     grace_period: int = 120 * SECOND
     backup: BackupPolicy | None = None
+    group: str = ""  # joins the volumes of all services with this name in one stack
+
+
+def parse_group(value: str) -> str:
+    if not re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}", value):
+        raise ValueError(f"{value!r} is not the name of a group: use up to 63 letters, digits, ., - and _")
+    return value
 
 
 def parse_standbys(value: str) -> int:
@@ -155,15 +168,24 @@ def is_live(labels: Mapping[str, str]) -> bool:
     return is_backed_up and labels.get(f"{PREFIX}backup.consistency", "auto") in LIVE_CONSISTENCIES
 
 
-def build_policy(given: dict[str, Any], backup: dict[str, Any], *, singleton: bool) -> VolumePolicy:
+def leases_writers(labels: Mapping[str, str]) -> bool:
+    """Whether a service fails over automatically without being a strict singleton, which needs level 12."""
+    return labels.get(FAILOVER_LABEL) == "auto" and "swarm-agent.singleton" not in labels
+
+
+def build_policy(given: dict[str, Any], backup: dict[str, Any]) -> VolumePolicy:
     """Combine the parsed labels. Raises InvalidSpec if they are incomplete or contradict each other."""
+    if "group" in given:
+        given = {"standbys": 1, "interval": GROUP_INTERVAL, "failover": "auto", **given}
+        if given["failover"] == "auto":
+            given.setdefault("max_loss", GROUP_MAX_LOSS)
     if "standbys" in given:
         given = {"on_drain": "move", **given}
     elif given.keys() & {"interval", "failover"}:
         raise _reject("standbys", "is required for replication and failover")
     policy = VolumePolicy(**given)
     if policy.failover == "auto":
-        _check_failover(policy, singleton=singleton)
+        _check_failover(policy)
     elif given.keys() & {"max_loss", "grace_period"}:
         raise _reject("failover", "must be auto for max-loss and grace-period to apply")
     if not backup or "target" in backup:  # ``control.volumes.backups`` adds the target's settings
@@ -171,13 +193,7 @@ def build_policy(given: dict[str, Any], backup: dict[str, Any], *, singleton: bo
     return policy._replace(backup=_build_backup(backup, policy))
 
 
-def _check_failover(policy: VolumePolicy, *, singleton: bool) -> None:
-    if not singleton:
-        raise _reject(
-            "failover",
-            "is auto, which needs swarm-agent.singleton=strict to fence the old owner. That also stops the "
-            f"task whenever the swarm has no leader for {LEASE_S:.0f} s",
-        )
+def _check_failover(policy: VolumePolicy) -> None:
     least = policy.interval + int(LEASE_S) * SECOND
     if policy.max_loss <= least:
         raise _reject(

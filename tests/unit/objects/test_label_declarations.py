@@ -15,6 +15,7 @@ from swarm_agent.objects.spec import hidden_values
 from swarm_agent.objects.spec.specs import ServiceSpec, TaskTemplate
 
 VERIFY = f"{PREFIX}volume.backup.verify"
+FAILOVER = f"{PREFIX}volume.failover"
 ROUTE = {f"{PREFIX}http.hosts": "a.example", f"{PREFIX}http.port": "80"}
 AUTOSCALING = {f"{PREFIX}autoscale.max": "3", f"{PREFIX}autoscale.cpu": "70%"}
 
@@ -65,6 +66,11 @@ def test_declared_levels_exist():
         (5, {VERIFY: "off"}, (10, "scheduling verifications")),
         (10, {VERIFY: "off"}, (0, "")),
         (5, {VERIFY: "off", f"{PREFIX}volume.backup.target": "a"}, (6, "a backup target")),
+        (11, {f"{PREFIX}standby-group": "a"}, (12, f"the label {PREFIX}standby-group")),
+        (11, {f"{PREFIX}no-standby": "a"}, (12, f"the label {PREFIX}no-standby")),
+        (11, {FAILOVER: "auto"}, (12, "failover: auto without singleton: strict")),
+        (5, {FAILOVER: "auto", f"{PREFIX}singleton": "strict"}, (0, "")),
+        (4, {FAILOVER: "manual"}, (5, f"the label {FAILOVER}")),
         (1, {SOCKET_LABEL: "engine"}, (0, "")),
         (7, AUTOSCALING, (8, "autoscaling")),
         (7, AUTOSCALING | ROUTE, (8, "a route")),

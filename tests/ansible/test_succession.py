@@ -151,7 +151,9 @@ def test_ports_move_along_a_chain_of_entries(lists):
 def test_exchange_of_ports_is_refused_before_anything_changes(lists):
     lists.converge(services=[service("a", publish=[PORT]), service("b", publish=[OTHER_PORT])])
     exchanged = [service("a", publish=[OTHER_PORT]), service("b", publish=[PORT]), service("c")]
-    assert "is already in use" in lists.refuse(services=exchanged)
+    error = lists.refuse(services=exchanged)
+    assert "service a: needs a port or route that service b still has" in error
+    assert "in two runs" in error
 
 
 def test_two_new_entries_cannot_have_one_route(lists):

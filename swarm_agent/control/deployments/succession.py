@@ -7,10 +7,11 @@ that the entry needs, or if it leaves and the entry begins to write to its data.
 1. It is removed anyway, or another entry gives up what is needed: the entry follows.
 2. It may be pruned, and is in the way of several entries: it stops before any of them.
 3. It may be pruned: the entry's own write replaces it. A stack also replaces its other prunable services.
-4. The entry's dry run reports it. That also holds for entries that would have to follow each other.
+4. The entry's dry run reports it.
 
-The plan has a conflict if two entries want the same port, route or certificate, and if a new service would
-start without the kept volume of a dropped one, or write to the data of a dropped one that stays.
+The plan has a conflict if two entries want the same port, route or certificate, if entries would have to
+follow each other, and if a new service would start without the kept volume of a dropped one, or write to
+the data of a dropped one that stays.
 """
 
 from __future__ import annotations
@@ -85,10 +86,12 @@ class SuccessionPlanner:
             replaces = {name for name in names if counts[name] == 1}
             replaces.update(name for name in own if entry.stack and not counts[name])
             steps.append(EntryStep(entry.name, sorted(replaces), sorted(names - replaces)))
+        ordered, stuck = self._sort(steps)
+        rivals = list(self._list_rivals()) or self._list_exchanges(stuck)
         return ServicesPlan(
             stops=sorted(name for name, count in counts.items() if count > 1),
-            steps=self._sort(steps),
-            conflicts=[*self._list_rivals(), *self._list_second_writers(), *self._list_empty_starts()],
+            steps=[*ordered, *stuck.values()],
+            conflicts=[*rivals, *self._list_second_writers(), *self._list_empty_starts()],
         )
 
     def _find(self, name: str | None) -> Service | None:
@@ -114,8 +117,8 @@ class SuccessionPlanner:
                 if _list_shared(row.spec, old) - (_list_shared(stored.spec, old) if stored else set()):
                     yield name
 
-    def _sort(self, steps: list[EntryStep]) -> list[EntryStep]:
-        """Keep the given order, except that an entry comes after those that it follows."""
+    def _sort(self, steps: list[EntryStep]) -> tuple[list[EntryStep], dict[int, EntryStep]]:
+        """Put each entry after those that it follows. Also return those that no order suits, by index."""
         waiting = dict(enumerate(steps))
         ordered: list[EntryStep] = []
         while ready := [
@@ -124,7 +127,16 @@ class SuccessionPlanner:
             if all(self._owners.get(name) not in waiting for name in step.follows)
         ]:
             ordered += map(waiting.pop, ready)
-        return [*ordered, *(msgspec.structs.replace(step, follows=[]) for step in waiting.values())]
+        return ordered, waiting
+
+    def _list_exchanges(self, stuck: dict[int, EntryStep]) -> list[ServiceConflict]:
+        return [
+            ServiceConflict("exchange", "service", name, name, _get_name(row))
+            for index in stuck
+            for row in self._rows[index]
+            for name in sorted({_get_name(one) for _kind, _name, one in list_holders(self._store, row)})
+            if self._owners.get(name) in stuck.keys() - {index}
+        ]
 
     def _list_rivals(self) -> Iterator[ServiceConflict]:
         """Yield what a service wants although one of an earlier entry has it in the end."""

@@ -150,7 +150,9 @@ class Model:
             )
             return result
         require(abandoned.isdisjoint(self.swarm.stores), "a rename leaves no data behind", result.text)
-        self.check_plan(plan, before, wanted, retried)
+        labels = {name: spec["Labels"].get("com.docker.stack.image") for name, spec in state[1].items()}
+        relabelled = {name for name, one in declared.items() if labels.get(name) not in (None, one.image)}
+        self.check_plan(plan, before, wanted, retried | relabelled)
         self.allow_writers(wanted)
         self.live = wanted
         if result.is_ok:
@@ -191,6 +193,9 @@ class Model:
         for one, other in combinations(wanted.values(), 2):
             if (one.port and one.port == other.port) or (one.host and one.host == other.host):
                 return True
+        if not self.client.is_stack and self.has_exchange(wanted):
+            self.exception = "separate services exchange ports or routes only in two runs"
+            return True
         added = [one for name, one in declared.items() if name not in self.live]
         left = [one for name, one in wanted.items() if name not in declared and one.volume]
         writers = [(old, new) for old, new in product(left, added) if old.volume == new.volume]
@@ -200,6 +205,17 @@ class Model:
             self.exception = "the lists refuse any new writer beside a dropped service"
             return True
         return False
+
+    def has_exchange(self, wanted: Services) -> bool:
+        """Return whether some services each need the port or route of another one of them."""
+        needs = {
+            (name, other)
+            for (name, new), (other, old) in product(wanted.items(), self.live.items())
+            if name != other and ((new.port and new.port == old.port) or (new.host and new.host == old.host))
+        }
+        while free := {pair for pair in needs if all(pair[1] != name for name, _ in needs)}:
+            needs -= free
+        return bool(needs)
 
     def check_success(self, result: Result, failing_before: set[str]) -> None:
         """A failing service that the deployment does not change is only a warning."""
@@ -227,7 +243,7 @@ class Model:
         require(not self.settle(removed), "a pruned service stops", self.describe(result))
 
     def check_plan(self, plan: Result, before: Services, after: Services, retried: set[str]) -> None:
-        """It may also name a service that is retried, or that only states the order that applies anyway."""
+        """It may also name a service that is retried, or that only states the image or order that it has."""
         both = before.keys() & after.keys()
         changed = {name for name in both if before[name] != after[name]}
         reordered = {

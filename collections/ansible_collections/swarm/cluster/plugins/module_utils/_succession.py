@@ -46,6 +46,11 @@ def describe_conflicts(conflicts: Iterable[Json]) -> Iterator[tuple[str, str]]:
                 f"would write to {names} beside the undeclared service {holder}. Remove that first, "
                 "by pruning or with state: absent, or declare it again"
             )
+        elif reason == "exchange":
+            text = (
+                f"needs a port or route that service {holder} still has, and no order of the entries frees "
+                "it. Exchange them in two runs, of which the first only removes it from one entry"
+            )
         else:
             text = f"service {holder} also {' and '.join(map(_describe_use, group))}"
         yield service, text

@@ -63,14 +63,14 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
     )
     host = lose_cache(swarm, site)
 
-    code, output = swarmctl("restore", "--dry-run")
+    code, output = swarmctl("restore", "--all", "--dry-run")
     assert (code, "--partial" in output, "pass --force" in output) == (2, False, False)
     assert f"keep the data of {FILES}, run swarmctl stack restore shop --lost\n" in output
     code, output = swarmctl("restore", "--lost")
     assert (code, list_restored(site)) == (2, [])
     assert output.endswith("make sure that the host is off, then pass --lost --force\n")
     for option in ("--force", "--partial"):
-        code, output = swarmctl("restore", option, "--partial", "--dry-run")
+        code, output = swarmctl("restore", "--all", option, "--partial", "--dry-run")
         assert code == 0
         assert f"warning: {FILES} is healthy on m1" in output
 
@@ -79,6 +79,16 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
     assert (code, list_restored(site), "warning" in output) == (0, [CACHE], False)
     assert f"{CACHE}: the restore replaces the lost data on {host} with backup" in output
     assert swarmctl("restore", "--lost", "--force")[1] == "stack shop: no data with backups is lost\n"
+
+
+@pytest.mark.parametrize(("options", "restored"), [((), [CACHE]), (("--all",), [CACHE, FILES])])
+def test_restore_keeps_healthy_data_while_a_node_is_lost(swarm, deploy, swarmctl, options, restored):
+    site = deploy()
+    lose_cache(swarm, site)
+    assert (swarmctl("restore", "--partial")[0], list_restored(site)) == (2, [])
+    code, output = swarmctl("restore", "--force", *options)
+    assert (code, list_restored(site)) == (0, restored)
+    assert (f"the healthy data of {FILES} stays" in output) == (not options)
 
 
 def test_module_restores_only_what_is_lost_and_warns_if_it_replaces_more(swarm, deploy):

@@ -95,6 +95,10 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
     stack, stores = arguments.stack, _list_stores(path, arguments.stack)
     present = _read_present(path)
     lost = [store for store in stores if _is_lost(present, store)]
+    if not arguments.lost and not arguments.all and (kept := _list_spared(present, stores, lost)):
+        arguments = argparse.Namespace(**{**vars(arguments), "lost": True})
+        text = f"a node is lost, so the healthy data of {', '.join(kept)} stays; --all replaces it too"
+        print(f"note: {text}", file=sys.stderr)
     stores = lost if arguments.lost else [store for store in stores if not _is_left_alone(present, store)]
     names, uncovered = _list_covered(stores), _warn_of_uncovered(stores)
     if not names and not arguments.lost:
@@ -118,6 +122,15 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
     if not arguments.dry_run:
         restored = _run_restores(path, _confirm_requests(path, arguments, present, plans))
         print(f"stack {stack}: restored {', '.join(restored)}")
+
+
+def _list_spared(present: PresentData, stores: list[Json], lost: list[Json]) -> list[str]:
+    """Return the healthy volumes if others are on a lost node, which is then the reason for the restore."""
+    volumes = filter(None, map(present.volumes.get, _list_covered(lost)))
+    if not any(volume["Epoch"] and volume["OwnerID"] not in present.up for volume in volumes):
+        return []
+    written = _list_covered(store for store in stores if not store.get("ReadOnly"))
+    return list(filter(present.is_healthy, written))
 
 
 def _warn_of_waiting(present: PresentData, lost: Iterable[Json]) -> None:
@@ -303,12 +316,16 @@ def register(verbs: Any) -> None:
             "--partial", action="store_true", help="succeed although some data has no backup"
         )
         if run is restore:
-            command.add_argument(
-                "--lost", action="store_true", help="restore only the data that is missing or on a lost node"
+            scope = command.add_mutually_exclusive_group()
+            scope.add_argument(
+                "--lost",
+                action="store_true",
+                help="restore only the data that is missing or on a lost node (the default if a node is lost)",
+            )
+            scope.add_argument(
+                "--all", action="store_true", help="also replace the healthy data while a node is lost"
             )
             command.add_argument(
-                "--force",
-                action="store_true",
-                help="confirm that unreachable owners are off; without --lost, healthy data is replaced too",
+                "--force", action="store_true", help="confirm that unreachable owners are off"
             )
             replacement.add_consent(command)

@@ -184,15 +184,20 @@ def invalid_node(node: Node | None) -> str:
     return lost_node(node) or ("drain" if draining(node) else "")
 
 
+def runs_under_lease(view: View, task: Task) -> bool:
+    """Whether the task's node kills it when its lease expires, so that it has ended once the node is fenced."""
+    revision = view.revisions.get(task.revision_id)
+    return 0 < task.lease == task.status.lease or (revision is not None and revision.singleton)
+
+
 def stopped(view: View, task: Task) -> bool:
-    """Whether the task no longer runs, as far as the leader can know. For a strict singleton this must be certain: its node is fenced."""
+    """Whether the task no longer runs, as far as the leader can know. For a leased task this must be certain: its node is fenced."""
     if task.status.state.terminal or not task.node_id:
         return True
     node = view.nodes.get(task.node_id)
     if node is None or node.status.state != NodeState.DOWN:
         return node is None
-    revision = view.revisions.get(task.revision_id)
-    return revision is None or not revision.singleton or node.status.fenced
+    return node.status.fenced or not runs_under_lease(view, task)
 
 
 def group_by_slot(tasks: Iterable[Task]) -> dict[int | str, list[Task]]:

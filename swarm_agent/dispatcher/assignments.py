@@ -11,6 +11,7 @@ from swarm_agent.control.deployments.failed_releases import follows_failed_check
 from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
 from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.service_logins import get_service_login
+from swarm_agent.control.tasks import runs_under_lease
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -38,7 +39,7 @@ def kept(store: Store, task: Task) -> bool:
     node = store.nodes.get(task.node_id)
     if node is None or not node.status.is_silent:
         return False
-    if node.status.fenced and _singleton(store, task):
+    if node.status.fenced and runs_under_lease(store, task):
         return False
     return not any(
         other.ready for other in store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key))
@@ -48,13 +49,15 @@ def kept(store: Store, task: Task) -> bool:
 def held(store: Store, task: Task) -> bool:
     """Whether a task keeps running although it is to shut down, because its node was considered lost and has returned before the replacement runs.
     Stopping it now would leave the slot without a running task. Not for strict singletons, jobs and drained nodes, nor if the replacement waits
-    for this task to end."""
+    for this task to end, nor for a leased task whose volume has failed over."""
     if task.status.state != TaskState.RUNNING or task.desired_state != TaskState.SHUTDOWN:
         return False
     node, service = store.nodes.get(task.node_id), store.services.get(task.service_id)
     if node is None or node.status.state == NodeState.DOWN or service is None:
         return False
     if node.spec.availability == "drain" or defaults.is_job(service.spec) or _singleton(store, task):
+        return False
+    if task.lease and any(volume.owner != node.id for volume in managed.list_mounted(store, task)):
         return False
     following, awaited = None, False
     for other in store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key)):

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from swarm_agent.control.tasks import runs_under_lease
 from swarm_agent.dispatcher import claims
 from swarm_agent.dispatcher.fencing import ChangeNode
 from swarm_agent.dispatcher.liveness import Liveness
@@ -125,14 +126,13 @@ class IdentityGuard:
         return self._is_recent(node, slowness.get_factor(), RESTART_S if restarting else 0.0)
 
     def _may_be_leased_elsewhere(self, node: Node, host: HostKey, hello: Hello) -> bool:
-        """Whether another host may still run strict singletons that this one would report as lost."""
+        """Whether another host may still run leased tasks that this one would report as lost."""
         holder = self._holders.get(node.id)
         same_host = hello.leasing or _has_address(node, host.addr) or (holder and holder.boot == host.boot)
         if node.status.fenced or same_host:
             return False
         tasks = (task for task in self._store.tasks.by("node", node.id) if not task.status.state.terminal)
-        revisions = (self._store.revisions.get(task.revision_id) for task in tasks)
-        return any(revision is not None and revision.singleton for revision in revisions)
+        return any(runs_under_lease(self._store, task) for task in tasks)
 
     def _refuse(self, node: Node, host: HostKey, *, confirmed: bool) -> AlreadyExists:
         copies = self._copies.setdefault(node.id, {})

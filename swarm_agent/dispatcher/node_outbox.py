@@ -32,7 +32,7 @@ class NodeOutbox:
         self._node_id = node_id
         self._sequence = 0
         self._changed: dict[str, None] | None = None  # ids of tasks that may have changed; None: all
-        self._sent: dict[str, int] = {}  # task id -> desired state as last sent
+        self._sent: dict[str, tuple[int, int]] = {}  # task id -> desired state and lease as last sent
         self._checks: dict[str, ReadyCheck] = {}  # by task id, as last sent
         self._needs: dict[str, tuple[str, ...]] = {}  # task id -> ids of contents, for tasks that need any
         self._contents: set[str] = set()  # ids of the contents that the node has
@@ -65,7 +65,9 @@ class NodeOutbox:
                     removed.append(task_id)
                 continue
             task = assignments.told(self._store, task)
-            if self._sent.get(task_id) == task.desired_state and not self._has_other_check(task):
+            if self._sent.get(task_id) == (task.desired_state, task.lease) and not self._has_other_check(
+                task
+            ):
                 continue
             revision = self._store.revisions.get(task.revision_id)
             if revision is None or too_old(task, revision):
@@ -122,7 +124,7 @@ class NodeOutbox:
         if task.id not in self._revision_of:
             self._revision_of[task.id] = revision.id
             self._uses[revision.id] += 1
-        self._sent[task.id] = task.desired_state
+        self._sent[task.id] = (task.desired_state, task.lease)
         if revision.contents and task.desired_state <= TaskState.COMPLETE:
             self._needs[task.id] = content_ids(revision)
         else:

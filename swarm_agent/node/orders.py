@@ -82,7 +82,7 @@ class MemberOrders:
         self._views, self._handover = views, handover
         self._managing, self._checks, self._leader = managing, checks, leader
         self.statuses, self.lease_wanted = worker.statuses, worker.lease_wanted
-        self.lease_beat, self.leased = worker.lease.beat, worker.lease.confirmed
+        self.lease_beat, self.leased = worker.lease.beat, worker.renew_lease
         self.silent = views.peer_monitor.set_silent
 
     async def assign(self, full: bool, assignments: tuple[Assigned, ...], removed: tuple[str, ...]) -> None:

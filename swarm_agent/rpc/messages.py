@@ -65,7 +65,7 @@ class Hello(msgspec.Struct, frozen=True, tag="hello"):
     boot: str = ""  # differs between hosts and between boots; a node that sends it replies to ``Probe``
     local_addr: str = ""  # one that the host really has, unlike an advertised one behind NAT
     refused: bool = False  # since its last session, even before a restart, it was refused as a second host with this identity
-    leasing: bool = False  # it runs strict singletons
+    leasing: bool = False  # it runs tasks under a lease
     networks: dict[str, int] = {}  # digests of the parts of its network view; only if ``Welcome`` offered it
 
 

@@ -480,7 +480,7 @@ class SessionAgent:
 
     async def _assign(self, tasks: AssignedTasks, message: Assignments) -> None:
         await self._orders.assign(message.full, tasks.take(message), message.removed)
-        # Request no lease earlier: with one, we might start a singleton that was moved to another node while we were disconnected.
+        # Request no lease earlier: with one, we might start a task that was moved to another node while we were disconnected.
         self._assigned = self._assigned or message.full
         self._beat_now = self._orders.lease_wanted()
         self._news.set()
@@ -582,7 +582,7 @@ class SessionAgent:
             out.append(Leaving())
             self._leaving = False
         if self._pausing:
-            # A strict singleton stops with its lease, so a longer pause would delay its replacement.
+            # Leased tasks stop with the lease, so a longer pause would delay its replacement.
             out.append(Pausing(PAUSE_S if self._leasing else slowness.estimate_restart(PAUSE_S)))
             self._pausing = False
         return out

@@ -87,7 +87,7 @@ class ContainerController:
         self._donor = donor
         self._news = asyncio.Event()
         self._started = task.status.state >= TaskState.STARTING  # a process may exist
-        self._lease = shared.lease if revision.singleton else None
+        self._lease = shared.lease
         self._lease_lost = False
         self._verdict = HealthVerdict(shared.health.is_runtime_suspect)
         routed = revision.http_port and task.node_address
@@ -120,6 +120,26 @@ class ContainerController:
     def set_ready_check(self, check: ReadyCheck | None) -> None:
         if self._route is not None:
             self._route.responses.check = check
+
+    @property
+    def is_leased(self) -> bool:
+        return self._setup.is_leased
+
+    def take_lease(self) -> bool:
+        """Put the task under the lease, also if its container runs. Returns False if that is not possible yet."""
+        if not self._lease.can_cover():
+            return False
+        self._setup.is_leased = True
+        if self._started:
+            self._lease.runs(self.container.container_id)
+        return True
+
+    def drop_lease(self) -> None:
+        """Let the task's containers outlive the lease."""
+        self._setup.is_leased = False
+        self._lease_lost = self._lease.ended(self.container.container_id) or self._lease_lost
+        if self._step is not None:
+            self._lease.ended(self._step.container.state.id)
 
     def poke(self) -> None:
         self._news.set()
@@ -177,7 +197,7 @@ class ContainerController:
 
     async def _start(self, sick: Callable[[str], None]) -> None:
         if (await self._supervise()).phase is ContainerPhase.CREATED:
-            if self._lease is not None:
+            if self.is_leased:
                 await self._lease.ready()
             if self._step is not None:
                 await self._run_step(self._step)
@@ -201,8 +221,9 @@ class ContainerController:
             self.container = ContainerStatus(
                 container_id=self.container.container_id, exit_code=err.exit_code
             )
-            lost = self._release_lease(step.container.state.id)
-            raise TaskFailed(ENDED if lost else str(err), err.exit_code) from err
+            if self._release_lease(step.container.state.id):
+                raise TaskFailed(ENDED, err.exit_code).with_cause(Cause.LEASE_EXPIRED) from err
+            raise TaskFailed(str(err), err.exit_code) from err
         self._release_lease(step.container.state.id)
 
     async def _wait_until_ready(self, reporter: _HealthReporter) -> None:
@@ -260,7 +281,7 @@ class ContainerController:
         await self.wipe()
         code = state.exit_code
         if self._lease_lost and code:
-            raise TaskFailed(ENDED, code)
+            raise TaskFailed(ENDED, code).with_cause(Cause.LEASE_EXPIRED)
         if state.missed_exit is not None and state.missed_exit.code is None:
             raise TaskFailed(NO_EXIT_CODE, code)
         if code or state.error:
@@ -371,14 +392,15 @@ class ContainerController:
             self._shared.images.remember(self.task, self._image, state.inspection)
             if self._route is not None:
                 self._route.responses.has_health_check = has_health_check(state.inspection)
-        if self._lease is not None and state.is_alive:
-            self._lease.runs(state.id)
+        if state.is_alive:
+            if self.is_leased:
+                self._lease.runs(state.id)
         elif state.phase is not ContainerPhase.CREATED:
             self._lease_lost = self._release_lease(state.id) or self._lease_lost
 
     def _release_lease(self, container_id: str) -> bool:
         """Returns whether the container's lease had expired."""
-        return self._lease is not None and self._lease.ended(container_id)
+        return self._lease.ended(container_id)
 
     async def _supervise(self) -> ContainerState:
         """Return the container's state, after stopping a process that has survived it. Raises TaskFailed if it was removed."""

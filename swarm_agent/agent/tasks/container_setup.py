@@ -87,7 +87,7 @@ class ContainerSetup:
         self._logins = logins
         self._volumes = volumes
         self._report_detail = report_detail
-        self._lease = shared.lease if revision.singleton else None
+        self.is_leased = revision.singleton or 0 < task.lease == task.status.lease
         self._details: dict[str, str] = {}
         self._unkept = ""  # why the image must not start
 
@@ -175,8 +175,8 @@ class ContainerSetup:
         host_config["Mounts"] = await shared.task_socket.select(
             host_config["Mounts"], task, revision, self._engine
         )
-        if self._lease is not None:
-            host_config["Devices"] = [*host_config.get("Devices", ()), self._lease.describe_permit(name)]
+        if revision.singleton:
+            host_config["Devices"] = [*host_config.get("Devices", ()), shared.lease.describe_permit(name)]
         return body
 
     async def _prepare_volumes(self, mounts: Iterable[Json]) -> None:
@@ -223,16 +223,16 @@ class ContainerSetup:
             task, revision, self._engine, container.name, is_rollback=self._is_rollback
         )
         await shared.task_socket.prepare(task, revision)
-        if self._lease is not None:
-            self._lease.cover(container_id)
+        if self.is_leased:
+            shared.lease.cover(container_id)
         await container.begin(self._call_start(container.name, container_id))
 
     async def _call_start(self, name: str, container_id: str) -> None:
+        lease = self._shared.lease
         try:
-            permit = self._lease.permit_start(name) if self._lease is not None else contextlib.nullcontext()
+            permit = lease.permit_start(name) if self._revision.singleton else contextlib.nullcontext()
             with permit, self._shared.health.expect_progress(starts=True):
                 await self._engine.call("POST", f"/containers/{name}/start", timeout_s=120)
         except EngineError as err:
-            if self._lease is not None:
-                self._lease.ended(container_id)  # the engine refuses, so nothing runs
+            lease.ended(container_id)  # the engine refuses, so nothing runs
             raise EngineError(err.status, f"starting container failed: {err}") from err

@@ -1,4 +1,4 @@
-"""A node's lease: strict singletons are started only under a lease and killed when it expires.
+"""A node's lease: the tasks that need it are started only under a lease and killed when it expires.
 
 Owns the list of containers under the lease, its expiry, and the kill. Time is CLOCK_BOOTTIME, which cannot be set and includes the time a host
 is suspended. The containers and the expiry are also written to files for the guard in another process (``swarm_agent/netd/lease_watchdog.py``), before a
@@ -32,8 +32,8 @@ GUARD_SILENT_S = 3.0  # a guard that has not checked for longer is not running
 REMEMBERED = 64  # unconfirmed beats
 
 ENDED = (
-    f"killed: no leader has confirmed this node's lease for {LEASE_S:g} s, and a strict singleton may run only under a lease, "
-    "so that it never runs twice"
+    f"killed: no leader has confirmed this node's lease for {LEASE_S:g} s, and this task may run only under a lease, "
+    "so that it never runs beside its replacement on another node"
 )
 
 
@@ -163,14 +163,18 @@ class Lease:
                     await self._granted.wait()
         self._must_allow_starts()
 
+    def can_cover(self) -> bool:
+        """Whether a container that is put under the lease now would be guarded, and not killed at once."""
+        return self.left() >= START_S and self._guard.awake()
+
     def _must_allow_starts(self) -> None:
         if self.left() < START_S:
             raise Unavailable(
-                "waiting for a lease: a strict singleton can be started only while a leader answers this node"
+                "waiting for a lease: this task can be started only while a leader answers this node"
             )
         if not self._guard.awake():
             raise Unavailable(
-                "waiting for swarm-agent-net, which must run on the node of a strict singleton: check that it is running"
+                "waiting for swarm-agent-net, which must run on the node of a task under a lease: check that it is running"
             )
 
     def cover(self, container: str) -> None:

@@ -67,6 +67,7 @@ class Runner:
         self._cannot_write = cannot_write
         self.status = controller.task.status
         self.desired = controller.task.desired_state
+        self.wanted_lease = controller.task.lease  # the leader's latest request
         self._drain = drain
         self._interfered = interfered
         self._diagnose = diagnose
@@ -95,6 +96,27 @@ class Runner:
         if desired > self.desired:
             self.desired, self._drain = desired, drain
             self._changed.set()
+
+    @property
+    def needs_lease(self) -> bool:
+        return (self.controller.is_leased or self.wanted_lease != 0) and not self.status.state.terminal
+
+    def settle_lease(self) -> None:
+        """Take or drop the lease as the leader wants, and report it. Call it only after a confirmed heartbeat,
+        because the request of a deposed leader may be outdated."""
+        controller, wanted = self.controller, self.wanted_lease
+        if controller.revision.singleton or self.status.state.terminal:
+            return
+        if not wanted:
+            controller.drop_lease()
+        # While it starts, a container may be about to run that the lease would miss.
+        elif not controller.is_leased and (
+            self.status.state == TaskState.STARTING or not controller.take_lease()
+        ):
+            return
+        if self.status.lease != wanted:
+            self.status = msgspec.structs.replace(self.status, lease=wanted)
+            self._report(self.task.id, self.status)
 
     def halt(self) -> None:
         """Stop the task without the leader's order, because the host shuts down."""
@@ -163,6 +185,8 @@ class Runner:
                 await self._give_up(step.do, f"internal error on this node, see its log: {err!r}")
 
     async def _blame(self, err: Exception) -> str:
+        if isinstance(err, TaskFailed) and err.cause_code == Cause.LEASE_EXPIRED:
+            return Cause.NODE_FAULT
         if self._diagnose is None or self.desired >= TaskState.SHUTDOWN:
             return ""
         return await self._diagnose(err, starting=self.status.state == TaskState.STARTING)

@@ -174,6 +174,7 @@ class Worker:
         runner = self.runners.get(task.id)
         if runner is not None:
             runner.controller.set_ready_check(assignment.ready_check)
+            runner.wanted_lease = task.lease
             runner.aim(task.desired_state, assignment.drain)
             return
         if task.id in self._closing:
@@ -219,10 +220,14 @@ class Worker:
             self._assign(again)
 
     def lease_wanted(self) -> bool:
-        """Whether this node runs a strict singleton or is about to."""
-        return self.lease.in_use or any(
-            r.controller.revision.singleton and not r.status.state.terminal for r in self.runners.values()
-        )
+        """Whether this node runs a task under its lease, or is about to."""
+        return self.lease.in_use or any(runner.needs_lease for runner in self.runners.values())
+
+    def renew_lease(self, number: int) -> None:
+        """The leader has confirmed the heartbeat with this number."""
+        self.lease.confirmed(number)
+        for runner in self.runners.values():
+            runner.settle_lease()
 
     def needs_discovery(self) -> bool:
         """Whether a task uses the discovery socket. True until the tasks are known, because one may run."""

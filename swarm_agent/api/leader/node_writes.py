@@ -8,6 +8,7 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_spec, write_until
 from swarm_agent.api.resolve import resolve, the_cluster
 from swarm_agent.control import http_admission
+from swarm_agent.control.tasks import runs_under_lease
 from swarm_agent.control.volumes import managed
 from swarm_agent.http.server import Response
 from swarm_agent.images import catalog
@@ -110,14 +111,16 @@ def _may_remove(backend: Leader, node: Node, *, force: bool) -> None:
 
 
 def _may_be_forgotten(backend: Leader, node: Node) -> None:
-    """Refuse to remove a node that may still run a strict singleton: nothing waits for the tasks of a removed node, so it could run twice."""
+    """Refuse to remove a node that may still run a leased task: nothing waits for the tasks of a removed node, so it could run beside its replacement."""
     if node.status.fenced:
         return
     for task in backend.store.tasks.by("node", node.id):
-        revision = backend.store.revisions.get(task.revision_id)
-        if revision is not None and revision.singleton and not task.status.state.terminal:
+        if runs_under_lease(backend.store, task) and not task.status.state.terminal:
+            what = f"the strict singleton {task.service_name}"
+            if task.lease:
+                what = f"a task of {task.service_name}, whose volume fails over automatically"
             raise FailedPrecondition(
-                f"node {node.id} may still run the strict singleton {task.service_name}: shut the node down or let it stop the task, "
+                f"node {node.id} may still run {what}: shut the node down or let it stop the task, "
                 f"and try again once the task is known to have ended, at the latest {FENCE_S:g} s after the last contact with the node"
             )
 

@@ -27,7 +27,7 @@ from swarm_agent.control.scheduler.feasibility import demand_of, options_of, pre
 from swarm_agent.control.scheduler.rejections import ADDRESS, Explanation, explain, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.scheduler.volume_affinity import choose_node, list_binding
-from swarm_agent.control.tasks import at_work, draining, live, lost_node, moved_from
+from swarm_agent.control.tasks import at_work, draining, live, lost_node, moved_from, runs_under_lease
 from swarm_agent.control.volumes import claims
 from swarm_agent.control.work_queue import Quarantine
 from swarm_agent.objects.causes import decoder
@@ -278,9 +278,7 @@ def _task(view: View, task: Task, now: int) -> list[str]:
         if live(other):
             out.append(f"will replace task {other.id}, which is {other.status.state.word}")
         elif lost_node(node):
-            service = view.services.get(task.service_id)
-            strict = service is not None and options_of(service).singleton  # only these stop without a lease
-            fenced = strict and node is not None and node.status.fenced
+            fenced = runs_under_lease(view, other) and node is not None and node.status.fenced
             out.append(
                 f"task {other.id} was on an unreachable node{', and has been fenced' if fenced else ''}"
             )

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.control import rehearsal
+from swarm_agent.control import leasing, rehearsal
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
@@ -149,6 +149,7 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
         yield "VOLUME_DRAIN_BLOCKED", f"{name} cannot leave drained node {volume.hostname}: {move.error}"
     if policy.standbys and (gaps := [gap.text for gap in _list_replication_gaps(view, volume, policy, now)]):
         yield "VOLUME_REPLICATION_DEGRADED", f"{name} is not fully replicated: {'; '.join(gaps)}"
+    yield from _check_leases(view, volume)
     if managed.is_pinned(view, volume) and (tasks := managed.list_misplaced(view, volume)):
         where = ", ".join(
             f"{t.service_name}.{t.slot} on {managed.get_hostname(view, t.node_id)}" for t in tasks[:10]
@@ -162,6 +163,11 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     if diverged := [copy for copy in diverged if failover and copy.at >= failover.snapshot]:
         where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
         yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
+
+
+def _check_leases(view: View, volume: ManagedVolume) -> Iterator[tuple[str, str]]:
+    if unleased := leasing.describe_unleased(view, volume):
+        yield "VOLUME_REPLICATION_DEGRADED", f'volume "{volume.id}" cannot fail over by itself: {unleased}'
 
 
 def _find_stuck_installation(view: View, volume: ManagedVolume, now: int) -> str:

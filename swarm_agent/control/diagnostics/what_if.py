@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from swarm_agent.control.model import ClusterModel
-from swarm_agent.control.tasks import live
+from swarm_agent.control.tasks import live, runs_under_lease
 from swarm_agent.control.volumes import claims, lookups, managed, operations, verification
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.leases import FENCE_S
@@ -348,10 +348,9 @@ def _interrupted(
             continue
         seconds = None
         if again[service_id]:
-            revision = store.revisions.get(tasks[0].revision_id)
-            alone = revision is not None and revision.singleton
+            is_leased = runs_under_lease(store, tasks[0])
             seconds = round(
-                max(silence + delays.get(service_id, 0), FENCE_S if alone else 0.0)
+                max(silence + delays.get(service_id, 0), FENCE_S if is_leased else 0.0)
                 + before.starts[service_id],
                 1,
             )

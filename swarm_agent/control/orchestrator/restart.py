@@ -44,11 +44,15 @@ def restart(service: Service, task: Task, tasks: list[Task], now: int) -> Planne
     ended = min(max(ended_at(task), task.start_after), now)
     if task.status.cause == Cause.NODE_FAULT:
         crashed = task.status.started_at and task.status.state != TaskState.SHUTDOWN
-        rest = delay(service, task.slot_key, 0) if crashed else 0
+        rest = delay(service, task.slot_key, 0) if crashed and not _has_lost_lease(task) else 0
         return PlannedRestart(ended + max(rest, NODE_FAULT_DELAY), attempt_of(service, task, 0), failures)
     return PlannedRestart(
         ended + delay(service, task.slot_key, failures), attempt_of(service, task, 1), failures
     )
+
+
+def _has_lost_lease(task: Task) -> bool:
+    return task.status.err_code == Cause.LEASE_EXPIRED
 
 
 def has_failed(task: Task) -> bool:
@@ -114,6 +118,8 @@ def _may(service: Service, task: Task, tasks: list[Task]) -> bool:
     node_fault = task.status.cause == Cause.NODE_FAULT
     if node_fault and not task.status.started_at:
         return service.one_off is None  # it never ran, so the next task is no restart
+    if _has_lost_lease(task):
+        return service.one_off is None  # as if its node had been marked down
     on_failure = policy.condition == "on-failure" or defaults.is_job(service.spec)
     if policy.condition == "none" or (on_failure and task.status.state == TaskState.COMPLETE):
         return False

@@ -173,9 +173,9 @@ def _check_node(p: Transaction, service: Service, task: Task) -> None:
 
 
 def evict(p: Transaction, service: Service, task: Task) -> None:
-    """Reject a task whose node no longer suits it, as Swarm's constraint enforcer does; the restart policy decides what follows. A strict
-    singleton is stopped instead, because it must not count as ended before it has."""
-    if options(service.spec.labels).singleton or service.one_off is not None:
+    """Reject a task whose node no longer suits it, as Swarm's constraint enforcer does; the restart policy decides what follows. A task
+    under a lease is stopped instead, because it must not count as ended before it has."""
+    if options(service.spec.labels).singleton or task.lease or service.one_off is not None:
         _lost(p, service, task, "constraint")
         return
     _reject(p, task)

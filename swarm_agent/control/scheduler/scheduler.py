@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from swarm_agent.control import rehearsal
+from swarm_agent.control import leasing, rehearsal
 from swarm_agent.control.allocator import allocate_task
 from swarm_agent.control.host_names.assignment import name_task
 from swarm_agent.control.names import names_itself
@@ -201,7 +201,7 @@ def _assign(
         reasons=_moved(p, task, preferences, node) if list_mounts(revision.template) else (),
         generic=generic,
     )
-    allocate_task(p, name_task(p, placed, revision), revision)
+    allocate_task(p, name_task(p, leasing.grant(p, placed), revision), revision)
 
 
 def _await_directories(p: Transaction, task: Task, revision: Revision, node: Node) -> bool:

@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
-from swarm_agent.control import rehearsal
+from swarm_agent.control import leasing, rehearsal
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.durations import duration_text
@@ -118,7 +118,8 @@ def _format_fencing(view: View, volumes: list[ManagedVolume]) -> tuple[str, str]
 def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby) -> str:
     policy = managed.find_policy(view, volume.id)
     is_automatic = policy is not None and policy.failover == "auto"
-    run, force = _format_fencing(view, [] if is_automatic else [volume])
+    will_be_fenced = is_automatic and not leasing.describe_unleased(view, volume)
+    run, force = _format_fencing(view, [] if will_be_fenced else [volume])
     loss = duration_text(managed.estimate_loss(volume, standby))
     text = (
         f"to continue on {managed.get_hostname(view, standby.node_id)} and lose up to {loss} "
@@ -134,6 +135,8 @@ def _format_standbys(view: View, volume: ManagedVolume, standbys: list[VolumeSta
     policy, text = managed.find_policy(view, volume.id), _format_failover(view, volume, standbys[0])
     if policy is None or policy.failover != "auto" or not lost_node(view.nodes.get(volume.owner)):
         return text
+    if unleased := leasing.describe_unleased(view, volume):
+        return f"it does not fail over automatically: {unleased}; {text}"
     if managed.estimate_loss(volume, standbys[0]) > policy.max_loss:
         return f"a failover would exceed max-loss ({duration_text(policy.max_loss)}); {text}"
     if any(managed.has_failed(volume, standby) for standby in standbys):

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
-from swarm_agent.control.tasks import at_work, lost_node, stopped
+from swarm_agent.control.tasks import at_work, lost_node, runs_under_lease, stopped
 from swarm_agent.control.volumes import backups, claims
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.control.volumes.stores.slots import list_candidates, list_slot_numbers
@@ -304,8 +304,7 @@ def is_stopped(view: View, volume: ManagedVolume) -> bool:
     if owner is None:
         return True
     for task in list_tasks(view, volume):
-        revision = view.revisions.get(task.revision_id)
-        harmless = (revision and revision.singleton) or claims.get_mounts(view, task)[volume.id].read_only
+        harmless = runs_under_lease(view, task) or claims.get_mounts(view, task)[volume.id].read_only
         if not (harmless and stopped(view, task)):
             return False
     return True

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.control import leasing
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.host_names.restores import list_restored
 from swarm_agent.control.memory import Memory
@@ -118,6 +119,9 @@ class ManagedVolumeController(Controller):
         if not all(_is_committed(p, v) for v in (volume, *(member for member, _ in group)) if v):
             p.more(key)
             return
+        if volume is not None:
+            leasing.reconcile(p, volume)
+            p.view.group(_GROUP)
         if volume is not None and _reconcile_record(p, volume, group):
             return
         writers = managed.list_writers(p.view, key.id)

@@ -23,6 +23,7 @@ class Cause(StrEnum):
     UNHEALTHY = "unhealthy"  # it was stopped for that
     START_TIMEOUT = "start_timeout"  # it was not healthy within the time that its label allows
     OUT_OF_MEMORY = "out_of_memory"
+    LEASE_EXPIRED = "lease_expired"  # its node had no leader for too long, and killed it
     PATH_MISSING = "path_missing"  # a host path does not exist, or its disk is not mounted
     # of the reason why a task has no node
     VOLUME_HELD = "volume_held"

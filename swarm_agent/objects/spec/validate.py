@@ -184,6 +184,10 @@ def asked(spec: ServiceSpec) -> None:
         raise _at_odds("singleton", "a strict singleton cannot be updated start-first: two tasks would run")
     if wanted.singleton and wanted.pid == "host":
         raise _at_odds("singleton", "with the host's process ids, processes could outlive the task's lease")
+    if wanted.volume is not None and wanted.volume.failover == "auto" and wanted.pid == "host":
+        raise _at_odds(
+            "pid", "with the host's process ids, processes could outlive the lease that a failover relies on"
+        )
     for dependency in wanted.depends_on:
         if dependency.service == spec.name:
             raise _at_odds("depends-on", "a service cannot wait for itself")

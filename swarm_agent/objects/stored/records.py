@@ -198,7 +198,7 @@ class NodeStatus(Part, frozen=True, kw_only=True):
     message: str = ""
     addr: str = ""
     since: int = 0  # when it was marked down, nanoseconds; 0 while it is not down
-    fenced: bool = False  # it is down, and everything that it ran under a lease (strict singletons) has ended
+    fenced: bool = False  # it is down, and everything that it ran under a lease has ended
     pause: int = 0  # how long a new leader waits for a node that restarts or is slow, nanoseconds
     message_code: str = ""  # level 11
 
@@ -360,6 +360,7 @@ class TaskStatus(Part, frozen=True, kw_only=True):
     addresses: tuple[NetworkAddress, ...] = ()  # on local networks, whose addresses the engine assigns
     message_code: str = ""  # level 11; whoever changes ``message`` or ``err`` also sets its code
     err_code: str = ""
+    lease: int = 0  # level 12: the ``Task.lease`` that its node enforces
 
     @property
     def cause(self) -> str:
@@ -410,6 +411,7 @@ class Task(Record, frozen=True, kw_only=True, tag="task"):
     recovered_at: int = 0  # level 11: when an earlier task ended the crash loop of those failures
     replaces: str = ""  # the running task that it replaces (drain, rebalance)
     generic: tuple[Generic, ...] = ()  # the generic resources of its node that are assigned to it
+    lease: int = 0  # level 12: when it was asked to run under its node's lease (``control.leasing``); 0: not
 
     @property
     def ready(self) -> bool:

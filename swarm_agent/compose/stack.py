@@ -162,6 +162,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     specs = apply_relations(entries | jobs, specs)
     specs = apply_conventions(entries | jobs, specs)
     specs = stack_defaults.record_choice(entries | jobs, specs, chosen)
+    specs = stack_defaults.record_placement(project, specs)
     backup = backups.read_backup(project, names)
     reading.has_backups = backup is not None
     specs = backups.complete_labels(specs, backup)

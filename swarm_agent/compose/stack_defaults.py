@@ -8,11 +8,13 @@ from msgspec.structs import replace
 
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.sources import Reading, Sources
-from swarm_agent.objects.labels.options import DEFAULTS
+from swarm_agent.objects.labels.options import DATA_PLACEMENT, DEFAULTS
 from swarm_agent.objects.spec.specs import STACK_LABEL, NetworkCreate, ServiceSpec
 from swarm_agent.recommended import choice
 
 KEY = "x-swarm-defaults"
+PLACEMENT_KEY = "x-swarm-data-placement"
+_PLACEMENTS = ("together", "spread")
 
 
 def _list_deployed(sources: Sources, stack: str) -> list[ServiceSpec]:
@@ -43,6 +45,16 @@ def record_choice(
         stored = services[key].reading.sources.deployed.get(spec.name or "")
         recorded[key] = choice.record(spec, chosen, stored)
     return recorded
+
+
+def record_placement(project: ComposeFields, specs: Mapping[str, ServiceSpec]) -> dict[str, ServiceSpec]:
+    """Return the specs with the label for the stack's placement of data. A service's own label wins."""
+    stated = project.text(PLACEMENT_KEY)
+    if stated is not None and stated not in _PLACEMENTS:
+        project.error(PLACEMENT_KEY, f"{stated!r} is not one of {', '.join(_PLACEMENTS)}")
+    if stated not in _PLACEMENTS:
+        return dict(specs)
+    return {key: replace(one, labels={DATA_PLACEMENT: stated, **one.labels}) for key, one in specs.items()}
 
 
 def make_attachable(

@@ -1,4 +1,4 @@
-"""Starts the services of a stack that share a new local volume on one node, so that they share its files.
+"""Chooses the node for new data. Services of a stack that share a volume start on one, to share its files.
 
 Once a node reports the volume, claims and the preference for that node take over. Until then:
 
@@ -7,12 +7,14 @@ Once a node reports the volume, claims and the preference for that node take ove
    Services that are joined directly or through others form a group.
 2. The task goes to a node where a task has its new data folder, else to one that has a volume of the group,
    else to one with a task of the group.
-3. The first task goes to the node that suits most services of the group, and then has the fewest tasks.
-   It waits until the nodes have checked the group's host paths.
+3. The first task goes to the node that suits most services of the group, then to their stack's home
+   (``homes``), and then to the node with the fewest tasks. It waits until the nodes have checked the group's
+   host paths.
 """
 
 from __future__ import annotations
 
+from swarm_agent.control.scheduler import homes
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -42,32 +44,49 @@ def choose_common_node(
     """Apply the rules above. Return None if the task is to be scheduled as usual."""
     stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
     folders = list_backed_up(view, task)
-    is_free = view.stacks.get(stack) is None or task.failures >= FAILURES_THAT_COUNT
+    has_home = bool(homes.list_members(view, filter(None, [view.services.get(task.service_id)])))
+    is_free = (view.stacks.get(stack) is None and not has_home) or task.failures >= FAILURES_THAT_COUNT
     if own is None or (is_free and not folders):
         return None
     folders |= {name for name in list_data_volumes(own.template) if name not in usage.volumes}
     if not folders and (preferences.held or preferences.preferred):
         return None
-    if len(group := _list_group(view, stack, own)) == 1 and not folders:
+    if len(group := _list_group(view, stack, own)) == 1 and not folders and not has_home:
         return None
     holders = {id_ for one in group for name in local_volumes(one) for id_ in usage.volumes.get(name, ())}
     if first := _find_placed(
         view, usage, [one for one in group if folders.intersection(_list_names(view, one))]
     ):
         holders = set()
-    first = first or _find_placed(view, usage, group)
+    if not first and (group[1:] or folders):
+        first = _find_placed(view, usage, group)
+    nodes = (usage.rows[id_] for id_ in holders or ([first] if first else usage.up))
+    feasible = [node for node in nodes if not refusal_of(usage, requirements, preferences, node)]
+    return _choose_best(view, usage, task, group, preferences, feasible) if feasible else None
+
+
+def _choose_best(
+    view: View,
+    usage: ClusterUsage,
+    task: Task,
+    group: list[Revision],
+    preferences: Preferences,
+    nodes: list[Node],
+) -> Node:
     demands = [demand_of(one, view) for one in group]
     paths = _list_filters(view, group)
 
-    def rank(node: Node) -> tuple[int, int, int, str]:
+    def rank(node: Node) -> tuple[int, int, int]:
         unsuited = sum(bool(static_refusal(demand, node)) for demand in demands)
         unsuited += sum(node.id not in one.nodes for one in paths)
-        use = usage.nodes.get(node.id)
-        return unsuited, unmet(preferences, node.id, usage), use.active if use else 0, node.id
+        failures = usage.failures(node.id, task.revision_id, task.created_at)
+        return unsuited, failures, unmet(preferences, node.id, usage)
 
-    nodes = (usage.rows[id_] for id_ in holders or ([first] if first else usage.up))
-    feasible = (node for node in nodes if not refusal_of(usage, requirements, preferences, node))
-    return min(feasible, key=rank, default=None)
+    ranks = {node.id: rank(node) for node in nodes}
+    best = min(ranks.values())
+    users = [service for one in group if (service := view.services.get(one.service_id))]
+    nodes = homes.select_nodes(view, usage, users, [node for node in nodes if ranks[node.id] == best])
+    return min(nodes, key=lambda node: (use.active if (use := usage.nodes.get(node.id)) else 0, node.id))
 
 
 def list_backed_up(view: View, task: Task) -> set[str]:

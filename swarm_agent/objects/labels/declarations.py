@@ -219,6 +219,9 @@ OPTIONS = {
     "placement.affinity": ServiceLabel("affinities",
         LabelValue(_affinities, "`service==db, service!=~batch`"), _FIRST, LabelRule.SERVICES, _PUBLIC,
         "Places tasks with or apart from a service; `~` makes it a preference. Running tasks are not moved."),
+    "placement.data": ServiceLabel("data_placement", one_of("together", "spread"), _LEVEL_12, _FREE, _PUBLIC,
+        "Decides whether new data starts [with the stack's other data](../defaults.md#data-on-one-node). "
+        "With the recommended defaults, it does."),
     "host-paths.require": ServiceLabel("required_paths", LabelValue(host_paths.parse_paths, "`/a, /b`"),
         _HOST_PATHS, LabelRule.HOST_PATHS, _PUBLIC,
         "Places tasks on nodes that have these sources of their bind mounts. A path's comma is `%2C`."),

@@ -35,6 +35,7 @@ PREFIX = "swarm-agent."
 SERVICE_LABELS = tuple(PREFIX + key for key in OPTIONS)
 SECRET_LABELS = frozenset(PREFIX + key for key, one in OPTIONS.items() if one.secrecy is LabelSecrecy.SECRET)
 DEFAULTS = f"{PREFIX}defaults"
+DATA_PLACEMENT = f"{PREFIX}placement.data"
 LOGS = f"{PREFIX}logs"
 NAMES = f"{PREFIX}names"
 START_TIMEOUT = f"{PREFIX}health.start-timeout"
@@ -104,6 +105,7 @@ class Options(NamedTuple):
     names: str = "swarm"
     strategy: str = "spread"
     affinities: tuple[Affinity, ...] = ()
+    data_placement: str = ""  # "": together with the recommended defaults, otherwise spread
     volume_affinity: str = "prefer"
     required_paths: tuple[str, ...] = ()
     created_paths: tuple[str, ...] = ()

@@ -494,6 +494,13 @@ class Dispatcher:
             and not node.description.unlimited_logs
         ):
             return True
+        if (
+            node is not None
+            and self._store.feature_level >= features.LEVEL_12
+            and session.description.unchanged_files
+            and not node.description.unchanged_files
+        ):
+            return True
         return (
             node is not None
             and node.description.volume_details is None

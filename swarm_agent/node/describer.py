@@ -21,6 +21,7 @@ from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.session.describe import Certified, describe, volume_events
 from swarm_agent.agent.session.handover_reporter import HandoverReporter
 from swarm_agent.agent.session.held_ports import HeldPorts
+from swarm_agent.agent.tasks.seed_watcher import SeedWatcher
 from swarm_agent.ca import ca
 from swarm_agent.ca.tokens import root_digest
 from swarm_agent.node.context import NodeContext
@@ -65,6 +66,7 @@ class NodeDescriber:
         self.due = asyncio.Event()  # set it to have the node described again soon
         self.conditions = LocalConditions(self._report_change)
         self.handover = HandoverReporter(self._network, views, self._report_change)
+        self.seeds = SeedWatcher(self._engine, self._environment.files, self._report_change)
         self.health = EngineHealth(
             self._engine, self.conditions, self._environment.engine_disks(), self._network.check_netd
         )
@@ -101,6 +103,7 @@ class NodeDescriber:
             mtu=self._mtu,
             unlimited_logs=self._unlimited_logs,
         )
+        self.seeds.set_volumes(described.volumes)
         changed, self._description = described != self._description, described
         if changed:
             await self._environment.write_state(save_description, self._node_files.state_dir, described)
@@ -162,6 +165,7 @@ class NodeDescriber:
             trouble=tasks,
             manager_trouble=manager,
             port_handover=self.handover.status,
+            unchanged_files=self.seeds.unchanged,
         )
 
     def build_for_hello(self) -> NodeDescription:

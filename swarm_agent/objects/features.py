@@ -190,6 +190,7 @@ LEVELS: dict[int, Level] = {
             "stacks that record whether they are deployed with an env file",
             "deployments that remove listed services, and that retry failed ones",
             "mounts that are declared as data, and plans and rollbacks of the files that services have written",
+            "project files that no task has changed, which are made again on another node",
             "stacks and groups of services that fail over together",
         ),
     ),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarm_agent.agent.tasks.seeded_folders import SeedComparison
 from swarm_agent.agent.tasks.tmpfs_files import File, FilesError
 
 
@@ -14,6 +15,7 @@ class FakeFiles:
         self.writable = {}
         self.folders = {}  # what a test has written, by the path of a volume
         self.seeded = {}
+        self.unchanged = None  # the names of the seeded volumes that no task has changed; None: unreadable
 
     def reboot(self) -> None:
         """What is in memory is gone."""
@@ -42,6 +44,11 @@ class FakeFiles:
 
     async def preview_seed(self, folder, target):
         return {}
+
+    async def compare_seed(self, folder, earlier):
+        if self.unchanged is None:
+            raise FilesError("cannot read the volume: planted")
+        return SeedComparison(bool(self.seeded.get(folder)) and folder.name in self.unchanged)
 
     async def ensure_file(self, folder) -> None:
         self.seeded.setdefault(folder, ())

@@ -121,9 +121,9 @@ async def seed_volumes(
 ) -> None:
     """Write the project's files into the volumes of a created container."""
     for name in project_files.list_file_volumes(template):  # a restore may have followed the creation
-        await host.ensure_file(await _require_folder(engine, name))
+        await host.ensure_file(await require_folder(engine, name))
     for seed in seeds:
-        if folder := await (_require_folder if seed.entries else _locate)(engine, seed.volume):
+        if folder := await (require_folder if seed.entries else _locate)(engine, seed.volume):
             await host.seed(folder, seed)
 
 
@@ -135,7 +135,7 @@ async def preview_seeds(
     for name, target in targets.items():
         try:
             found[name] = SeedPreview(
-                fates=await host.preview_seed(await _require_folder(engine, name), target)
+                fates=await host.preview_seed(await require_folder(engine, name), target)
             )
         except SwarmError as error:
             is_missing = isinstance(error, EngineError) and error.status == HTTPStatus.NOT_FOUND
@@ -160,7 +160,7 @@ async def bind_files(
         # The engine needs the source of a bind mount before it creates a container's volumes.
         body = {"Name": name, "Labels": mount["VolumeOptions"]["Labels"]}
         await engine.call("POST", "/volumes/create", body=body)
-        folder = await _require_folder(engine, name)
+        folder = await require_folder(engine, name)
         await host.ensure_file(folder)
         source = str(folder / project_files.FILE_NAME)
         result += [
@@ -170,7 +170,7 @@ async def bind_files(
     return result
 
 
-async def _require_folder(engine: Engine, name: str) -> Path:
+async def require_folder(engine: Engine, name: str) -> Path:
     folder = await _locate(engine, name)
     if folder is None:
         raise InvalidSpec(f"volume {name} is not local, so it cannot receive the project's files")

@@ -18,7 +18,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from swarm_agent.agent.tasks.seeded_folders import VolumeSeed, ensure_file, preview_changes, seed_folder
+from swarm_agent.agent.tasks.seeded_folders import (
+    SeedComparison,
+    VolumeSeed,
+    compare_with_record,
+    ensure_file,
+    preview_changes,
+    seed_folder,
+)
 from swarm_agent.objects.data_surveys import FileFate, SeedTarget
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.project_files import ArchiveEntry
@@ -80,6 +87,10 @@ class Files(Protocol):
         """Return what ``seed`` would do to the service's files, by path."""
         ...
 
+    async def compare_seed(self, folder: Path, earlier: SeedComparison | None) -> SeedComparison:
+        """Return whether the volume still equals what ``seed`` has written."""
+        ...
+
     async def ensure_file(self, folder: Path) -> None:
         """Make sure that the volume of a single file has a regular file to bind."""
 
@@ -108,6 +119,9 @@ class TmpfsFiles:
 
     async def preview_seed(self, folder: Path, target: SeedTarget) -> dict[str, FileFate]:
         return await self._access(folder, lambda: preview_changes(folder, target))
+
+    async def compare_seed(self, folder: Path, earlier: SeedComparison | None) -> SeedComparison:
+        return await self._access(folder, lambda: compare_with_record(folder, earlier))
 
     async def is_folder(self, path: Path) -> bool:
         return await self._access(path, lambda: path.is_dir() or not path.exists())

@@ -320,7 +320,7 @@ def register(verbs: Any) -> None:
             scope.add_argument(
                 "--lost",
                 action="store_true",
-                help="restore only the data that is missing or on a lost node (the default if a node is lost)",
+                help="restore only the data that is missing or on a lost node (default if a node is lost)",
             )
             scope.add_argument(
                 "--all", action="store_true", help="also replace the healthy data while a node is lost"

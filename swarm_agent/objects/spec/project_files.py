@@ -201,6 +201,11 @@ def list_data_volumes(template: TaskTemplate) -> list[str]:
     return [mount.source or "" for mount in mounts if _is_data(mount) and not mount.read_only]
 
 
+def is_seeded(volume: str) -> bool:
+    """Return whether a volume's name is that of a project's file, or of a folder that began with files."""
+    return volume.endswith((FOLDER_SUFFIX, FILE_SUFFIX)) and DATA_INFIX in volume
+
+
 def list_declared_data(labels: Mapping[str, str]) -> list[str]:
     return labels.get(DATA_LABEL, "").replace(",", " ").split()
 

@@ -37,6 +37,8 @@ from swarm_agent.objects.spec.specs import (
     TaskTemplate,
 )
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
+from swarm_agent.objects.stored.claim_records import VolumeClaim as VolumeClaim  # noqa: PLC0414
+from swarm_agent.objects.stored.claim_records import VolumeCopy as VolumeCopy  # noqa: PLC0414
 from swarm_agent.objects.stored.conditions import NodeCondition, decode_legacy, get_effect
 from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment, RouteErrors
 from swarm_agent.objects.stored.host_name_records import SlotHostName
@@ -191,6 +193,7 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     other_swarm: str = ""  # the state of the engine's own swarm mode; "" if it is not used
     port_handover: dict[str, PortHandover] = {}  # by service id (feature level 5)
     unlimited_logs: bool = False  # the engine does not rotate them (feature level 11)
+    unchanged_files: dict[str, bool] = {}  # by volume: it equals its project's files (feature level 12)
 
 
 class NodeStatus(Part, frozen=True, kw_only=True):
@@ -540,35 +543,6 @@ class Login(Record, frozen=True, kw_only=True, tag="login"):
 
     def __repr__(self) -> str:
         return f"Login(id={self.id})"
-
-
-class VolumeCopy(Part, frozen=True, kw_only=True):
-    """A local volume on one node."""
-
-    node_id: str
-    hostname: str  # outlives the node's record
-    deleted: bool = False
-    untracked: bool = False  # found after a restore, so its age is unknown
-
-
-class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
-    """The copy of a local volume that a slot last used (feature level 4).
-
-    ``id`` is ``<service>/<slot>/<volume>``, by names, so that the claim outlives its service.
-    """
-
-    volume: str
-    service: str
-    slot: int
-    current: VolumeCopy
-    previous: tuple[VolumeCopy, ...] = ()  # left behind, oldest first; a warning until an operator chooses
-    used_at: int = 0  # tasks created up to this time are accounted for, nanoseconds
-    confirmed: bool = False  # the node has reported the copy, so its absence means that it was deleted
-    pending: bool = False  # an operator chose ``current``, and no task has run there yet
-    retired: bool = False  # the slot was scaled away while others remained
-    restored: bool = False  # from a backup, and no operator has chosen a copy since
-    awaits_host: bool = False  # from a backup, and no task has started since
-    given_up: bool = False  # level 11: an operator chose to continue without its lost data
 
 
 AnyRecord = (

@@ -110,10 +110,19 @@ class StepRunner:
             text = str(err)[:TEXT] or type(err).__name__
             return VolumeReport(id=step.id, error=text, damage=text if isinstance(err, DamagedBackup) else "")
 
+    async def _pull_others(self, step: VolumeStep) -> None:
+        """A failure only costs time, because each task pulls its image again."""
+        for image, logins in step.other_images.items():
+            try:
+                await self._images.ensure(image, logins, refresh=False)
+            except (SwarmError, OSError) as err:
+                log.warning("cannot pull %s before its task moves here: %s", image, err)
+
     async def _execute(self, step: VolumeStep) -> VolumeReport | None:
         if step.action == "image":
             if step.image:
                 await self._images.ensure(step.image, step.logins)
+            await self._pull_others(step)
             return None
         loop = asyncio.get_running_loop()
         due, size = 0.0, 0

@@ -81,16 +81,16 @@ def _forecast(p: Transaction, service: Service, revision: Revision) -> tuple[Pla
     # where an old task still runs beside its pending successor, the successor is shown
     for task in sorted(p.view.tasks.by("service", service.id), key=lambda t: t.revision_id == revision.id):
         if _fills_slot(task):
-            after[task.slot_key] = task if task.node_id else _place_with_new_volume(p, service, task)
+            after[task.slot_key] = task if task.node_id else _place_with_new_volume(p, task)
     slot_keys = sorted({*before, *after}, key=str)
     if all(isinstance(x, int) for x in slot_keys):
         slot_keys.sort(key=int)
     return tuple(_step(x, before.get(x), after.get(x)) for x in slot_keys)
 
 
-def _place_with_new_volume(p: Transaction, service: Service, task: Task) -> Task:
+def _place_with_new_volume(p: Transaction, task: Task) -> Task:
     """A task that waits only for its replicated volume to be created will run where that happens."""
-    name = find_uncreated(p.view, p.usage, service, task)
+    name = find_uncreated(p.view, p.usage, task)
     nodes = VolumePlanner(p.view, p.usage, p.now, "").list_candidates(name, "btrfs") if name else []
     return msgspec.structs.replace(task, node_id=nodes[0].id, reasons=()) if nodes else task
 

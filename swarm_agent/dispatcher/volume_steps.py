@@ -6,6 +6,7 @@ import asyncio
 import logging
 import posixpath
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from hashlib import blake2b
 
 from msgspec.structs import replace
 
@@ -67,6 +68,7 @@ def add_credentials(store: Store, step: VolumeStep, backup: BackupPolicy) -> Vol
 
 
 def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
+    yield from _prepare_standby(store, node_id)
     for volume in store.volumes.all():
         if surveys.is_due(store, volume, node_id):
             yield VolumeStep(id=surveys.make_step_id(volume, node_id), action="survey", volume=volume.id)
@@ -86,6 +88,28 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
             executes = serves or node_id == operations.get_executor(volume, operation)
             if executes and not surveys.list_awaited(store, volume, operation):
                 yield _build_step(store, volume, operation, serves=serves)
+
+
+def _prepare_standby(store: Store, node_id: str) -> Iterator[VolumeStep]:
+    """A failover must not wait for a registry. The id changes every hour, which repeats a failed pull."""
+    own = {v.id: s for v in store.volumes.all() for s in v.standbys if s.node_id == node_id and s.snapshot}
+    if images := _list_images(store, own, node_id):
+        hour = max(standby.snapshot for standby in own.values()) // defaults.HOUR
+        digest = blake2b(" ".join(sorted(images)).encode(), digest_size=6).hexdigest()
+        yield VolumeStep(id=f"images-{hour}-{digest}", action="image", other_images=images)
+
+
+def _list_images(store: Store, names: Iterable[str], node_id: str) -> dict[str, tuple[str, ...]]:
+    """The images of the services that would follow these volumes to a node, with their logins."""
+    node, images = store.nodes.get(node_id), {}
+    if node is None or node.feature_level < features.LEVEL_12:
+        return {}
+    for user in {user.service.id: user for user in managed.list_group_users(store, names)}.values():
+        spec = user.service.spec
+        if defaults.is_replicated(spec) and (image := defaults.container(spec.task_template).image):
+            logins = assignments.assignment(store, sketch_task(user.service, user.slot)).logins
+            images[image] = logins.get(image, ())
+    return images
 
 
 def _build_step(
@@ -140,6 +164,8 @@ def _build_step(
         return replace(step, names=tuple(names), retain=tuple(sorted(kept)))
     if name in ("image", "fetch", "clone"):
         step = _add_writer(store, step, node_id)
+    if name == "image":
+        step = replace(step, other_images=_list_images(store, [volume.id], node_id))
     if name == "clone" and operation.copy is not None:
         return replace(step, snapshot=operation.copy.snapshot, names=(operation.copy.name,))
     if name == "check" and outside_data.is_supported(store, volume):

@@ -23,7 +23,8 @@ either side, so it must be idempotent. Success is reported only once the result 
     for ``pull``.
 ``activate``
     Make the staged data, or else a writable clone of ``snapshot``, the Docker volume. After an error the
-    previous volume is unchanged; once it has been touched, the node retries until it succeeds.
+    previous volume is unchanged; once it has been touched, the node retries until it succeeds. A failover
+    without a ``snapshot`` installs an empty volume (feature level 12).
 ``adopt``
     Turn the Docker volume into a subvolume of the pool, with the staged data if there is any; create an empty
     one if there is no volume. Errors are as for ``activate``.
@@ -55,7 +56,8 @@ either side, so it must be idempotent. Success is reported only once the result 
 ``back-up-state``
     A query to the leader's node: store the swarm's state in the repository ``backup_of``, then ``forget``.
 ``image``
-    Pull ``image``, so that the task does not have to while it is stopped.
+    Pull ``image``, so that the task does not have to while it is stopped. Also try the missing
+    ``other_images`` (feature level 12). Without a ``volume``, it prepares a standby, and has no operation.
 ``measure``, ``list-backups``
     Queries that belong to no operation. ``measure`` has no ``volume``, and reports the sizes of ``names``.
 """
@@ -121,6 +123,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     inspects: bool = False  # level 10
     image: str = ""
     logins: tuple[str, ...] = ()
+    other_images: dict[str, tuple[str, ...]] = {}  # level 12: with their logins
     # Level 11, for ``fetch`` and ``clone``: the settings that decide where the service looks for its data.
     writer: ContainerSpec | None = None
     host_names: dict[str, str] = {}  # level 12: ``backup`` stores these, of the writers by ``SERVICE.SLOT``

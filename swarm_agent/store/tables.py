@@ -86,6 +86,7 @@ MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
     Service: {
         "port": published_ports,
         "volume": volume_index.list_index_keys,
+        "volume-group": volume_index.list_group_keys,
         "host-path": lambda s: {
             path for spec in (s.spec, s.previous_spec) if spec for path in host_paths.list_paths(spec.labels)
         },

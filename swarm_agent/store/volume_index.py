@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import re
 
+from swarm_agent.objects.labels.volume_options import GROUP_LABEL, PREFIX, STANDBYS_LABEL
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.volumes import TEMPLATED, list_mounts, list_volume_keys
 
@@ -14,6 +16,19 @@ _SERVICE_NAME = re.compile(r"\{\{ *\.Service\.Name *\}\}")
 _SLOT = re.compile(r"(?<![0-9])\{\{ *\.Task\.Slot *\}\}(?![0-9])")
 _NUMBER = re.compile(r"[0-9]+")
 _NEVER_RESOLVED = (".Node", ".Task.ID", ".Task.Name")
+MOVING = "*"  # the group key of every service with labels for moves or standbys
+_MOVING_LABELS = (GROUP_LABEL, STANDBYS_LABEL, f"{PREFIX}on-drain")
+
+
+def make_group_key(service: Service) -> str:
+    """Return the key of the services with the same stack and ``standby-group``; "" without that label."""
+    labels = service.spec.labels
+    return f"{labels.get(STACK_LABEL, '')}/{labels[GROUP_LABEL]}" if GROUP_LABEL in labels else ""
+
+
+def list_group_keys(service: Service) -> set[str]:
+    is_moving = any(label in service.spec.labels for label in _MOVING_LABELS)
+    return {MOVING, make_group_key(service)} - {""} if is_moving else set()
 
 
 def list_index_keys(service: Service) -> set[str]:

@@ -31,6 +31,7 @@ LIMIT_S = 5.0
 SHORTEST_S = 0.2
 MARGIN_S = 0.2
 GAP_TIMEOUT_S = 15.0
+COMMON_GAP_TIMEOUT_S = 3.0
 GAP_POLL_S = 0.1
 STATE_POLL_S = 0.002
 # Only builtins, so that it also works when no process can be created.
@@ -66,12 +67,15 @@ def measure_gap(container: Mapping[str, Any], now: float) -> HealthGap:
 async def _wait_for_gap(engine: Engine, ids: Sequence[str]) -> tuple[list[Mapping[str, Any]], float]:
     """Return the containers, and for how long they may be frozen now."""
     deadline = time.monotonic() + GAP_TIMEOUT_S
+    # The gaps of several containers may never coincide, and ``limit`` keeps each of them healthy anyway.
+    good_enough = min(deadline, time.monotonic() + COMMON_GAP_TIMEOUT_S) if ids[1:] else deadline
     while True:
         found = [await engine.call("GET", f"/containers/{id_}/json") for id_ in ids]
         gaps = [measure_gap(one, time.time()) for one in found if not one["State"]["Paused"]]
         limit = min([LIMIT_S, *(gap.seconds - MARGIN_S for gap in gaps)])
         overdue = time.monotonic() >= deadline
-        if limit >= SHORTEST_S and (overdue or all(gap.is_open for gap in gaps)):
+        is_due = overdue or (time.monotonic() >= good_enough and limit >= LIMIT_S / 2)
+        if limit >= SHORTEST_S and (is_due or all(gap.is_open for gap in gaps)):
             return found, limit
         if overdue:
             raise VolumeError(

@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import Sequence
 
 from swarm_agent.agent.volume_support import FROZEN_FOLDER
+from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import btrfs, files, freezer
 from swarm_agent.volumes.btrfs import PoolVolume
@@ -15,6 +16,7 @@ from swarm_agent.volumes.processes import VolumeError, lock
 from swarm_agent.volumes.storage import VolumeStorage
 
 UNVERIFIED = "unverified"  # the name of a snapshot until its whole set is known to be from one instant
+ATTEMPTS = 3
 
 
 async def take(step: VolumeStep, storage: VolumeStorage) -> None:
@@ -30,16 +32,31 @@ async def take(step: VolumeStep, storage: VolumeStorage) -> None:
         if not all((pool.snapshots / number).exists() for pool in pools):
             for pool in pools:
                 await btrfs.delete(pool.snapshots / number)
-                await btrfs.delete(pool.snapshots / UNVERIFIED)
-            await _take_unverified(step, storage, pools)
+            await _take_until_stable(step, storage, pools)
             for pool in pools:
                 await files.rename(pool.snapshots / UNVERIFIED, pool.snapshots / number)
         await files.sync(pools[0].folder)
 
 
-async def _take_unverified(step: VolumeStep, storage: VolumeStorage, pools: Sequence[PoolVolume]) -> None:
-    await files.sync(pools[0].folder)  # the snapshots then have little to flush during the freeze
-    writers = await _list_writers(storage, step.names)
+async def _take_until_stable(step: VolumeStep, storage: VolumeStorage, pools: Sequence[PoolVolume]) -> None:
+    """Begin again if a writer has started or stopped, which jobs and restarting tasks of a group often do."""
+    for attempts_left in reversed(range(ATTEMPTS)):
+        for pool in pools:
+            await btrfs.delete(pool.snapshots / UNVERIFIED)
+        await files.sync(pools[0].folder)  # the snapshots then have little to flush during the freeze
+        writers = await _list_writers(storage, step.names)
+        try:
+            await _take_unverified(step, storage, pools, writers)
+        except (SwarmError, OSError):
+            if not attempts_left or await _list_writers(storage, step.names) == writers:
+                raise
+        else:
+            return
+
+
+async def _take_unverified(
+    step: VolumeStep, storage: VolumeStorage, pools: Sequence[PoolVolume], writers: set[MountingContainer]
+) -> None:
     if surviving := [writer for writer in writers if writer.is_surviving]:  # the freezer needs the engine
         reject_users(await storage.get(step.names[0]), surviving, "stop")
     running = sorted(writer.id for writer in writers if writer.running)

@@ -256,6 +256,9 @@ class VolumeStorage:
         if journal.staged != step.operation_id and step.replicated and step.snapshot:
             await self._record(name, staged="")
             await self.open_pool(name).stage_snapshot(step.snapshot)
+        elif step.operation == "failover" and not step.snapshot:  # the volume has no standbys
+            async with self.stage(step, empty=True):
+                pass
         elif journal.staged != step.operation_id or not await self._find_staged(name, step.replicated):
             raise VolumeError(f"this node has no complete copy of volume {name} to activate")
         keep_as = check_name(step.keep_as) if step.existing == "keep" else ""

@@ -21,7 +21,7 @@ from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport
 
 STEP_S = 0.3
 WRITE_INTERVAL_S = 0.1
-SKEW_S = 0.25  # separate snapshots of data and wal are this far apart
+SKEW_S = 0.25  # separate snapshots of data and of wal or uploads are this far apart
 
 
 class Row(NamedTuple):
@@ -249,7 +249,7 @@ class SimStorage:
 
     async def _serve(self, step):
         if step.replicated and step.snapshot not in self.snapshots[step.volume]:
-            if step.volume == "wal":
+            if step.volume in ("wal", "uploads"):
                 await asyncio.sleep(SKEW_S)
             self._take_snapshot(step)
         self.grants[step.id] = step.peer
@@ -279,6 +279,8 @@ class SimStorage:
         name = step.volume
         if step.id in self.activated:
             return
+        if step.operation == "failover" and not step.snapshot:
+            self.staged[name] = []
         rows = self.snapshots[name][step.snapshot] if step.snapshot else self.staged.pop(name)
         previous = self.read(name) if name in self.host.engine.volumes else self.pool.get(name)
         if previous is not None and step.existing == "fail":
@@ -296,6 +298,8 @@ class SimVolumes:
     acknowledged row stays in some copy or backup, unless it was deleted within ``accept_loss``.
     """
 
+    shared = ()  # volumes that may have several writers on one host, which start and stop by themselves
+    together = ()  # volumes of different services that lose their writes from one instant
     retries_installations = True
     rejects_password = False  # in a lookup
     is_unmounted = False  # likewise: the backup directory
@@ -310,6 +314,7 @@ class SimVolumes:
         self.poisoned = set()  # volumes whose new backups reuse damaged data, until a repair
         self.history = defaultdict(list)  # the acknowledged rows of the present data
         self.lost = defaultdict(list)
+        self.gaps = []  # the times of the first and last rows that one of ``together`` has lost
         self.max_loss_s = 0.0
         self.violations = []
         self.is_pinned = True  # if not, a task may start on any copy, but still no row may be deleted
@@ -391,7 +396,7 @@ class SimVolumes:
         self._note_rewinds()
         writers = self.list_writers()
         for name, hosts in writers.items():
-            if len(hosts) > 1:
+            if len(set(hosts) if name in self.shared else hosts) > 1:
                 self.violations.append(f"two writers of {name}: {hosts}")
             rows, history = self.storages[hosts[0]].read(name), self.history[name]
             if rows != history:
@@ -403,8 +408,17 @@ class SimVolumes:
             self.required.add(row)
         if not self.is_pinned:
             self.violations.clear()
+        elif self.shared:
+            self._check_instant(writers)
         elif len({len(self.history[name]) for name in writers}) > 1:
             self.violations.append(f"the volumes {sorted(writers)} are from different times")
+
+    def _check_instant(self, writers):
+        """Once all are in use again, none has kept a row from a period that another has lost."""
+        while self.gaps and all(name in writers for name in self.together):
+            first, last = self.gaps.pop()
+            if any(first <= row.at <= last for name in self.together for row in self.history[name]):
+                self.violations.append(f"the volumes {sorted(self.together)} are from different times")
 
     def _note_rewinds(self):
         for volume in self.cluster.store.volumes.all() if self.rewinding and self.cluster.leading() else ():
@@ -422,6 +436,8 @@ class SimVolumes:
         elif not rows or missing[-1] - missing[0] >= self.max_loss_s:
             self.violations.append(f"acknowledged rows of {name} are missing on {host}")
         self.lost[name] += missing
+        if missing and name in self.together:
+            self.gaps.append((missing[0], missing[-1]))
 
     def check(self):
         assert not self.violations, self.violations[0]

@@ -19,7 +19,17 @@ from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_host import ApiError
 from tests.lib.sim_volumes import SimVolumes
 from tests.sim.test_sim_life import KEY
-from tests.sim.test_sim_volumes import AUTOMATIC, BACKED_UP, MOVES, PREFIX, REPLICATED, interrupt, simulate
+from tests.sim.test_sim_volumes import (
+    AUTOMATIC,
+    BACKED_UP,
+    GROUPED,
+    MOVES,
+    PREFIX,
+    REPLICATED,
+    GroupWorld,
+    interrupt,
+    simulate,
+)
 
 ON_REQUEST = BACKED_UP | {f"{PREFIX}backup.schedule": "@yearly", f"{PREFIX}backup.keep": "last=2"}
 SNAPSHOT_BACKUPS = REPLICATED | {f"{PREFIX}backup.consistency": "snapshot"}
@@ -623,3 +633,68 @@ def test_random_commands_lose_no_data(seed, monkeypatch):
         await user.recover()
 
     simulate(scenario, seed=seed)
+
+
+class GroupUser(User):
+    """Also changes the other services of a group."""
+
+    async def scale_web(self):
+        await self.cluster.scale("web", self.rng.choice((0, 1, 2, 3)))
+
+    async def update_web(self):
+        await self.cluster.set_image(self.rng.choice(("web", "worker")), self.rng.choice(("web:1", "web:2")))
+
+    async def replace_worker(self):
+        await self.cluster.remove("worker")
+        await asyncio.sleep(self.rng.choice((0, 8)))
+        await self.world.add("worker", "uploads", labels=self.rng.choice((*self.choices, {})))
+
+    async def run_job(self):
+        name = f"job{self.rng.randrange(10**6)}"
+        await self.world.add(name, "uploads", image="batch:1", Mode={"ReplicatedJob": {}})
+
+    async def move_uploads(self):
+        await self.cluster.api("POST", "/swarm-agent/volumes/uploads/move", {"Node": self.pick()})
+
+    async def isolate(self):
+        await interrupt(self.world, self.world.owner or self.pick(), "partition", 25, wait=False)
+
+    async def restore(self, **options):
+        """A restore keeps its scope, so the volumes are then from different times on purpose."""
+        self.world.together = ()
+        await super().restore(**options)
+
+    async def recover(self):
+        await self.repair_steps()
+        await self.cluster.scale("web", 2)
+        for name, *_ in self.world.services:
+            await self.cluster.api("POST", f"/swarm-agent/services/{name}/retry")
+        await super().recover()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", list_seeds())
+def test_random_commands_on_a_group_lose_no_data(seed):
+    async def scenario(world):
+        live = {f"{PREFIX}backup.consistency": "snapshot" if seed % 4 > 1 else "stop"}
+        labels = ON_REQUEST | GROUPED | live
+        user = GroupUser(world, ("data",), [labels, labels | {f"{PREFIX}standbys": "2"}])
+        await world.deploy(labels, workers=3)
+        assert await world.run("backup") == ""
+        world.max_loss_s = 30
+        commands = (
+            *(user.move, user.move_uploads, user.interrupt, user.isolate, user.repair_steps) * 2,
+            *(user.break_step, user.reject_tasks, user.cancel, user.prune, user.back_up, user.drain),
+            *(user.scale, user.scale_web, user.update_web, user.replace_worker, user.run_job, user.relabel),
+            *(user.restore,) * 2 * (seed % 2),
+        )
+        for _ in range(30):
+            command = user.rng.choice(commands)
+            world.cluster.note("user", command.__name__)
+            with contextlib.suppress(SwarmError):
+                await command()
+            await asyncio.sleep(user.rng.uniform(0, 5))
+            world.check()
+        await user.recover()
+
+    simulate(scenario, seed=seed, kind=GroupWorld)

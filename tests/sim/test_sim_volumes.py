@@ -28,6 +28,12 @@ AUTOMATIC = REPLICATED | {
     f"{PREFIX}failover.max-loss": "30s",
     f"{PREFIX}failover.grace-period": "1s",
 }
+GROUPED = {
+    "swarm-agent.standby-group": "site",
+    f"{PREFIX}replication-interval": "5s",
+    f"{PREFIX}failover.max-loss": "30s",
+    f"{PREFIX}failover.grace-period": "1s",
+}
 BACKED_UP = {
     f"{PREFIX}backup.repository": "/repository",
     f"{PREFIX}backup.secret": "password",
@@ -103,9 +109,64 @@ class World(SimVolumes):
         return str(await self.cluster.api("GET", "/swarm-agent/services/db/why"))
 
 
-def simulate(scenario, *arguments, seed=1):
+class GroupWorld(World):
+    """``db`` writes data. Two replicas of ``web``, and ``worker``, write uploads, which ``proxy`` reads."""
+
+    shared = ("uploads",)
+    together = ("data", "uploads")
+    services = (("web", 2, "uploads"), ("worker", 1, "uploads"), ("proxy", 1, "uploads:ro"))
+
+    async def create(self, labels, names=("data",)):
+        """Create the services that are missing."""
+        await super().create(labels, names)
+        for name, replicas, volume in self.services:
+            if not any(self.cluster.store.services.by("name", name)):
+                await self.add(name, volume, labels={} if name == "proxy" else labels, replicas=replicas)
+
+    async def add(self, name, *volumes, labels=None, replicas=1, image="web:1", template=None, **more):
+        sources = {one.removesuffix(":ro"): one.endswith(":ro") for one in volumes}
+        mounts = [
+            {"Type": "volume", "Source": source, "Target": f"/{source[:7]}", "ReadOnly": is_read}
+            for source, is_read in sources.items()
+        ]
+        if name == "web":
+            more["UpdateConfig"] = {"Order": "start-first"}
+        template = {"Placement": {"Constraints": ["node.role==worker"]}, **(template or {})}
+        more |= {"Labels": labels or {}, "Container": {"Mounts": mounts}, "TaskTemplate": template}
+        await self.cluster.create(name, replicas, image, **more)
+
+    async def relabel(self, labels, names=("db", "web", "worker")):
+        for name in names:
+            await self.cluster.update(name, lambda spec: spec.update(Labels=labels))
+
+    def locate(self, service):
+        return [self.cluster.host_of(task.node_id).name for task in self.cluster.running(service)]
+
+    async def settle(self):
+        def is_settled():
+            is_busy = any(volume.operation for volume in self.cluster.store.volumes.all())
+            return not is_busy and all(len(self.locate(name)) == count for name, count, _ in self.services)
+
+        await super().settle()
+        await self.until("all services run", is_settled)
+        await super().settle()
+
+    async def await_standby(self):
+        """Return the host from which the whole group could continue."""
+
+        def list_standbys():
+            return managed.list_promotable(self.cluster.store, self.record) if self.record else []
+
+        await self.until("a standby has all volumes", list_standbys)
+        return self.cluster.host_of(list_standbys()[0].node_id).name
+
+    def check_together(self):
+        assert {host for name, *_ in self.services for host in self.locate(name)} == {self.owner}
+
+
+def simulate(scenario, *arguments, seed=1, kind=World):
     async def main(cluster):
-        world = World(cluster)
+        world = kind(cluster)
         await scenario(world, *arguments)
         world.check()
         assert not cluster.leader().manager.replica.leadership.control.faults
@@ -347,6 +408,75 @@ def test_move_survives_a_fault_at_each_step(labels, victim, fault, seconds):
     simulate(scenario)
 
 
+GROUP_FAULTS = [("kill", 1), ("power_cut", 25), ("partition", 25)]
+
+
+@slow
+@pytest.mark.parametrize("victim", ["source", "target", "leader"])
+@pytest.mark.parametrize(("fault", "seconds"), GROUP_FAULTS)
+def test_group_move_survives_a_fault_at_each_step(victim, fault, seconds):
+    async def scenario(world):
+        await world.deploy(GROUPED, managers=3 if victim == "leader" else 1)
+        world.max_loss_s = 0 if victim == "leader" or fault == "kill" else 30  # it may fail over
+        for step in (*operations.STEPS["move"], "start"):
+            await world.await_standby()
+            names = {"source": world.owner, "target": world.other, "leader": world.cluster.leader().name}
+            await world.request("move", Node=world.other)
+            await world.reach(step)
+            await interrupt(world, names[victim], fault, seconds)
+            await world.settle()
+            await asyncio.sleep(5)
+            await world.settle()
+            world.check_together()
+
+    simulate(scenario, kind=GroupWorld)
+
+
+@slow
+@pytest.mark.parametrize("victim", ["owner", "leader"])
+@pytest.mark.parametrize("step", operations.STAGED_ADOPTION)
+def test_group_adoption_survives_a_crash_at_each_step(victim, step):
+    async def scenario(world):
+        await world.deploy(MOVES, managers=3)
+        await world.cluster.api("POST", "/swarm-agent/volumes/uploads/move", {"Node": world.owner})
+        await world.settle()
+        names = {"owner": world.owner, "leader": world.cluster.leader().name}
+        await world.relabel(GROUPED, ("web", "db", "worker"))
+        await world.reach(step)
+        await interrupt(world, names[victim], "power_cut", 3)
+        await asyncio.sleep(610 * bool(world.record.results.get("adopt", world.record.operation).error))
+        await world.await_standby()
+        await world.settle()
+        world.check_together()
+
+    simulate(scenario, kind=GroupWorld)
+
+
+@slow
+@pytest.mark.parametrize("victim", ["standby", "leader"])
+@pytest.mark.parametrize(("fault", "seconds"), GROUP_FAULTS)
+@pytest.mark.parametrize("step", ["snapshot", "copy", "activate"])
+def test_group_failover_survives_a_fault_at_each_step(victim, fault, seconds, step):
+    async def scenario(world):
+        def has_reached():
+            return any(one.steps[0] == step for one in world.record.operations)
+
+        source, standby = await world.deploy(GROUPED | {f"{PREFIX}failover.max-loss": "2m"}, managers=3)
+        await world.await_standby()
+        world.max_loss_s = 120
+        if step != "activate":  # of a replication, during which the owner is lost
+            await world.until(step, has_reached)
+        world.cluster.isolate(source)
+        await world.until(step, has_reached)
+        name = standby if victim == "standby" else world.cluster.leader().name
+        await interrupt(world, name, fault, seconds, wait=False)
+        await asyncio.sleep(20)
+        await world.settle()
+        world.check_together()
+
+    simulate(scenario, kind=GroupWorld)
+
+
 @slow
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SWARM_VOLUME_SEEDS", "9"))))
 def test_random_requests_and_faults(seed):
@@ -394,7 +524,7 @@ def assume_fenced(patch):
 
 
 def leave_other_volumes(patch):
-    patch.setattr(planning.VolumePlanner, "_list_group", lambda _, volume, target: [volume])
+    patch.setattr(planning.followers, "list_moving", lambda _, volume, *__: [volume])
     patch.setattr(volume_affinity.claims, "derive_claims", lambda *_: [])
 
 

@@ -28,7 +28,7 @@ from swarm_agent.control.scheduler.host_paths import PathFilter, build_filter
 from swarm_agent.control.scheduler.rejections import refusal_of
 from swarm_agent.control.scheduler.usage import FAILURES_THAT_COUNT, ClusterUsage
 from swarm_agent.control.volumes import claims, managed
-from swarm_agent.control.volumes.stores import sharing
+from swarm_agent.control.volumes.stores import groups, sharing
 from swarm_agent.objects.spec.project_files import DATA_INFIX, list_data_volumes
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Node, Revision, Service, Task
@@ -90,14 +90,16 @@ def _choose_best(
 
 
 def list_backed_up(view: View, task: Task) -> set[str]:
-    """Return the task's volumes that have backup labels and several writers, which must use one copy."""
+    """Return the task's volumes whose several writers must use one copy, for its backups or moves."""
     return {name for name in claims.get_mounts(view, task) if _is_backed_up(view, name)}
 
 
 def _is_backed_up(view: View, name: str) -> bool:
     if not any(options_of(service).volume for service in view.services.by("volume", name)):
         return False
-    return len(managed.list_writers(view, name)) > 1 and managed.find_backup(view, name) is not None
+    return len(managed.list_writers(view, name)) > 1 and (
+        managed.find_backup(view, name) is not None or groups.is_moving(managed.find_policy(view, name))
+    )
 
 
 def _list_names(view: View, revision: Revision) -> list[str]:

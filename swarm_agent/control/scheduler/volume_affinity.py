@@ -37,13 +37,14 @@ from swarm_agent.control.scheduler.shared_volumes import awaits_paths, choose_co
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.volumes import advice, claims, location, lookups, managed
+from swarm_agent.control.volumes.stores import groups
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.objects.volumes import MAINTENANCE_LABEL, classify_mount, has_copy
+from swarm_agent.objects.volumes import MAINTENANCE_LABEL, has_copy
 from swarm_agent.store import PendingView, View
 
 
@@ -63,7 +64,7 @@ def choose_node(
         return VolumePlacement()
     if text := predecessors.describe_running(view, service):
         return _wait(usage, text)
-    if name := find_uncreated(view, usage, service, task):
+    if name := find_uncreated(view, usage, task):
         return _wait(usage, f'volume "{name}" needs a suitable node with a btrfs pool')
     if obstacle := lookups.find_obstacle(view, _get_committed(view), usage, service, task):
         return _wait(usage, obstacle.text, cause_code=obstacle.cause_code)
@@ -116,17 +117,11 @@ def _get_committed(view: View) -> View:
     return view.base if isinstance(view, PendingView) else view
 
 
-def find_uncreated(view: View, usage: ClusterUsage, service: Service, task: Task) -> str:
+def find_uncreated(view: View, usage: ClusterUsage, task: Task) -> str:
     """The name of the task's replicated volume if no node has been chosen for it; otherwise ""."""
-    policy = options_of(service).volume
-    for name, mount in claims.get_mounts(view, task).items() if policy and policy.standbys else ():
+    for name in claims.get_mounts(view, task) if groups.is_in_use(view) else ():
         exists = name in usage.volumes or any(view.volume_claims.by("volume", name))
-        if not (
-            exists
-            or _get_committed(view).volumes.get(name)
-            or mount.read_only
-            or classify_mount(mount).shared
-        ):
+        if not (exists or _get_committed(view).volumes.get(name)) and managed.wants_standbys(view, name):
             return name
     return ""
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarm_agent.control.volumes import backups, managed, state_backups
-from swarm_agent.control.volumes.stores import other_stacks, sharing
+from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.volumes import backups, claims, managed, state_backups
+from swarm_agent.control.volumes.stores import groups, other_stacks, sharing
 from swarm_agent.control.volumes.stores.slots import list_candidates
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
@@ -45,7 +46,45 @@ def check_service(view: View, service: Service) -> None:
                 f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, "
                 f"but the labels {PREFIX}* allow only one: mount it read-only in the other service"
             )
+    for name in sorted(written) if groups.is_moving(policy) or groups.is_in_use(view) else ():
+        _check_writers(view, service, slots, name)
     other_stacks.check_service(view, service, slots)
+
+
+def _check_writers(view: View, service: Service, slots: list[managed.VolumeUser], name: str) -> None:
+    """The writers of a volume that moves or fails over must all use one copy, and follow it."""
+    stored = managed.list_writers(view, name)
+    writers = [user for user in stored if user.service.id != service.id]
+    writers += [user for user in slots if name in user.written]
+    was_moving = groups.is_moving(managed.find_policy(view, name))
+    services = list({user.service.id: user.service for user in writers}.values())
+    if not any(groups.is_moving(options_of(one).volume) for one in services) and not (
+        was_moving and all(user.service.id != service.id for user in stored)
+    ):
+        return
+    if groups.is_per_replica(writers[-1], name) and len(services) == 1:
+        return
+    problem = _find_straggler(services) or sharing.find_conflict(view, services)
+    if not problem and not was_moving and (split := sharing.find_split(view, name, writers)):
+        problem = f"{split}: merge their files, and choose that copy for each with swarmctl volume use"
+    if not problem:
+        return
+    if any(describe_outsider(view, service.spec.labels, other) for other in services):
+        problem = "they include a service of another stack that cannot share a node with this one"
+    raise InvalidSpec(
+        f"volume {name} moves or has standbys, so all its writers must run on its node, but {problem}"
+    )
+
+
+def _find_straggler(services: list[Service]) -> str:
+    for service in services:
+        if defaults.is_global(service.spec):
+            return f"{service.spec.name} is global: mount the volume read-only there, or make it replicated"
+        if not claims.is_tracked(service) and not defaults.is_job(service.spec):
+            return f"{service.spec.name} ignores its volumes: remove its label volume-affinity"
+        if options_of(service).backed_up_paths:
+            return f"{service.spec.name} backs up a host path, which cannot move: make it a named volume"
+    return ""
 
 
 def _list_other_users(view: View, service: Service, slots: list[managed.VolumeUser]) -> list[Service]:
@@ -109,6 +148,8 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: mana
         problem := _find_second_writer(view, spec, policy, written)
     ):
         return problem
+    if groups.is_moving(policy) and (problem := _find_immovable(user, written)):
+        return problem
     if not written:
         return "the service has no writable mount of a named local volume"
     if all(classify_mount(mount).digest for mount in written.values()):
@@ -116,10 +157,19 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: mana
     return backups.find_problem(view, service, backup, written) if backup else ""
 
 
+def _find_immovable(user: managed.VolumeUser, written: Mapping[str, Mount]) -> str:
+    if defaults.is_global(user.service.spec):
+        return f"the service must be replicated, not {defaults.mode(user.service.spec)}"
+    for name, mount in written.items():
+        if classify_mount(mount).digest and not backups.has_no_standby(user.service, name, mount):
+            return f"volume {name} has driver options, so Docker does not hold its data"
+    return ""
+
+
 def _find_second_writer(
     view: View, spec: ServiceSpec, policy: VolumePolicy, written: Mapping[str, Mount]
 ) -> str:
-    """Apply the rules of replication, moves and dump commands."""
+    """Apply the rules of dump commands and, below feature level 12, of replication and moves."""
     if defaults.mode(spec) != "replicated":
         return f"the service must be replicated, not {defaults.mode(spec)}"
     if written and sharing.starts_first(spec):

@@ -258,7 +258,7 @@ def _list_partners(view: View, volume: ManagedVolume, copy: KeptCopy) -> list[Ma
 def _find_holder(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
     """Return the id of a node, other than the copy's, with healthy data that the volume's tasks need."""
     places = []
-    for name in managed.list_neighbours(view, volume.id):
+    for name in managed.list_group(view, volume.id, "readers")[1:]:
         if other := view.volumes.get(name):
             places += [other.owner] if _is_healthy(view, other) else []
         else:

@@ -28,18 +28,24 @@ def _list_attempts(view: View, volume: ManagedVolume, operation: VolumeOperation
 
 def has_arrived(view: View, volume: ManagedVolume) -> bool:
     """Whether the writers' tasks are running and healthy, or are no longer wanted."""
-    writers = managed.list_writers(view, volume.id)
-    if not any(defaults.replicas(user.service.spec) for user in writers):
-        return True
+    writers = [user for user in managed.list_writers(view, volume.id) if _is_wanted(view, user)]
     has_one = any(task.ready for task in list_writer_tasks(view, volume))
-    return has_one and not any(_is_starting(view, user) for user in writers)
+    return not writers or (has_one and not any(_is_starting(view, user) for user in writers))
+
+
+def _is_wanted(view: View, user: managed.VolumeUser) -> bool:
+    """Jobs, and tasks that have completed, do not start again on the new owner."""
+    if defaults.is_job(user.service.spec) or not defaults.replicas(user.service.spec):
+        return False
+    tasks = sorted(managed.list_slot_tasks(view, [user]), key=lambda task: task.created_at)
+    return not tasks or tasks[-1].status.state != TaskState.COMPLETE
 
 
 def _is_starting(view: View, user: managed.VolumeUser) -> bool:
     """A task that has just failed counts too, because its replacement may not exist yet."""
     wanted = filter(live, managed.list_slot_tasks(view, [user]))
     tasks = [task for task in wanted if task.status.state != TaskState.COMPLETE]
-    return bool(tasks) and not defaults.is_job(user.service.spec) and not any(task.ready for task in tasks)
+    return bool(tasks) and not any(task.ready for task in tasks)
 
 
 def find_failure(view: View, volume: ManagedVolume, operation: VolumeOperation) -> str:

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import at_work, lost_node, runs_under_lease, stopped
 from swarm_agent.control.volumes import backups, claims
-from swarm_agent.control.volumes.stores import sharing
+from swarm_agent.control.volumes.stores import groups, sharing
 from swarm_agent.control.volumes.stores.slots import list_candidates, list_slot_numbers
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import backup_scope
-from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy, VolumePolicy
+from swarm_agent.objects.labels.volume_options import BackupPolicy, VolumePolicy
 from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
@@ -47,9 +47,9 @@ class VolumeUser(NamedTuple):
 
     @property
     def written(self) -> list[str]:
-        """A job only borrows a volume, unless its own labels back it up."""
+        """A job only borrows a volume, unless its own labels back it up, move it or replicate it."""
         service, writable = self.service, [name for name, mount in self.mounts.items() if not mount.read_only]
-        if not defaults.is_job(service.spec):
+        if not defaults.is_job(service.spec) or groups.is_moving(options_of(service).volume):
             return writable
         return [name for name in writable if backups.is_covered(service, name, self.mounts[name])]
 
@@ -81,42 +81,80 @@ def is_first_writer(view: View, service: Service, name: str) -> bool:
 
 
 def list_siblings(view: View, name: str) -> list[str]:
-    """The other volumes that this one's writer writes to."""
+    """The other volumes that this one's writers write to: the scope of backups and restores."""
     return sorted({other for user in list_writers(view, name) for other in user.written} - {name})
 
 
-def list_connected(view: View, name: str) -> list[str]:
-    """The other volumes that must be on this one's node, also through the writers of a shared volume."""
-    found = [name]
-    for member in found:
-        others = (other for other in list_siblings(view, member) if other not in found)
-        found += [other for other in others if not sharing.find_split(view, other, list_writers(view, other))]
-    return found[1:]
+def list_group(view: View, name: str, reach: Literal["writers", "label", "readers"] = "label") -> list[str]:
+    """The volumes whose writers all run on one node. This one comes first, and then the nearest.
 
+    Each ``reach`` includes the previous one. A volume with separate copies joins nothing.
 
-def list_neighbours(view: View, name: str) -> list[str]:
-    """Like ``list_connected``, but also through tasks that read a pinned volume. The nearest come first."""
+    - ``writers``: a slot writes to both volumes.
+    - ``label``: ``standby-group`` joins them, and one is new or they are on the same node.
+    - ``readers``: a slot reads one of them, which is pinned, and is bound by the other too.
+    """
     found, seen = [name], {name}
+    labelled: set[str] = set()
     for member in found:
-        users = (user for user in list_users(view, member) if not defaults.is_global(user.service.spec))
-        bound = (_list_bound(view, user) for user in users)
-        others = sorted({other for names in bound if member in names for other in names} - seen)
+        others = sorted(_list_tied(view, member, reach) - seen)
+        if reach != "writers" and member not in labelled:
+            joined = list_labelled(view, member)
+            labelled.update(joined)
+            places = (_locate(view, one) for one in (*found, *others, *joined))
+            home = next(filter(None, places), "") if joined else ""
+            others += [n for n in joined if n not in (*seen, *others) and _locate(view, n) in ("", home)]
         seen.update(others)
         found += [other for other in others if not sharing.find_split(view, other, list_writers(view, other))]
-    return found[1:]
+    return found
 
 
-def _list_bound(view: View, user: VolumeUser) -> list[str]:
-    """The volumes that decide where a slot runs."""
-    records = filter(None, map(view.volumes.get, user.mounts))
-    return [*user.written, *(volume.id for volume in records if is_pinned(view, volume))]
+def _list_tied(view: View, name: str, reach: str) -> set[str]:
+    if reach != "readers":
+        return set(list_siblings(view, name))
+    users = (user for user in list_users(view, name) if not defaults.is_global(user.service.spec))
+    bound = ([*user.written, *(n for n in user.mounts if _binds_readers(view, n))] for user in users)
+    return {other for names in bound if name in names for other in names}
+
+
+def _binds_readers(view: View, name: str) -> bool:
+    volume = view.volumes.get(name)
+    return is_pinned(view, volume) if volume else wants_standbys(view, name)
+
+
+def list_labelled(view: View, name: str) -> list[str]:
+    """The volumes that ``standby-group`` joins, wherever they are. If any, they include this one."""
+    services = groups.list_services(view, name, list_writers(view, name)) if groups.is_in_use(view) else ()
+    return sorted({n for one in services for user in list_slots(view, one) for n in groups.list_joined(user)})
+
+
+def _locate(view: View, name: str) -> str:
+    """The id of the node with a volume's data; "" for a new volume."""
+    if (volume := view.volumes.get(name)) and volume.epoch:
+        return volume.owner
+    last = max(view.volume_claims.by("volume", name), key=lambda claim: claim.used_at, default=None)
+    return last.current.node_id if last else ""
+
+
+def list_group_users(view: View, names: Iterable[str]) -> list[VolumeUser]:
+    """The slots that mount any of these volumes."""
+    return list({user.name: user for name in names for user in list_users(view, name)}.values())
 
 
 def list_unit(view: View, volume: ManagedVolume) -> list[ManagedVolume]:
-    """The volume and its siblings that have data, by name. Below feature level 7, each is on its own."""
-    siblings = list_siblings(view, volume.id) if has_level_7(view) else ()
-    others = (other for other in map(view.volumes.get, siblings) if other and other.epoch)
+    """The volumes of the group that fail over from one instant, by name. Below level 7, each is alone."""
+    is_alone = not has_level_7(view) or is_opted_out(view, volume.id)
+    names = () if is_alone else list_group(view, volume.id)[1:]
+    others = (v for v in map(view.volumes.get, names) if v and v.epoch and not is_opted_out(view, v.id))
     return sorted((volume, *others), key=lambda member: member.id)
+
+
+def is_opted_out(view: View, name: str) -> bool:
+    return groups.is_opted_out(name, list_writers(view, name))
+
+
+def has_level_12(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_12
 
 
 def has_level_7(view: View) -> bool:
@@ -152,9 +190,18 @@ def list_misplaced(view: View, volume: ManagedVolume) -> list[Task]:
 
 
 def find_policy(view: View, name: str) -> VolumePolicy | None:
-    """None also while the writers use separate copies, because no single node then has the data."""
+    """The policy of the volume's group if that moves, or else that of its writers.
+
+    None also while the writers use separate copies, because no single node then has the data.
+    """
     writers = list_writers(view, name)
     policy = next(filter(None, (options_of(user.service).volume for user in writers)), None)
+    if writers and groups.is_in_use(view) and not backup_scope.is_path_volume(name):
+        others = (user for one in list_group(view, name)[1:] for user in list_writers(view, one))
+        if common := groups.combine_policies({u.service.id: u.service for u in (*writers, *others)}.values()):
+            if sharing.find_split(view, name, writers) and has_level_12(view):
+                return None
+            policy = VolumePolicy(on_drain=common.on_drain) if groups.is_opted_out(name, writers) else common
     return None if policy is None or _is_split(view, name, writers) else policy
 
 
@@ -163,14 +210,7 @@ def _is_split(view: View, name: str, writers: list[VolumeUser]) -> bool:
 
 
 def is_exclusive(view: View, name: str) -> bool:
-    """Whether only one task may write at a time. Backups of a running task need no such rule."""
-    writers = list_writers(view, name)
-    if sharing.is_shared_without_labels(view, name, writers):
-        return False
-    if not sharing.allows_several(view, writers):
-        return not backup_scope.is_path_volume(name)
-    is_stopped = writers[0].service.spec.labels.get(f"{PREFIX}backup.consistency") == "stop"
-    return is_stopped and not sharing.has_several(writers) and not backup_scope.is_path_volume(name)
+    return sharing.is_exclusive(view, name, list_writers(view, name))
 
 
 def find_host_path(view: View, name: str) -> str:

@@ -29,9 +29,9 @@ def create(tx: Transaction, planner: VolumePlanner, name: str, owner: str = "") 
 
 
 def _choose_node(tx: Transaction, planner: VolumePlanner, name: str) -> str:
-    """The node for the lookup: preferably that of the task's other volumes, or one that can run the task."""
+    """The node for the lookup: preferably that of the group's other volumes, or one that can run the task."""
     view = tx.view
-    siblings = filter(None, map(view.volumes.get, managed.list_siblings(view, name)))
+    siblings = filter(None, map(view.volumes.get, managed.list_group(view, name)[1:]))
     ids = [other.owner for other in sorted(siblings, key=lambda other: not other.epoch)]
     ids += [node.id for node in planner.list_candidates(name, "restic")]
     ids += sorted(tx.usage.rows, key=lambda id_: (tx.usage.rows[id_].role != "manager", id_))

@@ -274,7 +274,9 @@ def is_step_complete(view: View, volume: ManagedVolume, operation: VolumeOperati
         return arrival.has_arrived(view, volume)
     if operation.steps[0] != "stop":
         return operation.done or operation.steps[0] == "return"
-    is_off = operation.forced and bool(lost_node(view.nodes.get(volume.owner)))
+    # The owner's copy of a volume without standbys is given up, so its writers need no fence.
+    is_given_up = operation.kind == "failover" and not operation.snapshot
+    is_off = (operation.forced or is_given_up) and bool(lost_node(view.nodes.get(volume.owner)))
     return is_off or managed.is_stopped(view, volume)
 
 

@@ -27,6 +27,7 @@ from swarm_agent.control.volumes import (
 )
 from swarm_agent.control.volumes.policies import VolumePolicyPass
 from swarm_agent.control.volumes.steps import RETRY, compute_deadline
+from swarm_agent.control.volumes.stores import groups
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import volume_options
 from swarm_agent.objects.labels.backup_scope import is_path_volume
@@ -56,6 +57,9 @@ class ManagedVolumeController(Controller):
         names = {volume.id for volume in self.store.volumes.all()}
         for service in filter(None, map(self.store.services.get, self._labelled)):
             names.update(name for user in managed.list_slots(self.store, service) for name in user.written)
+        if groups.is_in_use(self.store):  # a volume whose writers have no labels gets its group's policy
+            tied = (managed.list_group(self.store, name, "writers") for name in sorted(names))
+            names = names.union(*tied)
         return [Key(self.kind, name) for name in sorted(names)]
 
     def again(self, subject: Key) -> Iterable[Key]:
@@ -135,7 +139,8 @@ class ManagedVolumeController(Controller):
 
 
 def _is_labelled(service: Service) -> bool:
-    return any(label.startswith(volume_options.PREFIX) for label in service.spec.labels)
+    prefixes = (volume_options.PREFIX, volume_options.GROUP_LABEL)
+    return any(label.startswith(prefixes) for label in service.spec.labels)
 
 
 def _get_placement_state(volume: ManagedVolume) -> tuple[object, ...]:
@@ -191,6 +196,8 @@ def _advance_group(tx: Transaction, members: list[Member]) -> bool:
         error = next(filter(None, (operations.find_error(store, *member, tx.now) for member in members)), "")
     elif all(operation.done for _, operation in members):
         error = ""
+    elif members[0][1].kind == "adopt":  # the data stays the same, so each volume may have its own result
+        return _end_adoption(tx, members)
     else:
         return _retry_failed(tx, members)
     if not error and not all(operations.is_step_complete(store, *member) for member in members):
@@ -207,6 +214,16 @@ def _advance_group(tx: Transaction, members: list[Member]) -> bool:
         if operation.kind == "restore" and changed.epoch != volume.epoch:
             _restore_host_names(tx, volume, operation)
     return True
+
+
+def _end_adoption(tx: Transaction, members: list[Member]) -> bool:
+    """End the adoption of each volume that has failed. The others then complete it without them."""
+    failed = [(volume, operation) for volume, operation in members if operation.error]
+    for volume, operation in failed:
+        changed = operations.abort(tx.view.base, volume, operation, operation.error, tx.now)
+        tx.put(changed)
+        _update_claims(tx, volume, changed, operation)
+    return bool(failed)
 
 
 def _restore_host_names(tx: Transaction, volume: ManagedVolume, operation: VolumeOperation) -> None:

@@ -5,15 +5,15 @@ Pure. Whatever can be known in advance is refused here, before a task is stopped
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
-from swarm_agent.control.scheduler.feasibility import demand_of, options_of, preferences_of, state_of
-from swarm_agent.control.scheduler.host_paths import build_filter
-from swarm_agent.control.scheduler.rejections import reasons, refusal_of
+from swarm_agent.control.scheduler import homes
+from swarm_agent.control.scheduler.feasibility import state_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
@@ -27,16 +27,16 @@ from swarm_agent.control.volumes import (
     state_backups,
     verification,
 )
-from swarm_agent.control.volumes.stores import refusals
+from swarm_agent.control.volumes.stores import fit, followers, refusals
 from swarm_agent.objects import features
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.durations import duration_text
-from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
+from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound, UserError
 from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
-from swarm_agent.objects.volumes import find_details, has_copy, is_shared
+from swarm_agent.objects.volumes import find_details, has_copy
 from swarm_agent.store import View
 
 ENABLE = "set swarm_agent_volumes to true and run site.yml"
@@ -113,20 +113,27 @@ class VolumePlanner:
             id=name, owner=owner, hostname=managed.get_hostname(self._view, owner), epoch=epoch
         )
 
-    def list_candidates(self, name: str, tool: str) -> list[Node]:
-        """The nodes that have a tool and can run the volume's tasks: standbys first, then the least busy."""
-        volume = self._view.volumes.get(name)
-        standbys = {s.node_id for s in volume.standbys} if volume else set()
-        users = managed.list_users(self._view, name)
+    def list_candidates(self, name: str, tool: str, names: Sequence[str] = ()) -> list[Node]:
+        """The nodes that have a tool and can run the group's tasks: standbys, the stack's home, the rest.
+
+        ``names``: the volumes to consider instead of the whole group.
+        """
+        names = names or managed.list_group(self._view, name)
+        standbys = {s.node_id for v in filter(None, map(self._view.volumes.get, names)) for s in v.standbys}
+        users = managed.list_group_users(self._view, names)
         # volumes that are deployed together have no tasks yet
         owned = Counter(v.operation.target if v.operation else v.owner for v in self._view.volumes.all())
         equipped = (
             n for n in self._usage.rows.values() if tool in n.description.volume_tools and takes_tasks(n)
         )
+        fitting = [node for node in equipped if not self._find_misfit(users, node)]
+        services = list({user.service.id: user.service for user in users}.values())
+        best = {node.id for node in homes.select_nodes(self._view, self._usage, services, fitting)}
         return sorted(
-            (node for node in equipped if not self._find_misfit(users, node)),
+            fitting,
             key=lambda n: (
                 n.id not in standbys,
+                n.id not in best,
                 owned[n.id],
                 sum(self._usage.nodes[n.id].by_service.values()),
                 n.id,
@@ -138,7 +145,9 @@ class VolumePlanner:
             self._check_idle(volume)
             return []
         changed = []
-        group = self._list_group(volume, target)
+        group = followers.list_moving(self._view, volume, target, self.load)
+        for other in filter(None, map(self._view.volumes.get, managed.list_group(self._view, volume.id))):
+            self._check_idle(other)  # also a new one, which is being created on the source
         fields: dict[str, object] = {"kind": "move", "target": target.id}
         running = any(
             task.ready for member in group for task in arrival.list_writer_tasks(self._view, member)
@@ -154,6 +163,9 @@ class VolumePlanner:
             if existing == "fail" and has_copy(target, member.id):
                 raise FailedPrecondition(location.describe_namesake(self._view, member.id, target))
             changed.append(self._begin(member, existing=existing, **fields))
+        users = managed.list_group_users(self._view, [member.id for member in group])
+        if misfit := self._find_misfit(users, target):
+            raise FailedPrecondition(misfit)
         return changed
 
     def plan_evacuation(self, volume: ManagedVolume) -> list[ManagedVolume]:
@@ -170,13 +182,25 @@ class VolumePlanner:
         raise error
 
     def plan_adoption(self, volume: ManagedVolume) -> list[ManagedVolume]:
+        """The group's other volumes go along, so that each task is stopped once. After a failure, none do."""
+        changed = [self._begin_adoption(volume)]
+        is_joint = volume.epoch and "adopt" not in volume.results and managed.has_level_12(self._view)
+        for name in managed.list_group(self._view, volume.id)[1:] if is_joint else ():
+            with contextlib.suppress(UserError):  # its own attempt reports the cause
+                other = self.load(name)
+                is_due = other.epoch and not other.replicated and "adopt" not in other.results
+                if is_due and other.owner == volume.owner and managed.wants_standbys(self._view, name):
+                    changed += [] if lookups.is_waiting(other) else [self._begin_adoption(other)]
+        return changed
+
+    def _begin_adoption(self, volume: ManagedVolume) -> ManagedVolume:
         steps = operations.STEPS["adopt"]
         if volume.epoch:
             self._check_source(volume, "btrfs")
             self._check_plain(volume)
             if self._has_level_6() and self._usage.rows[volume.owner].feature_level >= features.LEVEL_6:
                 steps = operations.STAGED_ADOPTION
-        return [self._begin(volume, kind="adopt", target=volume.owner, steps=steps, existing="keep")]
+        return self._begin(volume, kind="adopt", target=volume.owner, steps=steps, existing="keep")
 
     def plan_failover(
         self, volume: ManagedVolume, node_id: str, max_loss: int, *, force: bool = False
@@ -196,7 +220,8 @@ class VolumePlanner:
             raise FailedPrecondition(
                 f"volume {volume.id} has no available standby with a snapshot{whole}{where}"
             )
-        users = managed.list_writers(view, volume.id)
+        names = managed.list_group(view, volume.id)
+        users = [user for user in managed.list_group_users(view, names) if set(user.written) & set(names)]
         standby = min(
             standbys,
             key=lambda s: (
@@ -215,6 +240,10 @@ class VolumePlanner:
             )
         for member in unit:
             self._check_fenced(member, force=force)
+        if (emptied := followers.list_emptied(view, volume)) and target.feature_level < features.LEVEL_12:
+            raise FailedPrecondition(
+                f"node {target.description.hostname} is below feature level 12: upgrade it"
+            )
         return [
             self._begin(
                 member,
@@ -226,6 +255,9 @@ class VolumePlanner:
                 existing="replace" if self._classify_existing(member, target) == "replace" else "keep",
             )
             for member in unit
+        ] + [  # without a snapshot, the target installs an empty volume
+            self._begin(other, kind="failover", target=target.id, forced=force, existing="keep")
+            for other in emptied
         ]
 
     def list_backed_up(self, name: str) -> list[ManagedVolume]:
@@ -351,7 +383,8 @@ class VolumePlanner:
     def _check_restorable(
         self, volume: ManagedVolume, target: Node, together: Container[str], *, force: bool
     ) -> None:
-        siblings = (name for name in managed.list_connected(self._view, volume.id) if name not in together)
+        connected = managed.list_group(self._view, volume.id, "writers")[1:]
+        siblings = (name for name in connected if name not in together)
         if any(node.id != target.id for node in location.list_holders(self._view, siblings)):
             raise FailedPrecondition(
                 f"the service's other volumes are on another node: restore {volume.id} there, then move them"
@@ -459,40 +492,22 @@ class VolumePlanner:
         remaining = tuple(node.id for node in nodes[1:])
         return [self._begin(volume, kind=kind, target=nodes[0].id, remaining=remaining, forced=force)]
 
-    def _list_group(self, volume: ManagedVolume, target: Node) -> list[ManagedVolume]:
-        """The volume, and all others on its node that a moving task would otherwise leave behind."""
-        view, group = self._view, [volume]
-        source = view.nodes.get(volume.owner)
-        for member in group:
-            for user in managed.list_users(view, member.id):
-                for name in () if defaults.is_global(user.service.spec) else user.mounts:
-                    if (
-                        any(v.id == name for v in group)
-                        or not has_copy(source, name)
-                        or is_shared(source, name)
-                    ):
-                        continue
-                    has_owner = view.volumes.get(name) or any(view.volume_claims.by("volume", name))
-                    if has_owner or name in user.written or not has_copy(target, name):
-                        other = self.load(name, "" if has_owner else volume.owner)
-                        group += [other] if other.owner == volume.owner else []
-        return group
-
     def _is_unclaimed_copy(self, name: str, node: Node) -> bool:
         known = self._view.volumes.get(name) or any(self._view.volume_claims.by("volume", name))
         return not known and has_copy(node, name)
 
     def _choose_restore_target(self, name: str, volume: ManagedVolume | None = None) -> Node:
         owner = self._view.nodes.get(volume.owner) if volume else None
-        nodes = location.list_holders(self._view, managed.list_connected(self._view, name))
+        nodes = location.list_holders(self._view, managed.list_group(self._view, name, "writers")[1:])
         nodes += [owner] if owner and not lost_node(owner) else []
         pooled = volume is not None and volume.replicated
         fitting = [
             n
-            for n in self.list_candidates(name, "restic")
+            for n in self.list_candidates(name, "restic") or self.list_candidates(name, "restic", [name])
             if not pooled or "btrfs" in n.description.volume_tools
         ]
-        near = [] if nodes else location.list_holders(self._view, managed.list_neighbours(self._view, name))
+        others = [*managed.list_group(self._view, name, "readers"), *managed.list_labelled(self._view, name)]
+        near = [] if nodes else location.list_holders(self._view, (one for one in others if one != name))
         nodes += [node for node in near if any(node.id == one.id for one in fitting)]
         nodes += sorted(fitting, key=lambda n: volume is None or n.description.hostname != volume.hostname)
         if not nodes:
@@ -516,24 +531,7 @@ class VolumePlanner:
         )
 
     def _find_misfit(self, users: list[managed.VolumeUser], node: Node) -> str:
-        """Why one of the slots cannot run on a node; "" if all can."""
-        view, usage = self._view, self._usage
-        moving = {user.service.id for user in users}
-        for user in users:
-            revision = view.revisions.get(user.service.revision_id)
-            if revision is None or defaults.is_global(user.service.spec) or user.service.one_off is not None:
-                continue
-            requirements = demand_of(revision, view)
-            preferences = preferences_of(revision, user.service, view, usage)
-            together = tuple(id_ for id_ in preferences.with_hard if id_ not in moving)
-            paths = build_filter(view, user.service, revision, options_of(user.service).backed_up_paths)
-            preferences = preferences._replace(held=(), with_hard=together, paths=paths)
-            if preferences.paths is not None and not preferences.paths.nodes:
-                preferences = preferences._replace(paths=None)  # no node has them, so any is as good
-            if code := refusal_of(usage, requirements, preferences, node):
-                (reason,) = reasons(usage, view, requirements, preferences, {code: 1}, node.id)
-                return f"{user.name} cannot run on {node.description.hostname}: {reason.best or reason.text}"
-        return ""
+        return fit.find_misfit(self._view, self._usage, users, node)
 
     def _check_idle(self, volume: ManagedVolume) -> None:
         if volume.operation is not None and managed.is_busy(volume):

@@ -82,22 +82,39 @@ class VolumePolicyPass:
             tx.put(self._planner.create(name, node_id, epoch=0))
 
     def _choose_first_owner(self, chosen: str = "") -> str:
-        """The node for a new volume: that of the task's other volumes, or else a suitable one; "" to wait."""
-        view, siblings = self._tx.view, managed.list_siblings(self._tx.view, self._name)
-        nodes = [node.id for node in self._planner.list_candidates(self._name, "btrfs")]
-        placed, planned = [], [chosen]
-        for name in siblings:
+        """The node for a new volume; "" to wait.
+
+        That is the node of its group's data, or else one that suits the whole group. If there is none, the
+        label ``standby-group`` gives way, and only the volumes with a common writer stay together.
+        """
+        view, name = self._tx.view, self._name
+        for reach in ("readers", "label", "writers"):
+            names = managed.list_group(view, name, reach)
+            nodes = [node.id for node in self._planner.list_candidates(name, "btrfs", names)]
+            placed, planned = self._locate(names[1:])
+            if found := next((id_ for id_ in placed or (chosen, *planned, *nodes) if id_ in nodes), ""):
+                return found
+            if not all(id_ in self._tx.usage.up for id_ in placed):
+                break  # the group may fail over, or its node may return
+        self._is_due(self._tx.now + RETRY)
+        return ""
+
+    def _locate(self, names: list[str]) -> tuple[list[str], list[str]]:
+        """The nodes that have these volumes, and those that were chosen for new ones. "": it is moving."""
+        view, placed, planned = self._tx.view, [], []
+        for name in names:
             if (other := view.volumes.get(name)) is None:
                 claimed = [claim.current.node_id for claim in view.volume_claims.by("volume", name)]
                 placed += claimed or sorted(self._tx.usage.volumes.get(name, ()))
-            elif other.epoch or other.operation:
-                placed.append(other.operation.target if other.operation else other.owner)
-            else:
+            elif other.operation and other.operation.kind in ("move", "failover"):
+                return [""], []
+            elif other.operation and other.operation.kind == "restore":
+                placed.append(other.operation.target)
+            elif other.epoch or managed.is_busy(other):
+                placed.append(other.owner)
+            elif not managed.is_unplaced(view, other):
                 planned.append(other.owner)
-        found = next((node_id for node_id in placed or (*planned, *nodes) if node_id in nodes), "")
-        if not found:
-            self._is_due(self._tx.now + RETRY)
-        return found
+        return placed, planned
 
     def run(self) -> None:
         view = self._tx.view
@@ -161,7 +178,10 @@ class VolumePolicyPass:
         view, volume, policy = self._tx.view, self._volume, self._policy
         if policy.failover != "auto" or not volume.lost_at or not lost_node(view.nodes.get(volume.owner)):
             return
-        if self._is_due(volume.lost_at + policy.grace_period) and managed.is_stopped(view, volume):
+        unit = managed.list_unit(view, volume)
+        if self._is_due(volume.lost_at + policy.grace_period) and all(
+            managed.is_stopped(view, member) for member in unit
+        ):
             self._start("failover", lambda v: self._planner.plan_failover(v, "", policy.max_loss))
 
     def _evacuate(self) -> None:

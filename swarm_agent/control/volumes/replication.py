@@ -1,4 +1,4 @@
-"""Replicates the volumes of a task as one unit. Pure.
+"""Replicates the volumes of a group as one unit. Pure.
 
 1. All volumes of the unit have the same standbys.
 2. A replication takes their snapshots at one instant, and gives them one number.
@@ -134,9 +134,8 @@ class ReplicationPass:
             attempted_at = max(s.attempted_at for v in unit for s in v.standbys if s.node_id == node_id)
             if self._is_due(attempted_at + self._policy.interval + STANDBY_TIMEOUT):
                 return False
-        revisions = (
-            view.revisions.get(u.service.revision_id) for u in managed.list_writers(view, self._name)
-        )
+        writers = (user for volume in unit for user in managed.list_writers(view, volume.id))
+        revisions = (view.revisions.get(user.service.revision_id) for user in writers)
         return not any(static_refusal(demand_of(revision, view), node) for revision in revisions if revision)
 
     def _replicate(self, unit: list[ManagedVolume], node_id: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import shutil
 
 import pytest
@@ -73,16 +74,40 @@ def test_snapshots_that_outlast_the_freeze_are_never_served(node, monkeypatch):
         asyncio.run(node.executor._server._prepare(SNAPSHOT, transfers._Request("1", "data", 0)))
 
 
-def test_writer_that_starts_between_the_snapshots_fails_the_set(node, monkeypatch):
-    listings = [set(), {MountingContainer("id", "db.1", is_task=True, running=True, writable=True)}]
+def start_writers(monkeypatch, count):
+    """Let a further writer start after each of the first listings."""
+    listings = itertools.count()
 
     async def list_writers(*_):
-        return listings.pop(0)
+        started = range(min(count, next(listings)))
+        return {
+            MountingContainer(str(n), "db.1", is_task=True, running=False, writable=True) for n in started
+        }
 
     monkeypatch.setattr(snapshot_sets, "_list_writers", list_writers)
+
+
+def test_writers_that_keep_starting_between_the_snapshots_fail_the_set(node, monkeypatch):
+    start_writers(monkeypatch, 100)
     with pytest.raises(VolumeError, match=r"db\.1 started"):
         asyncio.run(node.execute(SNAPSHOT))
     assert read_snapshots(node, 7) == [None, None]
+
+
+def test_set_is_taken_again_after_a_writer_has_started(node, monkeypatch):
+    start_writers(monkeypatch, 1)
+    asyncio.run(node.execute(SNAPSHOT))
+    assert read_snapshots(node, 7) == ["monday", "monday"]
+
+
+@pytest.mark.parametrize("replicated", [False, True])
+def test_failover_without_a_snapshot_starts_empty_and_keeps_the_older_copy(node, replicated):
+    step = replace(RESTORE, action="activate", operation="failover", operation_id="next", volume="data")
+    step = replace(step, replicated=replicated, existing="keep", keep_as="data.kept")
+    for _ in range(2):
+        asyncio.run(node.execute(step))
+    assert list(node.locate("data").iterdir()) == []
+    assert (node.locate("data.kept") / "rows").read_text() == "monday"
 
 
 def test_kept_snapshot_outlives_a_full_pool_and_can_be_restored(node, monkeypatch):

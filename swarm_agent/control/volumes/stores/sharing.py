@@ -1,4 +1,4 @@
-"""Decides whether a volume with backup labels may have several writers, and whether they share it. Pure.
+"""Decides whether a volume may have several writers, and whether they share one copy. Pure.
 
 A volume of one name is a separate copy on each node. Its writers are *split*, so that it is neither pinned
 nor backed up, if the first of these rules finds more than one node:
@@ -6,6 +6,8 @@ nor backed up, if the first of these rules finds more than one node:
 1. A writer's spec keeps its replicas, or another writer, off its node.
 2. No node meets the constraints of all writers.
 3. The writers use, or last used, copies on different nodes. A global service uses each node that suits it.
+
+The writers of a volume in the pool are never split, because they run only on its owner.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects import features
 from swarm_agent.objects.labels.backup_scope import is_path_volume
-from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy
+from swarm_agent.objects.labels.volume_options import GROUP_LABEL, PREFIX, BackupPolicy
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import ServiceSpec
@@ -36,17 +38,35 @@ _BACKUP = f"{PREFIX}backup."
 
 
 def demands_one_writer(view: View, spec: ServiceSpec) -> bool:
-    """Return whether a service has labels that allow only one writer: for replication, moves or a dump."""
+    """Return whether a service's labels allow only one writer. From level 12, only a dump command does."""
     own = [label for label in spec.labels if label.startswith(PREFIX)]
-    if not own:
+    level = view.cluster.feature_level if view.cluster else features.FIRST
+    if not own or level < features.LEVEL_11:
+        return bool(own)
+    return f"{_BACKUP}command" in own or (level < features.LEVEL_12 and not _has_only_backups(spec))
+
+
+def _has_only_backups(spec: ServiceSpec) -> bool:
+    return all(label.startswith(_BACKUP) for label in spec.labels if label.startswith(PREFIX))
+
+
+def is_exclusive(view: View, name: str, writers: Sequence[VolumeUser]) -> bool:
+    """Return whether only one task may write at a time, which also keeps one-off tasks from writing.
+
+    A single writer has that guarantee unless it has only a ``standby-group``, or backups that need no stop.
+    """
+    if is_path_volume(name) or is_shared_without_labels(view, name, writers):
         return False
-    if view.cluster is None or view.cluster.feature_level < features.LEVEL_11:
+    if not allows_several(view, writers):
         return True
-    return f"{_BACKUP}command" in own or not all(label.startswith(_BACKUP) for label in own)
+    spec = writers[0].service.spec
+    is_stopped = spec.labels.get(f"{_BACKUP}consistency") == "stop"
+    is_open = GROUP_LABEL in spec.labels or _has_only_backups(spec)
+    return not has_several(writers) and (is_stopped or not is_open)
 
 
 def allows_several(view: View, writers: Sequence[VolumeUser]) -> bool:
-    """Return whether the writers have backup labels, and none that allow only one writer."""
+    """Return whether the writers have volume labels, and none that allow only one writer."""
     services = _list_services(writers)
     is_labelled = any(options_of(service).volume for service in services)
     return is_labelled and not any(demands_one_writer(view, service.spec) for service in services)
@@ -85,7 +105,9 @@ def find_split(view: View, name: str, writers: Sequence[VolumeUser]) -> str:
     services = _list_services(writers)
     if len(writers) <= 1 and not any(defaults.is_global(service.spec) for service in services):
         return ""
-    if reason := _find_conflict(view, services):
+    if (volume := view.volumes.get(name)) and volume.replicated:
+        return ""
+    if reason := find_conflict(view, services):
         return f"each node has its own copy, and {reason}"
     hosts = sorted(claims.make_copy(view, id_).hostname for id_ in _list_nodes(view, name, writers))
     if len(hosts) <= 1:
@@ -98,8 +120,8 @@ def _list_services(writers: Sequence[VolumeUser]) -> list[Service]:
     return list({user.service.id: user.service for user in writers}.values())
 
 
-def _find_conflict(view: View, services: list[Service]) -> str:
-    """Apply rules 1 and 2."""
+def find_conflict(view: View, services: Sequence[Service]) -> str:
+    """Return why the services cannot share a node, by rules 1 and 2; "" if they can."""
     names = {(service.spec.name or "").lower() for service in services}
     for service in services:
         apart = (one.service for one in options_of(service).affinities if one.hard and not one.together)

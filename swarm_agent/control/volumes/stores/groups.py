@@ -1,0 +1,107 @@
+"""The rules by which the label ``standby-group`` joins volumes, and by which a group gets one policy. Pure.
+
+``managed.list_group`` applies them. The label joins the volumes that the services of one stack write, except:
+
+1. A volume that has opted out with ``no-standby``.
+2. The volumes of which each of several replicas has its own, such as ``data-{{.Task.Slot}}``.
+3. The volumes of peers, such as etcd's members, which replicate by themselves and have to stay apart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.volumes import backups, claims
+from swarm_agent.objects.labels.volume_options import PREFIX, VolumePolicy
+from swarm_agent.objects.leases import LEASE_S
+from swarm_agent.objects.spec.data_peers import find_peers
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.records import Service
+from swarm_agent.store import View
+from swarm_agent.store.volume_index import MOVING, make_group_key
+
+if TYPE_CHECKING:
+    from swarm_agent.control.volumes.managed import VolumeUser
+
+
+def is_in_use(view: View) -> bool:
+    """Return whether any service has labels for moves or standbys."""
+    return any(view.services.by("volume-group", MOVING))
+
+
+def is_moving(policy: VolumePolicy | None) -> bool:
+    """Return whether the swarm changes a volume's owner by itself, so that all writers have to follow."""
+    return policy is not None and (policy.standbys > 0 or policy.on_drain == "move")
+
+
+def is_per_replica(user: VolumeUser, name: str) -> bool:
+    """The name of an image's volume has the slot even if its service has only one."""
+    service = user.service
+    is_single = user.slot <= 1 and claims.has_one_slot(service) and options_of(service).autoscaling is None
+    return ".Task.Slot" in (user.mounts[name].source or "") and not is_single
+
+
+def is_opted_out(name: str, writers: Iterable[VolumeUser]) -> bool:
+    """Return whether a volume gets no standby. A writer that wants one overrules the others."""
+    labelled = [user for user in writers if _wants_standbys(user) or _declines(user, name)]
+    return bool(labelled) and all(_declines(user, name) for user in labelled)
+
+
+def _wants_standbys(user: VolumeUser) -> bool:
+    policy = options_of(user.service).volume
+    return policy is not None and policy.standbys > 0
+
+
+def _declines(user: VolumeUser, name: str) -> bool:
+    return backups.has_no_standby(user.service, name, user.mounts[name])
+
+
+def list_joined(user: VolumeUser) -> list[str]:
+    """Return the volumes of a slot that remain after exceptions 1 and 2."""
+    return [n for n in user.written if not is_per_replica(user, n) and not _declines(user, n)]
+
+
+def list_services(view: View, name: str, writers: Iterable[VolumeUser]) -> list[Service]:
+    """Return the services whose volumes the labels of these writers join with this one."""
+    keys = {user.service.id: make_group_key(user.service) for user in writers if name in list_joined(user)}
+    found = []
+    for key in sorted(set(filter(None, keys.values()))):
+        services = list(view.services.by("volume-group", key))
+        peers = find_peers([service.spec for service in services])
+        joined = [service for service in services if not peers.get(service.spec.name or "")]
+        found += joined if any(keys.get(service.id) == key for service in joined) else []
+    return found
+
+
+def combine_policies(services: Iterable[Service]) -> VolumePolicy | None:
+    """Return the policy of a group with these writers; None unless one has labels for moves or standbys.
+
+    Writers with standbys decide. A label overrules the defaults of ``standby-group``, and of several labels
+    the most careful one applies.
+    """
+    moving = [(one, policy) for one in services if (policy := options_of(one).volume) and is_moving(policy)]
+    deciding = [(one, policy) for one, policy in moving if policy.standbys] or moving
+    if not deciding:
+        return None
+    policies = [policy for _, policy in deciding]
+
+    def select(label: str) -> list[VolumePolicy]:
+        labelled = ((one.spec.labels, policy) for one, policy in deciding)
+        return [p for labels, p in labelled if PREFIX + label in labels or not p.group] or policies
+
+    is_automatic = all(one.failover == "auto" for one in policies)
+    max_loss = min(one.max_loss for one in select("failover.max-loss")) if is_automatic else 0
+    interval = min(one.interval for one in select("replication-interval"))
+    if 0 < max_loss <= interval + LEASE_S * SECOND:  # the labels of two services would prevent each failover
+        interval = min(one.interval for one in policies)
+    return policies[0]._replace(
+        on_drain="move" if all(one.on_drain == "move" for one in policies) else "wait",
+        standbys=max(one.standbys for one in policies),
+        interval=interval,
+        failover="auto" if is_automatic else "manual",
+        max_loss=max_loss,
+        grace_period=max(one.grace_period for one in select("failover.grace-period")),
+        group=max(one.group for one in policies),
+    )

@@ -1,0 +1,207 @@
+"""Volumes with several writers, and those that a label joins, are placed, moved and failed over together."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from swarm_agent.control.volumes import managed
+from tests.lib.sim_host import ApiError
+from tests.sim.test_sim_volume_safety import ON_REQUEST
+from tests.sim.test_sim_volumes import GROUPED, MOVES, PREFIX, REPLICATED, GroupWorld, simulate
+
+slow = pytest.mark.slow
+ONE_PER_NODE = {"Placement": {"Constraints": ["node.role==worker"], "MaxReplicas": 1}}
+
+
+def list_group(world, name="data"):
+    return sorted(managed.list_group(world.cluster.store, name))
+
+
+async def move_uploads(world, node):
+    await world.cluster.api("POST", "/swarm-agent/volumes/uploads/move", {"Node": node})
+    await world.settle()
+
+
+async def lose_the_owner(world):
+    """Cut off the owner, which keeps running until its lease ends."""
+    source, standby = world.owner, await world.await_standby()
+    await asyncio.sleep(6)  # until after the next replication
+    world.max_loss_s = 30
+    world.cluster.isolate(source)
+    await world.until("the standby takes over", lambda: world.owner == standby)
+    await world.settle()
+    world.check_together()
+
+
+async def move_and_fail_over(world):
+    _, target = await world.deploy(GROUPED)
+    world.check_together()
+    await world.cluster.set_image("web", "web:2")
+    assert (await world.request("move", Node=target))["Volumes"] == ["data", "uploads"]
+    await world.settle()
+    assert world.owner == target
+    world.check_together()
+    await lose_the_owner(world)
+    assert world.lost["data"]
+    assert world.lost["uploads"]
+
+
+async def label_data_on_two_nodes(world):
+    source, other = await world.deploy(MOVES)
+    await move_uploads(world, other)
+    await world.relabel(GROUPED)
+    await world.await_standby()
+    await world.settle()
+    assert (world.owner, world.locate("worker"), list_group(world)) == (source, [other], ["data"])
+    await move_uploads(world, source)
+    assert list_group(world) == ["data", "uploads"]
+    await lose_the_owner(world)
+
+
+async def adopt_with_one_stop(world):
+    source, _ = await world.deploy(MOVES, names=("data", "wal"))
+    await move_uploads(world, source)
+    starts = world.cluster[source].engine.starts
+    await world.relabel(GROUPED, ["db"])
+    await world.await_standby()
+    await world.settle()
+    assert world.cluster[source].engine.starts == starts + 1
+    assert world.record.results["adopt"].id == world.cluster.store.volumes.get("wal").results["adopt"].id
+
+
+async def fail_to_adopt_one_volume(world):
+    source, _ = await world.deploy(MOVES, names=("data", "wal"))
+    world.storages[source].errors["adopt", "wal"] = "in use by container editor"
+    await world.relabel(GROUPED, ["db"])
+    await world.until("data is in the pool", lambda: world.record and world.record.replicated)
+    await world.settle()
+    assert not world.record.results["adopt"].error
+    assert "editor" in world.cluster.store.volumes.get("wal").results["adopt"].error
+
+
+async def add_and_remove_members(world):
+    await world.deploy(GROUPED, workers=3)
+    await world.add("queue", "jobs", labels=GROUPED)
+    await world.add("resizer", "uploads", "thumbs")  # without labels, it gets the group's policy
+    await world.until("they run", lambda: world.locate("queue") and world.locate("resizer"))
+    assert world.locate("queue") == world.locate("resizer") == [world.owner]
+    assert list_group(world) == ["data", "jobs", "thumbs", "uploads"]
+    await world.await_standby()
+    await world.cluster.remove("queue")
+    await lose_the_owner(world)
+    await world.until("the resizer follows", lambda: world.locate("resizer") == [world.owner])
+
+
+async def opt_out(world):
+    _, target = await world.deploy(GROUPED | {"swarm-agent.no-standby": "cache"}, names=("data", "cache"))
+    assert await world.run("move", Node=target) == ""
+    assert not world.cluster.store.volumes.get("cache").replicated
+    world.rewinds.add("cache")
+    lost_at = asyncio.get_running_loop().time()
+    await lose_the_owner(world)
+    assert world.history["cache"][0].at > lost_at
+    assert world.storages[target].read("cache")
+
+
+async def restore_one_volume(world):
+    await world.deploy(GROUPED | ON_REQUEST | {f"{PREFIX}backup.consistency": "snapshot"})
+    assert (await world.request("backup"))["Volumes"] == ["data"]
+    await world.settle()
+    web = world.cluster.running("web")
+    world.rewinds.add("data")
+    world.together = ()
+    assert await world.run("restore") == ""
+    assert (world.cluster.running("web"), world.lost["uploads"]) == (web, [])
+    world.together = GroupWorld.together
+    await lose_the_owner(world)
+
+
+async def drain_shared_writers(world):
+    await world.deploy(MOVES)
+    (source,) = world.locate("worker")
+    await world.cluster.set_node(source, Availability="drain")
+    await world.until("the uploads move", lambda: world.locate("worker") not in ([], [source]))
+    await world.settle()
+    world.check_together()
+
+
+async def keep_members_of_a_cluster_apart(world):
+    await world.deploy(GROUPED, workers=3)
+    await world.add("shard", "shard-{{.Task.Slot}}", labels=GROUPED, replicas=2)
+    await world.cluster.until_running("shard", 2)
+    for name in ("etcd1", "etcd2"):
+        await world.add(name, f"members-{name}", labels=GROUPED, image="web:2", replicas=0)
+    assert len(set(world.locate("shard"))) == 2
+    assert list_group(world) == ["data", "uploads"]
+    assert list_group(world, "members-etcd1") == ["members-etcd1"]
+
+
+async def sum_reservations(world):
+    _, other = await world.deploy(GROUPED)
+    half = {
+        "Resources": {
+            "Reservations": {
+                "MemoryBytes": world.cluster.store.nodes.get(world.record.owner).description.memory_bytes // 2
+            }
+        }
+    }
+    world.shared += ("files",)
+    await world.add("big", "files", labels=GROUPED, replicas=2, template=half)
+    await world.cluster.until_running("big", 2)
+    await world.add("filler", template=half)
+    await world.cluster.until_running("filler", 1)
+    with pytest.raises(ApiError, match=f"cannot all run on {other}: insufficient resources"):
+        await world.request("move", Node=other)
+
+
+async def refuse_writers_that_cannot_follow(world):
+    await world.deploy(GROUPED)
+    for more, cause in (
+        ({"Mode": {"Global": {}}}, "other is global"),
+        ({"labels": {"swarm-agent.volume-affinity": "ignore"}}, "other ignores its volumes"),
+        ({"replicas": 2, "template": ONE_PER_NODE}, "tasks of other cannot all run on the node"),
+        (
+            {
+                "labels": ON_REQUEST
+                | {f"{PREFIX}backup.consistency": "dump", f"{PREFIX}backup.command": "dump"}
+            },
+            "allow only one",
+        ),
+    ):
+        with pytest.raises(ApiError, match=cause):
+            await world.add("other", "uploads", **more)
+    world.is_pinned = False
+    await world.add("apart", "copies", replicas=2, template=ONE_PER_NODE)
+    await world.cluster.until_running("apart", 2)
+    await world.cluster.update("apart", lambda spec: spec["TaskTemplate"]["Placement"].pop("MaxReplicas"))
+    with pytest.raises(ApiError, match="separate copies on w1, w2"):
+        await world.relabel(REPLICATED, ["apart"])
+
+
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        move_and_fail_over,
+        adopt_with_one_stop,
+        opt_out,
+        refuse_writers_that_cannot_follow,
+        pytest.param(label_data_on_two_nodes, marks=slow),
+        pytest.param(fail_to_adopt_one_volume, marks=slow),
+        pytest.param(add_and_remove_members, marks=slow),
+        pytest.param(restore_one_volume, marks=slow),
+        pytest.param(drain_shared_writers, marks=slow),
+        pytest.param(keep_members_of_a_cluster_apart, marks=slow),
+        pytest.param(sum_reservations, marks=slow),
+    ],
+)
+def test_scenario(scenario):
+    simulate(scenario, kind=GroupWorld)
+
+
+@slow
+def test_separate_snapshots_are_caught_when_planted(monkeypatch):
+    monkeypatch.setattr(managed, "list_unit", lambda _, volume: [volume])
+    with pytest.raises(AssertionError, match="from different times"):
+        simulate(move_and_fail_over, kind=GroupWorld)

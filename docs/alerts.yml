@@ -171,7 +171,7 @@ groups:
           or swarm_doctor_findings{code=~"RESOLVER_UNREACHABLE|CONTAINER_STUCK|CONTAINER_MISSING"} > 0
           or swarm_doctor_findings{code=~"SUBNET_IN_USE|PORT_HELD|PORT_NOT_LISTENING|UPDATE_STUCK"} > 0
           or swarm_doctor_findings{code=~"UPDATE_ROLLED_BACK|SERVICE_FAILED|JOB_FAILED|JOB_OVERDUE"} > 0
-          or swarm_doctor_findings{code=~"NAME_AMBIGUOUS|DEPLOYMENT_FAILED|FEATURE_FAILED"} > 0
+          or swarm_doctor_findings{code=~"NAME_AMBIGUOUS|DEPLOYMENT_FAILED|FEATURE_FAILED|DEPARTURE_STUCK"} > 0
           or swarm_doctor_findings{code=~"STATE_BACKUP_OVERDUE|VOLUME_BACKUP_MISSING|DATA_NOT_BACKED_UP|BACKUP_SECOND_WRITER"} > 0
           or swarm_doctor_findings{code=~"VOLUME_MOVED|VOLUME_READER_MISPLACED|VOLUME_DRAIN_BLOCKED"} > 0
           or swarm_doctor_findings{code=~"VOLUME_COPY_DIVERGED|VOLUME_BACKUP_OLD_PASSWORD|LABEL_IGNORED"} > 0

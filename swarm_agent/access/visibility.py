@@ -32,6 +32,7 @@ from swarm_agent.objects.labels.volume_options import STATE_SECRET, TARGET_PREFI
 from swarm_agent.objects.registries import scopes
 from swarm_agent.objects.spec.specs import STACK_LABEL, CAConfig, NetworkCreate, TaskDefaults
 from swarm_agent.objects.stored.certificate_records import AcmeSettings
+from swarm_agent.objects.stored.departure_records import Departure
 from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.identity_records import ALL_STACKS, Identity
 from swarm_agent.objects.stored.path_records import HostPath
@@ -227,7 +228,8 @@ def _reduce_node(node: Node, scope: ReadScope, volumes: set[str], service_ids: s
         held_ports=tuple(replace(port, holder="") for port in host.held_ports),
         port_handover={id_: one for id_, one in host.port_handover.items() if id_ in service_ids},
     )
-    return replace(node, description=description)
+    departure = node.departure and Departure(mode=node.departure.mode, since=node.departure.since)
+    return replace(node, description=description, departure=departure)
 
 
 def _reduce_cluster(cluster: Cluster, scope: ReadScope, service_names: set[str]) -> Cluster:

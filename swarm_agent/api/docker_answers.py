@@ -113,6 +113,7 @@ class NodeStatusView(ApiAnswer, frozen=True, kw_only=True):
     state: str
     addr: str
     message: Maybe[str] = UNSET
+    departure: Maybe[str] = UNSET
 
 
 class ManagerStatusView(ApiAnswer, frozen=True, kw_only=True):

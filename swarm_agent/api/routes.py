@@ -27,6 +27,7 @@ backup = ManagerModule("api.extensions.backup")
 restored_data = ManagerModule("api.extensions.restored_data")
 backup_files = ManagerModule("api.extensions.backup_files")
 certificates = ManagerModule("api.extensions.certificates")
+departures = ManagerModule("api.extensions.departures")
 explain = ManagerModule("api.extensions.explain")
 fronts = ManagerModule("api.extensions.fronts")
 identities = ManagerModule("api.extensions.identities")
@@ -66,6 +67,7 @@ notification_views = ManagerModule("api.notification_views")
 one_off_writes = ManagerModule("api.leader.one_off_writes")
 state_backup_views = ManagerModule("api.state_backup_views")
 volume_views = ManagerModule("api.volume_views")
+departure_views = ManagerModule("control.departures.requests")
 succession = ManagerModule("control.deployments.succession")
 what_if_model = ManagerModule("control.diagnostics.what_if")
 audit_log = ManagerModule("manager.audit")
@@ -470,6 +472,13 @@ ROUTES = add_dry_runs(
           "Dashboard: state index changes as server-sent events", "text/event-stream"),
     route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/nodes/{id}/drain", explain.why_node,
           "List a draining node's remaining tasks and what blocks them", answers.DrainView),
+    route(LEADER, ADMIN, "POST /swarm-agent/departures", departures.parse_start,
+          "Move or recover the data of nodes and remove them, or only plan that", departure_views.DeparturesView,
+          takes=departures.DeparturesRequest, query=("plan",)),
+    route(LEADER, ADMIN, "GET /swarm-agent/departures", departures.parse_show,
+          "Get the progress of the nodes that are leaving", departure_views.DeparturesView),
+    route(LEADER, ADMIN, "DELETE /swarm-agent/departures", departures.parse_cancel,
+          "Cancel the departure of some nodes, or of all", departure_views.DeparturesView, query=("node",)),
     route(MANAGER, VIEWER, "GET /swarm-agent/tasks/{id}/history", explain.task_history,
           "List the tasks of the same slot, oldest first", [answers.PastTaskView]),
     route(MANAGER, VIEWER, "GET /swarm-agent/tasks/{id}/story", explain.task_story,

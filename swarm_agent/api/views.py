@@ -169,6 +169,8 @@ def node(record: Node, roots: Mapping[str, bytes], health: ManagerHealth | None)
         }
     if record.conditions:
         out["Status"]["Conditions"] = [_render_condition(one) for one in record.conditions]
+    if record.departure is not None:
+        out["Status"]["Departure"] = record.departure.mode
     message = record.status.message or "; ".join(one.message for one in record.conditions)
     if message:
         out["Status"]["Message"] = message

@@ -30,6 +30,7 @@ _MODULES = (
     "images.commands",
     "secrets",
     "volumes.commands",
+    "nodes",
     "logins",
     "policies",
     "migrate",

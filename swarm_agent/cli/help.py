@@ -16,7 +16,7 @@ GROUPS = {
     "HTTPS": "route certificate",
     "Monitor": "status versions top stats logs dashboard notify plot audit",
     "Troubleshoot": "doctor why retry history drain exec whatif net log-level",
-    "Settings": "identity policy completion",
+    "Settings": "node identity policy completion",
 }
 ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 DEPRECATED = {"story": "history"}
@@ -58,6 +58,7 @@ EXAMPLES = {
     "history": ("web.2",),
     "drain": ("node2 --wait",),
     "exec": ("--allow", "web.1 -- ls /"),
+    "node remove": ("--dry-run node2", "node2 node3", "--lost node1"),
     "whatif lose": ("node2", "--each zone"),
     "whatif add": ("node2",),
     "identity set": ("ci --role deployer --stack shop --expires 90d", "support --ssh-key support.pub"),

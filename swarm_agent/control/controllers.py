@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from swarm_agent.control.allocator import NetworkController
 from swarm_agent.control.attachments import AttachmentController
 from swarm_agent.control.controller import Controller, Wanted
+from swarm_agent.control.departures.controller import DepartureController
 from swarm_agent.control.host_names.controller import HostNameController
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.content_rollout import (
@@ -50,6 +51,7 @@ CONTROLLERS: tuple[type[Controller], ...] = (
     RetryController,
     NodeController,
     DrainController,
+    DepartureController,
     NetworkController,
     AttachmentController,
     ContentRolloutController,

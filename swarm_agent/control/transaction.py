@@ -30,6 +30,7 @@ class KeyKind(StrEnum):
     REBALANCE = "rebalance"  # a service that is being rebalanced
     EVEN = "even"  # a service whose policy starts rebalancing
     DRAIN = "drain"  # a draining node
+    DEPARTURE = "departure"  # "": all leaving nodes
     CLAIM = "claim"  # a service with named volumes; ``slot_key`` is the slot
     HOST_NAME = "host-name"  # likewise; or "": the names that nothing uses
     VOLUME = "volume"  # the name of a volume

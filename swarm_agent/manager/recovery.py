@@ -7,6 +7,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
+from swarm_agent.control.departures.requests import cancel as cancel_departure
 from swarm_agent.control.loop import Propose
 from swarm_agent.control.volumes.claims import mark_restored
 from swarm_agent.control.volumes.operations import reset_restored
@@ -58,6 +59,9 @@ async def mark_restored_claims(store: Store, propose: Propose) -> None:
         await propose(tuple(Group(f"volume/{c.volume}", (Put(mark_restored(c), c.version),)) for c in batch))
     while stale := list(islice((v for v in store.volumes.all() if v != reset_restored(v)), BATCH_SIZE)):
         await propose(tuple(Group(f"volume/{v.id}", (Put(reset_restored(v), v.version),)) for v in stale))
+    # Their hosts may never return, and the restore decides where their data goes.
+    while leaving := [cancel_departure(node) for node in store.nodes.all() if node.departure]:
+        await propose(tuple(Group(f"node/{n.id}", (Put(n, n.version),)) for n in leaving[:BATCH_SIZE]))
     # Backups of the restored state must not displace those of the newer state that it replaces.
     while (cluster := store.cluster) and (status := cluster.state_backup) and status.history:
         changed = replace(cluster, state_backup=replace(status, history="", other_writer=None))

@@ -20,6 +20,7 @@ from swarm_agent.objects.spec.specs import (
     StackSpec,
 )
 from swarm_agent.objects.stored.certificate_records import AcmeSettings
+from swarm_agent.objects.stored.departure_records import DepartureRequest
 from swarm_agent.objects.stored.identity_records import IdentityKey, IdentityRole
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.policy_records import PolicySpec
@@ -53,6 +54,10 @@ class UpdateNode(Command, frozen=True):
 class RemoveNode(Command, frozen=True):
     node: str
     force: bool = False
+
+
+class ChangeDepartures(Command, frozen=True):
+    request: DepartureRequest  # feature level 12
 
 
 class Note(Command, frozen=True):
@@ -526,6 +531,7 @@ AnyCommand = (
     UpdateSwarm
     | UpdateNode
     | RemoveNode
+    | ChangeDepartures
     | Note
     | CreateService
     | UpdateService

@@ -192,6 +192,7 @@ LEVELS: dict[int, Level] = {
             "mounts that are declared as data, and plans and rollbacks of the files that services have written",
             "project files that no task has changed, which are made again on another node",
             "stacks and groups of services that fail over together",
+            "nodes that leave the swarm after their data",
         ),
     ),
 }

@@ -66,6 +66,7 @@ EXECUTE: dict[type[Any], Callable[[Leader, Any], Awaitable[Response]]] = {
     commands.BackUpState: swarm_writes.request_backup,
     commands.UpdateNode: node_writes.update,
     commands.RemoveNode: node_writes.remove,
+    commands.ChangeDepartures: node_writes.change_departures,
     commands.Note: lambda backend, note: cast("_Acting", backend).note(note.did),
     commands.CreateService: service_writes.create,
     commands.UpdateService: service_writes.update,

@@ -1,26 +1,35 @@
-"""Updates and removes nodes."""
+"""Updates and removes nodes, and begins and cancels their departures."""
 
 from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
 
 import msgspec
 
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_spec, write_until
 from swarm_agent.api.resolve import resolve, the_cluster
-from swarm_agent.control import http_admission
+from swarm_agent.control import http_admission, rehearsal
+from swarm_agent.control.departures import requests
+from swarm_agent.control.departures.plan import DeparturePlan, find_reconnecting, plan_departures
+from swarm_agent.control.departures.removal import list_removal
 from swarm_agent.control.tasks import runs_under_lease
 from swarm_agent.control.volumes import managed
-from swarm_agent.http.server import Response
+from swarm_agent.http.server import Response, json_response
 from swarm_agent.images import catalog
-from swarm_agent.objects.commands import RemoveNode, UpdateNode
-from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.errors import FailedPrecondition, NotLeading
+from swarm_agent.objects.commands import ChangeDepartures, RemoveNode, UpdateNode
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotLeading
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec import validate
+from swarm_agent.objects.stored.departure_records import DepartureRequest
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.store import Delete, Put
+from swarm_agent.store import Delete, Group, Put
 
 DEMOTION_S = 10.0
+RECONNECTION_S = 10.0
+_POLL_S = 0.25
 
 
 async def update(backend: Leader, command: UpdateNode) -> Response:
@@ -68,7 +77,7 @@ async def remove(backend: Leader, command: RemoveNode) -> Response:
                 f"{', '.join(volume.id for volume in owned)}: move, fail over or restore it first with "
                 "swarmctl volume or swarmctl stack restore STACK --lost, or pass --force to give up the data"
             )
-        return _removal(backend, node)
+        return list_removal(backend.store, node, backend.now())
 
     await write_until(backend, f"node/{id_}", decide)
     return Response()
@@ -125,26 +134,75 @@ def _may_be_forgotten(backend: Leader, node: Node) -> None:
             )
 
 
-def _removal(backend: Leader, node: Node) -> list[Put | Delete]:
-    """The writes that remove a node: its record is deleted, its certificate revoked, its tasks are orphaned."""
-    cluster = the_cluster(backend.store)
-    now = backend.now()
-    week = 7 * 24 * 3600 * 1_000_000_000
-    removed = {i: end for i, end in cluster.removed_nodes.items() if end + week > now}
-    removed[node.id] = node.cert_not_after
-    writes: list[Put | Delete] = [
-        Put(msgspec.structs.replace(cluster, removed_nodes=removed), cluster.version),
-        Delete("node", node.id, node.version),
-    ]
-    for task in backend.store.tasks.by("node", node.id):
-        if task.status.state < TaskState.COMPLETE:
-            status = msgspec.structs.replace(
-                task.status,
-                state=TaskState.ORPHANED,
-                message="Task belonged to a node that has been deleted",
-                message_code="",
-                timestamp=now,
-                finished_at=now,
-            )
-            writes.append(Put(msgspec.structs.replace(task, status=status), task.version))
-    return writes
+async def change_departures(backend: Leader, command: ChangeDepartures) -> Response:
+    request = command.request
+    await backend.read_barrier()
+    if request.action == "show":
+        return _show(backend, _plan(backend, []), is_stored=True)
+    if request.action == "cancel":
+        return await _cancel_departures(backend, request)
+    await _wait_for_nodes(backend)
+    while True:
+        changed, plan = _plan_request(backend, request)
+        if request.action == "plan":
+            return _show(backend, plan, changed, is_stored=False)
+        if changed and (obstacles := requests.list_refusals(plan, changed)):
+            raise FailedPrecondition("no node was removed:\n" + "\n".join(obstacles))
+        response = _show(backend, plan, changed, is_stored=not changed)
+        if not changed or await _put_nodes(backend, changed):
+            return response
+
+
+async def _wait_for_nodes(backend: Leader) -> None:
+    """After an election, the nodes take a moment to reconnect. A plan would reject them as targets."""
+    for _ in range(int(RECONNECTION_S / _POLL_S)):
+        if backend.controllers.usage.complete and not find_reconnecting(backend.store.nodes.all()):
+            return
+        await asyncio.sleep(_POLL_S)
+
+
+def _plan_request(backend: Leader, request: DepartureRequest) -> tuple[list[Node], DeparturePlan]:
+    """Return the nodes that the request changes or assumes, and the plan with them."""
+    store, now = backend.store, backend.manager.replica.now()
+    rehearsal.refuse(store, "remove nodes with their data")
+    marked: dict[str, Node] = {}
+    for node, mode in _resolve_all(backend, request):
+        if marked.setdefault(node.id, wanted := requests.mark(node, mode, now)) != wanted:
+            raise InvalidSpec(f"node {node.description.hostname} cannot be both absent and lost")
+    assumed = list(requests.sketch_nodes(store, request.assumed))
+    plan = _plan(backend, [*marked.values(), *assumed])
+    if request.leaves_data:
+        marked = {id_: requests.abandon(node, plan) for id_, node in marked.items()}
+        plan = _plan(backend, [*marked.values(), *assumed])
+    return [*(node for node in marked.values() if node != store.nodes.get(node.id)), *assumed], plan
+
+
+def _resolve_all(backend: Leader, request: DepartureRequest) -> list[tuple[Node, str]]:
+    """A repeated request may name nodes that have been removed meanwhile."""
+    store, removed = backend.store, the_cluster(backend.store).removed_nodes
+    return [(resolve(store, Node, name), mode) for name, mode in request.modes.items() if name not in removed]
+
+
+async def _cancel_departures(backend: Leader, request: DepartureRequest) -> Response:
+    while True:
+        named = [node for node, _ in _resolve_all(backend, request)]
+        nodes = {node.id: node for node in (named if request.modes else backend.store.nodes.all())}
+        changed = [requests.cancel(node) for node in nodes.values() if node.departure]
+        if not changed or await _put_nodes(backend, changed):
+            return _show(backend, _plan(backend, []), changed, is_stored=True)
+
+
+async def _put_nodes(backend: Leader, nodes: list[Node]) -> bool:
+    writes = tuple(Put(node, node.version) for node in nodes)
+    return (await backend.propose((Group(f"node/{nodes[0].id}", writes),))).accepted[0]
+
+
+def _plan(backend: Leader, changed: list[Node]) -> DeparturePlan:
+    usage, now = backend.controllers.usage, backend.manager.replica.now()
+    return plan_departures(backend.store, usage, now, backend.new_id, changed, is_request=bool(changed))
+
+
+def _show(backend: Leader, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_stored: bool) -> Response:
+    return json_response(
+        msgspec.to_builtins(requests.show(backend.store, plan, changed, is_stored=is_stored))
+    )

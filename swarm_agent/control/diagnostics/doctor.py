@@ -196,6 +196,8 @@ def is_addressable(node: Node) -> bool:
 def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
     host, reference = name(node), _refer_to(view, node)
     yield from _certificate(view, node, now)
+    if node.departure is not None and node.departure.problem:
+        yield finding("DEPARTURE_STUCK", host, "departure", node.departure.problem, reference=reference)
     if node.status.state == NodeState.DOWN:
         demote = f"docker node demote {reference}, then " if node.role == "manager" else ""
         cause = (

@@ -40,6 +40,13 @@ NODE_CODES: Final[dict[str, Code]] = {
         "off, recover its volumes (from backups: swarmctl stack restore STACK --lost --force), and then: "
         "{demote}docker node rm {reference}",
     ),
+    "DEPARTURE_STUCK": Code(
+        WARNING,
+        "A leaving node has an obstacle or a failed transfer, or has waited ten minutes for one thing",
+        "the node stays in the swarm, and takes only the tasks whose data it has",
+        "fix the cause, and the removal continues; swarmctl node status shows all of it. To keep the node: "
+        "swarmctl node cancel {reference}",
+    ),
     "NODE_SILENT": Code(
         WARNING,
         "It did not respond to `swarmctl doctor` within 4 s, or 50 s on a slow host",

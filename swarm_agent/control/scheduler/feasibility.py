@@ -390,5 +390,7 @@ def state_of(node: Node) -> str:
         return node.status.state.word
     if node.spec.availability != "active":
         return {"drain": "drained", "pause": "paused"}.get(node.spec.availability, "")
+    if node.departure is not None:
+        return "leaving the swarm"
     condition = node.blocking_condition
     return f"unschedulable ({condition.message})" if condition is not None else ""

@@ -21,7 +21,7 @@ from swarm_agent.control.scheduler.feasibility import (
 )
 from swarm_agent.control.scheduler.feasible_nodes import FeasibleNodes
 from swarm_agent.control.scheduler.host_paths import HOST_PATH
-from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage, takes_tasks
+from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage, takes_bound_tasks, takes_tasks
 from swarm_agent.objects import ports
 from swarm_agent.objects.spec.constraints import parse_constraint, value_of
 from swarm_agent.objects.stored.records import Node, Reason, Revision, Service
@@ -55,17 +55,24 @@ def explain(
     if preset and preset not in usage.rows:
         return Explanation(0, texts(usage, preferences, {"ready": 1}))
     nodes = (usage.rows[preset],) if preset else usage.rows.values()
-    counts, fits = _count(usage, requirements, preferences, nodes)
+    counts, fits = _count(usage, requirements, preferences, nodes, is_bound=bool(preset))
     return Explanation(fits, reasons(usage, view, requirements, preferences, counts, preset))
 
 
 def _count(
-    usage: ClusterUsage, requirements: Requirements, preferences: Preferences, nodes: Iterable[Node]
+    usage: ClusterUsage,
+    requirements: Requirements,
+    preferences: Preferences,
+    nodes: Iterable[Node],
+    *,
+    is_bound: bool,
 ) -> tuple[dict[str, int], int]:
     counts: dict[str, int] = {}
     fits = 0
     for node in nodes:
-        code = refusal_of(usage, requirements, preferences, node)
+        code = (
+            refusal_of(usage, requirements, preferences, node) if is_bound or takes_tasks(node) else "ready"
+        )
         if code:
             counts[code] = counts.get(code, 0) + 1
         else:
@@ -75,7 +82,7 @@ def _count(
 
 def refusal_of(usage: ClusterUsage, requirements: Requirements, preferences: Preferences, node: Node) -> str:
     """The code of the first filter that rejects a node; "" if none does."""
-    if not takes_tasks(node):
+    if not takes_bound_tasks(node):
         return "ready"
     use = usage.nodes.get(node.id) or NodeUsage()
     given = len(usage.node_addresses.get(node.id, ())) if requirements.addressed else 0
@@ -126,7 +133,7 @@ def reasons(
     nodes = [usage.rows[only]] if only in usage.rows else ([] if only else list(usage.rows.values()))
     refused: dict[str, list[Node]] = {}
     for node in nodes:
-        code = refusal_of(usage, requirements, preferences, node)
+        code = refusal_of(usage, requirements, preferences, node) if only or takes_tasks(node) else "ready"
         if code:
             refused.setdefault(code, []).append(node)
     out = []

@@ -16,6 +16,7 @@ from swarm_agent.objects.base import Record
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.departure_records import ABSENT
 from swarm_agent.objects.stored.records import Attachment, Network, Node, Revision, Service, Task
 from swarm_agent.store import Change, Store
 from swarm_agent.store.uniqueness import subnets_of
@@ -297,9 +298,18 @@ class ClusterUsage:
 
 
 def takes_tasks(node: Node) -> bool:
-    """Whether the node is ready, active and without a blocking condition: the first filter of the scheduler."""
+    """Whether the scheduler may choose the node for any task: it is available, and stays in the swarm."""
+    return node.departure is None and takes_bound_tasks(node)
+
+
+def takes_bound_tasks(node: Node) -> bool:
+    """Whether the node is ready, active and without a blocking condition: the first filter of the scheduler.
+
+    A leaving node still runs the tasks whose data it has, and those of global services.
+    """
     return (
         node.status.state == NodeState.READY
+        and (node.departure is None or node.departure.mode == ABSENT)
         and node.spec.availability == "active"
         and node.blocking_condition is None
     )

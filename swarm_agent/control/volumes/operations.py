@@ -241,12 +241,10 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         return ""
     if "adopt" in operation.steps and volume.epoch and not managed.wants_standbys(view, volume.id):
         return CANCELLED
-    if (
-        operation.kind == "move"
-        and not has_moved(operation)
-        and managed.is_evacuating(view.nodes.get(operation.target))
-    ):
-        return f"node {managed.get_hostname(view, operation.target)} was drained"
+    target = view.nodes.get(operation.target) if operation.kind == "move" else None
+    if target and not has_moved(operation) and (target.departure or managed.is_evacuating(target)):
+        why = "is leaving the swarm" if target.departure else "was drained"
+        return f"node {managed.get_hostname(view, operation.target)} {why}"
     needs_owner = not {"seal", *TRANSFERS}.isdisjoint(operation.steps)
     for node_id in (operation.target, *([volume.owner] if needs_owner else [])):
         if lost_node(view.nodes.get(node_id)):

@@ -40,6 +40,7 @@ from swarm_agent.objects.stored.certificate_records import CertificateIssuers, S
 from swarm_agent.objects.stored.claim_records import VolumeClaim as VolumeClaim  # noqa: PLC0414
 from swarm_agent.objects.stored.claim_records import VolumeCopy as VolumeCopy  # noqa: PLC0414
 from swarm_agent.objects.stored.conditions import NodeCondition, decode_legacy, get_effect
+from swarm_agent.objects.stored.departure_records import Departure
 from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment, RouteErrors
 from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
@@ -228,6 +229,7 @@ class Node(Record, frozen=True, kw_only=True, tag="node"):
     cert_keys: tuple[bytes, ...] = ()  # SHA-256 of the public keys of its last two certificates, newest first
     feature_level: int = 0  # the highest level its daemon knows; 0: not reported (objects/features.py)
     active_since: int = 0  # since when it takes tasks, nanoseconds; 0 while it is down or not active
+    departure: Departure | None = None  # it is leaving the swarm (feature level 12)
 
     @property
     def conditions(self) -> tuple[NodeCondition, ...]:

@@ -1,0 +1,141 @@
+"""``swarmctl node``: takes nodes out of the swarm, after their data."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from typing import Any
+from urllib.parse import urlencode
+
+from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.terminal import ProgressRow, confirm, plain
+from swarm_agent.cli.watching import Sight, watch
+
+ROUTE = "/swarm-agent/departures"
+TIMEOUT_S = 3600.0
+_STEPS = {"drain": "draining", "demote": "demoting", "remove": "removing"}
+_GOES_ON = "the removal continues; see swarmctl node status"
+
+Json = dict[str, Any]
+
+
+def remove(path: str, arguments: argparse.Namespace) -> None:
+    """Show the plan, ask, and follow the removal, which the swarm carries out."""
+    body = {"Lost" if arguments.lost else "Absent": arguments.nodes, "LeaveData": arguments.leave_data}
+    plan = call(path, "POST", f"{ROUTE}?plan=1", body)
+    _print_plan(plan)
+    if arguments.dry_run or not plan["Nodes"]:
+        _check_obstacles(plan, "the nodes cannot be removed")
+        return
+    hosts = ", ".join(node["Hostname"] for node in plan["Nodes"])
+    asks = (
+        plan["Changed"] and not plan["Obstacles"] and not arguments.yes and sys.stdin and sys.stdin.isatty()
+    )
+    if asks and not confirm(plain(f"remove {hosts} from the swarm? [y/N] ")):
+        raise Failed("no node was removed")
+    own = call(path, "GET", "/info")["Swarm"]["NodeID"]
+    started = call(path, "POST", ROUTE, body)
+    if arguments.detach:
+        print(_GOES_ON)
+    else:
+        _follow(path, started, own, arguments.timeout)
+
+
+def _print_plan(plan: Json) -> None:
+    for note in plan["Notes"]:
+        print(plain(f"warning: {note}"), file=sys.stderr)
+    for transfer in plan["Transfers"]:
+        print(plain(transfer["Text"]))
+    for node in plan["Nodes"]:
+        print(plain(f"remove node {node['Hostname']}"))
+
+
+def _check_obstacles(plan: Json, what: str) -> None:
+    if plan["Obstacles"]:
+        raise Failed("\n".join([f"{what}:", *(plain(one["Text"]) for one in plan["Obstacles"])]))
+
+
+def _follow(path: str, started: Json, own: str, timeout: float) -> None:
+    """``own``: the id of the node that answers. If it leaves too, it can report only until its demotion."""
+    hosts = {node["ID"]: node["Hostname"] for node in started["Nodes"]}
+    last = started
+
+    def look(_elapsed: float) -> Sight:
+        nonlocal last
+        try:
+            last = call(path, "GET", ROUTE)
+        except Failed:
+            is_emptied = not last["Transfers"] and not last["Obstacles"]
+            if own in hosts and is_emptied and not call(path, "GET", "/info")["Swarm"]["ControlAvailable"]:
+                ended = (
+                    f"{hosts[own]} is no longer a manager: check the rest with docker node ls on another one"
+                )
+                return Sight((), {}, ended=plain(ended))
+            raise
+        _check_obstacles(last, "the removal is paused, and continues once these are resolved")
+        steps = _list_steps(last)
+        if not hosts.keys().isdisjoint(node["ID"] for node in last["Nodes"]):
+            return Sight([ProgressRow(text) for text in steps.values()], steps, hint=_GOES_ON)
+        if staying := [hosts[node["ID"]] for node in call(path, "GET", "/nodes") if node["ID"] in hosts]:
+            raise Failed(plain(f"the removal of {', '.join(staying)} was cancelled"))
+        return Sight((), {}, ended=plain(f"removed {', '.join(hosts.values())}"))
+
+    watch(look, timeout=timeout, goal="removed", goes_on=_GOES_ON)
+
+
+def _list_steps(progress: Json) -> dict[str, str]:
+    """Return a line for each transfer and node, by its subject."""
+    steps = {}
+    for one in progress["Transfers"]:
+        error = f": {one['Error']}; it is retried" if one["State"] == "failed" else ""
+        steps[f"{one['Method']} {one['SourceID']} {one['Volumes']}"] = f"{one['State']}: {one['Text']}{error}"
+    for node in progress["Nodes"]:
+        waiting = f": {node['Waiting']}" if node["Waiting"] else ""
+        steps[node["ID"]] = f"{_STEPS.get(node['Step'], 'emptying')} {node['Hostname']}{waiting}"
+    return steps
+
+
+def show_status(path: str, arguments: argparse.Namespace) -> None:
+    progress = call(path, "GET", ROUTE)
+    if arguments.json:
+        print(json.dumps(progress, indent=2))
+        return
+    obstacles = (f"obstacle: {one['Text']}" for one in progress["Obstacles"])
+    for line in [*_list_steps(progress).values(), *obstacles] or ["no node is leaving"]:
+        print(plain(line))
+
+
+def cancel(path: str, arguments: argparse.Namespace) -> None:
+    result = call(path, "DELETE", f"{ROUTE}?{urlencode([('node', name) for name in arguments.nodes])}")
+    print("cancelled; data that has moved stays where it is" if result["Changed"] else "nothing to cancel")
+
+
+def register(commands: Any) -> None:
+    group = add_command(commands, "node", "remove nodes from the swarm, after their data has left")
+    verbs = group.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
+    text = "move the data of nodes to the others, then drain, demote and remove them"
+    command = add_command(verbs, "remove", text, remove, alias="rm")
+    command.add_argument("nodes", nargs="+", metavar="NODE", help="name or id; name all that leave at once")
+    command.add_argument(
+        "--lost", action="store_true", help="the hosts are off for good: use standbys, or else backups"
+    )
+    command.add_argument(
+        "--leave-data",
+        action="store_true",
+        help="leave data that cannot move on its host, unless tasks would wait for it",
+    )
+    command.add_argument("--dry-run", action="store_true", help="show the plan and its obstacles")
+    command.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+    command.add_argument("-d", "--detach", action="store_true", help="do not wait for the removal")
+    command.add_argument(
+        "--timeout",
+        type=float,
+        default=TIMEOUT_S,
+        metavar="SECONDS",
+        help=f"how long to wait (default {TIMEOUT_S:g})",
+    )
+    command = add_command(verbs, "status", "show the progress of the nodes that are leaving", show_status)
+    command.add_argument("--json", action="store_true", help="print the result as JSON")
+    command = add_command(verbs, "cancel", "keep leaving nodes in the swarm", cancel)
+    command.add_argument("nodes", nargs="*", metavar="NODE", help="name or id; by default, all leaving nodes")

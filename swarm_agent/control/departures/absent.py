@@ -1,0 +1,303 @@
+"""Plans the departure of a node whose host still works. Pure.
+
+1. The volumes of a stack, and those that share a task, move to one staying node in one operation.
+2. If no node accepts them all, each group of volumes moves on its own.
+3. The target is the first candidate that has room. Those with another replica's data come later, and the
+   target of a move that has failed comes last.
+4. A volume that no node accepts is an obstacle, as is a host path that a task writes to.
+5. A global service's data stays on its node, unless that would leave the swarm without any copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarm_agent.control.departures import data
+from swarm_agent.control.departures.data import NeededVolume, join_names
+from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
+from swarm_agent.control.tasks import live, lost_node
+from swarm_agent.control.volumes import arrival, managed, operations
+from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
+from swarm_agent.objects.errors import FailedPrecondition, UserError
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.data_peers import find_peers
+from swarm_agent.objects.spec.defaults import MINUTE
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.conditions import VOLUME_POOL
+from swarm_agent.objects.stored.records import Node, Service
+from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.objects.volumes import TEMPLATED, has_copy
+from swarm_agent.store import View
+
+MAX_REASONS = 3  # in an obstacle
+RETRY_AFTER_STOP = MINUTE
+RETRY_AFTER_START = 10 * MINUTE  # the tasks did not start on the target, which is unlikely to change soon
+_LEAVE = "To leave it behind, use swarmctl node remove --leave-data"
+
+
+def plan_node(scope: DepartureScope, node: Node) -> LeavingPlan:
+    """Apply the rules above."""
+    return _AbsentNode(scope, node).plan()
+
+
+class _AbsentNode:
+    def __init__(self, scope: DepartureScope, node: Node) -> None:
+        assert node.departure is not None
+        self._scope = scope
+        self._view = scope.view
+        self._node = node
+        self._host = node.description.hostname
+        self._departure = node.departure
+        self._transfers: list[DataTransfer] = []
+        self._obstacles: list[DepartureObstacle] = []
+        self._notes: list[str] = []
+        self._waiting: list[str] = []
+        self._planned: set[str] = set()  # the volumes of the transfers
+        self._busy: dict[str, str] = {}  # the kinds of the operations that have to end first, by volume
+
+    def plan(self) -> LeavingPlan:
+        view, node = self._view, self._node
+        needed = data.list_needed(view, node)
+        self._add_running()
+        self._add_waiting()
+        known = {volume.name for volume in needed}
+        for name, service in data.list_global_volumes(view, node, known):
+            known.add(name)
+            self._add_global_volume(name, service)
+        for path, service in data.list_written_paths(view, node):
+            self._add_path(path, service)
+        self._notes += data.list_left_behind(view, node, known | self._planned)
+        self._add_moves([volume for volume in needed if volume.name not in self._planned])
+        waiting = next(iter(self._waiting), "")
+        return LeavingPlan(tuple(self._transfers), tuple(self._obstacles), tuple(self._notes), waiting)
+
+    def _add_running(self) -> None:
+        running: dict[str, list[ManagedVolume]] = {}
+        for name in managed.list_leaving(self._view, self._node.id):
+            if (volume := self._view.volumes.get(name)) and volume.operation:
+                running.setdefault(volume.operation.id, []).append(volume)
+        for members in running.values():
+            operation = members[0].operation
+            assert operation is not None
+            target = self._view.nodes.get(operation.target)
+            if target is not None and not operations.has_moved(operation):
+                self._scope.bookings.place(_list_slots(self._view, members), target)
+            transfer = self._describe(members, operation.target)
+            self._transfers.append(transfer._replace(state="running"))
+
+    def _add_waiting(self) -> None:
+        view, node = self._view, self._node
+        for volume in sorted(view.volumes.all(), key=lambda one: one.id):
+            last, operation = volume.results.get("move"), volume.operation
+            if volume.id in self._planned:
+                continue
+            if operation and managed.is_busy(volume) and node.id in (volume.owner, operation.target):
+                self._busy[volume.id] = operation.kind
+                self._waiting.append(f"volume {volume.id} has an operation in progress ({operation.kind})")
+                view.put(replace(volume, operations=()))  # so that the plan shows what follows
+            elif last and self._has_failed_to_start(volume, last):
+                self._waiting.append(
+                    f"volume {volume.id} has moved, but its tasks do not run ({last.error}): "
+                    "swarmctl doctor shows why"
+                )
+        if not lost_node(node) and (task := data.find_new_data(view, node)):
+            self._waiting.append(f"{task} is starting with a new volume")
+
+    def _has_failed_to_start(self, volume: ManagedVolume, last: VolumeOperation) -> bool:
+        is_own = last.source == self._node.id != volume.owner and last.finished_at >= self._departure.since
+        return is_own and bool(last.error) and not arrival.has_arrived(self._view, volume)
+
+    def _add_global_volume(self, name: str, service: Service) -> None:
+        what = f"volume {name} of the global service {service.spec.name}"
+        if any(has_copy(node, name) for node in self._scope.list_staying()):
+            self._notes.append(f"{self._host} keeps its own copy of {what}")
+        else:
+            remedy = "Let the service run on a staying node, and copy the files into its volume there"
+            self._refuse("global-volume", name, f"{what} is on no staying node, and cannot move", remedy)
+
+    def _add_path(self, path: str, service: Service) -> None:
+        if defaults.is_global(service.spec):
+            self._notes.append(
+                f"{self._host} keeps host path {path} of the global service {service.spec.name}"
+            )
+            return
+        self._refuse(
+            "host-path",
+            path,
+            f"service {service.spec.name} writes to host path {path} on {self._host}, which cannot move",
+            "Put its files into a named volume, or copy them to a staying node and run the service there",
+        )
+
+    def _refuse(self, code: str, name: str, text: str, remedy: str, *, is_awaited: bool = False) -> None:
+        if is_awaited:
+            self._obstacles.append(DepartureObstacle(self._node.id, code, f"{text}. {remedy}"))
+        elif name in self._departure.abandoned:
+            self._note_abandoned(name)
+        else:
+            self._obstacles.append(
+                DepartureObstacle(self._node.id, code, f"{text}. {remedy}. {_LEAVE}", name)
+            )
+
+    def _note_abandoned(self, name: str) -> None:
+        kind = "host path" if name.startswith("/") else "volume"
+        self._notes.append(f"{kind} {name} stays on {self._host}, and its tasks start elsewhere without it")
+
+    def _add_moves(self, needed: list[NeededVolume]) -> None:
+        wanted = []
+        for volume in needed:
+            if volume.name in self._departure.abandoned and not volume.is_awaited:
+                self._note_abandoned(volume.name)
+            elif lost_node(self._node):
+                text = f"{self._host} is down, and has the only current copy of volume {volume.name}"
+                remedy = (
+                    f"Start the host. If it is off for good, use swarmctl node remove --lost {self._host}"
+                )
+                self._refuse("node-down", volume.name, text, remedy, is_awaited=volume.is_awaited)
+            else:
+                wanted.append(volume)
+        for bundle in _list_bundles(wanted):
+            if self._add_move(bundle):
+                for volume in bundle:
+                    self._add_alone(volume)
+
+    def _add_alone(self, volume: NeededVolume) -> None:
+        if errors := self._add_move([volume]):
+            services = join_names([service.spec.name or "" for service in volume.services])
+            path = managed.find_host_path(self._view, volume.name)
+            subject = f"host path {path}" if path else f"volume {volume.name}"
+            self._refuse(
+                "host-path" if path else "no-target",
+                volume.name,
+                f"{subject} of {services} cannot leave {self._host}: {'; '.join(errors[:MAX_REASONS])}",
+                self._advise(volume),
+                is_awaited=volume.is_awaited,
+            )
+
+    def _advise(self, volume: NeededVolume) -> str:
+        nodes = {claim.current.node_id for claim in self._view.volume_claims.by("volume", volume.name)}
+        if len(nodes) > 1:
+            return (
+                "Its writers have separate copies: choose a staying one for this node's slots with "
+                f"swarmctl volume use {volume.name} NODE --service SERVICE --slot SLOT"
+            )
+        return "Change that, or add a node that suits the service, and repeat the request"
+
+    def _add_move(self, bundle: list[NeededVolume]) -> list[str]:
+        """Plan one operation. Return why no node accepts it, or nothing."""
+        names = [volume.name for volume in bundle if volume.name not in self._planned]
+        if not names:
+            return []
+        errors: dict[str, None] = {}
+        failure = self._find_failure(names)
+        for target in self._rank_targets(bundle, failure.target if failure else ""):
+            try:
+                members = self._plan_move(names, target)
+            except UserError as err:
+                errors[str(err)] = None
+                continue
+            self._add_planned(members, target, failure)
+            return []
+        return list(errors) or ["no other node stays in the swarm"]
+
+    def _plan_move(self, names: list[str], target: Node) -> list[ManagedVolume]:
+        planner, members = self._scope.planner(), dict[str, ManagedVolume]()
+        for name in names:
+            if name not in members:
+                moved = planner.plan_move(planner.load(name, self._node.id), target)
+                members |= {volume.id: volume for volume in moved if volume.id not in self._planned}
+        if any(volume.replicated for volume in members.values()) and (
+            full := target.get_condition(VOLUME_POOL)
+        ):
+            raise FailedPrecondition(
+                f"node {target.description.hostname} has too little space: {full.message}"
+            )
+        if misfit := self._scope.bookings.place(_list_slots(self._view, [*members.values()]), target):
+            raise FailedPrecondition(misfit)
+        return list(members.values())
+
+    def _add_planned(
+        self, members: list[ManagedVolume], target: Node, failure: VolumeOperation | None
+    ) -> None:
+        transfer = self._describe(members, target.id)
+        if failure is not None:
+            retry_at = failure.finished_at + _compute_delay(failure)
+            transfer = transfer._replace(state="failed", error=failure.error, retry_at=retry_at)
+        if transfer.retry_at <= self._scope.now and self._busy.keys().isdisjoint(transfer.volumes):
+            transfer = transfer._replace(records=tuple(members))
+        self._transfers.append(transfer)
+        for volume in members:
+            self._view.put(volume)
+
+    def _describe(self, members: list[ManagedVolume], target_id: str) -> DataTransfer:
+        names = tuple(sorted(volume.id for volume in members))
+        self._planned.update(names)
+        users = [user.service for name in names for user in managed.list_users(self._view, name)]
+        services = sorted({one.spec.name or "" for one in users if not defaults.is_global(one.spec)})
+        stack = min(filter(None, (service.spec.labels.get(STACK_LABEL) for service in users)), default="")
+        text = f"move {join_names(names)} from {self._host} to {managed.get_hostname(self._view, target_id)}"
+        text += f", with one stop of {join_names(services)}" if services else ""
+        return DataTransfer("move", names, self._node.id, target_id, text, tuple(services), stack)
+
+    def _find_failure(self, names: list[str]) -> VolumeOperation | None:
+        """Return the last move of these volumes, if it has failed during this departure."""
+        results = (v.results.get("move") for v in map(self._view.volumes.get, names) if v is not None)
+        failed = [r for r in results if r and r.error and r.steps and r.finished_at >= self._departure.since]
+        return max(failed, key=lambda result: result.finished_at, default=None)
+
+    def _rank_targets(self, bundle: list[NeededVolume], failed: str) -> list[Node]:
+        """Return the staying nodes. Those that are no candidates come last, and supply the reasons."""
+        view, usage = self._view, self._scope.usage
+        pooled = [one.name for one in bundle if (volume := view.volumes.get(one.name)) and volume.replicated]
+        lead, tool = (pooled[0], "btrfs") if pooled else (bundle[0].name, "rsync")
+        candidates = self._scope.planner().list_candidates(lead, tool, [volume.name for volume in bundle])
+        order = {node.id: rank for rank, node in enumerate(candidates)}
+        peers = set(_list_peers(view, bundle))
+
+        def rank(node: Node) -> tuple[bool, bool, int, int]:
+            crowded = sum(node.id in usage.hosting.get(service_id, ()) for service_id in peers)
+            return node.id not in order, node.id == failed, crowded, order.get(node.id, 0)
+
+        return sorted(self._scope.list_staying(), key=rank)
+
+
+def _compute_delay(failure: VolumeOperation) -> int:
+    first = RETRY_AFTER_STOP if failure.holds else RETRY
+    if operations.has_moved(failure) or failure.error == operations.CANCELLED:
+        first = RETRY_AFTER_START
+    return compute_retry_delay(failure.failures, first)
+
+
+def _list_bundles(volumes: list[NeededVolume]) -> list[list[NeededVolume]]:
+    """Apply rule 1."""
+    bundles: list[tuple[set[str], list[NeededVolume]]] = []
+    for volume in volumes:
+        keys, members = volume.stacks | {service.id for service in volume.services}, [volume]
+        for other in [bundle for bundle in bundles if bundle[0] & keys]:
+            bundles.remove(other)
+            keys, members = keys | other[0], other[1] + members
+        bundles.append((keys, members))
+    return [members for _, members in bundles]
+
+
+def _list_slots(view: View, members: Sequence[ManagedVolume]) -> list[tuple[Service, int]]:
+    """Return the slots whose tasks move with the volumes."""
+    owners, slots = {volume.owner for volume in members}, {}
+    for user in (user for volume in members for user in managed.list_users(view, volume.id)):
+        tasks = managed.list_slot_tasks(view, [user]) if defaults.is_replicated(user.service.spec) else ()
+        if any(live(task) and task.node_id in ("", *owners) for task in tasks):
+            slots[user.name] = (user.service, user.slot)
+    return list(slots.values())
+
+
+def _list_peers(view: View, bundle: list[NeededVolume]) -> Iterator[str]:
+    """Yield the ids of the services whose tasks have the other replicas of this data."""
+    users = [(user, user.mounts[volume.name]) for volume in bundle for user in volume.users]
+    yield from (user.service.id for user, mount in users if TEMPLATED in (mount.source or ""))
+    stacks = {stack for volume in bundle for stack in volume.stacks}
+    related = {
+        one.spec.name: one for one in view.services.all() if one.spec.labels.get(STACK_LABEL) in stacks
+    }
+    peers = find_peers(service.spec for service in related.values())
+    yield from (related[name].id for user, _ in users for name in peers.get(user.service.spec.name or "", ()))

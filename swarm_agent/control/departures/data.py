@@ -1,0 +1,162 @@
+"""Lists the data on a node, and the tasks that need it. Pure.
+
+Tasks need a node's volume if the first of these rules that applies says so:
+
+1. A slot has a claim on this copy, and its service still mounts the volume. That includes services without
+   replicas and finished jobs. It excludes a slot that was scaled away while others use another copy.
+2. The volume has a record: the node is its owner, and a service follows the volume or has labels for it.
+3. A service follows the volume without a claim, as a reader does, and no staying node has a copy.
+
+A global service follows no volume: each of its tasks has the copy of its own node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+from typing import NamedTuple
+
+from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.tasks import at_work, group_by_slot
+from swarm_agent.control.volumes import claims, location, managed
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels import backup_scope
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.path_records import HostPath
+from swarm_agent.objects.stored.records import Node, Service, VolumeClaim
+from swarm_agent.objects.volumes import has_copy, is_shared, is_within, list_binds
+from swarm_agent.store import View
+
+
+class NeededVolume(NamedTuple):
+    name: str
+    users: tuple[managed.VolumeUser, ...]  # without global services; empty for a slot that was scaled away
+    services: tuple[Service, ...]
+    is_awaited: bool  # its tasks would wait for the node instead of starting without the data
+
+    @property
+    def stacks(self) -> set[str]:
+        return {stack for service in self.services if (stack := service.spec.labels.get(STACK_LABEL))}
+
+
+def list_needed(view: View, node: Node) -> list[NeededVolume]:
+    """Apply the rules above. A backed-up host path counts as a volume."""
+    names = {*node.description.volumes, *(v.id for v in view.volumes.all() if v.owner == node.id)}
+    names.update(claim.volume for claim in view.volume_claims.all() if claim.current.node_id == node.id)
+    found = (_judge(view, node, name) for name in sorted(names) if not is_shared(node, name))
+    return [volume for volume in found if volume is not None]
+
+
+def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
+    volume, everybody = view.volumes.get(name), managed.list_users(view, name)
+    users = tuple(user for user in everybody if _follows(user.service))
+    services = [user.service for user in users]
+    own = _list_own_claims(view, node, name)
+    is_pinned = volume is not None and managed.is_pinned(view, volume) and bool(volume.epoch)
+    if own:
+        services += filter(None, (claims.find_service(view, claim) for claim in own))
+    elif volume is not None:
+        services = [user.service for user in everybody] if is_pinned else services
+        if volume.owner != node.id or not volume.epoch or not (is_pinned or has_copy(node, name)):
+            return None
+    elif _is_elsewhere(view, node, name):
+        return None
+    if not services:
+        return None
+    requires = any(options_of(service).volume_affinity == "require" for service in services)
+    is_awaited = is_pinned or requires or any(claim.pending for claim in own)
+    return NeededVolume(name, users, tuple({one.id: one for one in services}.values()), is_awaited)
+
+
+def _follows(service: Service) -> bool:
+    is_ignoring = options_of(service).volume_affinity == "ignore"
+    return not (defaults.is_global(service.spec) or is_ignoring or service.one_off is not None)
+
+
+def _list_own_claims(view: View, node: Node, name: str) -> list[VolumeClaim]:
+    declared = [c for c in view.volume_claims.by("volume", name) if claims.is_declared(view, c)]
+    current = [claim for claim in declared if claims.is_active(view, claim)] or declared
+    return [c for c in current if location.locate(view, c) == node.id and not c.current.deleted]
+
+
+def _is_elsewhere(view: View, node: Node, name: str) -> bool:
+    """Whether the data of a volume without a record is not this node's to hand over."""
+    if not has_copy(node, name) or any(c.current.node_id != node.id for c in _list_declared(view, name)):
+        return True
+    others = (other for other in view.nodes.all() if other.id != node.id and has_copy(other, name))
+    return any(other.departure is None or other.id < node.id for other in others)
+
+
+def _list_declared(view: View, name: str) -> list[VolumeClaim]:
+    return [claim for claim in view.volume_claims.by("volume", name) if claims.is_declared(view, claim)]
+
+
+def find_new_data(view: View, node: Node) -> str:
+    """Return the name of a task that is starting on the node with a volume that has no claim yet, or ""."""
+    for task in view.tasks.by("node", node.id):
+        service = view.services.get(task.service_id)
+        if not at_work(task) or task.desired_state < TaskState.RUNNING or service is None:
+            continue
+        mounts = claims.get_mounts(view, task) if claims.is_tracked(service) else {}
+        for name in claims.list_owned(view, task) if mounts else ():
+            is_local = not is_shared(node, name, mounts[name]) and not backup_scope.is_path_volume(name)
+            is_known = view.volumes.get(name) or any(view.volume_claims.by("volume", name))
+            if is_local and not (is_known and has_copy(node, name)) and not task.failures:
+                return f"{task.service_name}.{task.slot}"
+    return ""
+
+
+def list_global_volumes(view: View, node: Node, needed: Container[str]) -> Iterator[tuple[str, Service]]:
+    """Yield the node's volumes that a global service writes to."""
+    for name in node.description.volumes:
+        writers = () if name in needed or is_shared(node, name) else managed.list_writers(view, name)
+        if service := next((one.service for one in writers if defaults.is_global(one.service.spec)), None):
+            yield name, service
+
+
+def list_written_paths(view: View, node: Node) -> Iterator[tuple[str, Service]]:
+    """Yield the host paths that services write to on the node, except system paths and backed-up ones."""
+    for service in sorted(view.services.all(), key=lambda one: one.spec.name or ""):
+        written = {m.source or "" for m in list_binds(service.spec.task_template) if not m.read_only}
+        backed_up = options_of(service).backed_up_paths
+        for path in sorted(written) if service.one_off is None else ():
+            is_data = path == "/home" or not backup_scope.is_system_path(path)
+            is_plain = is_data and not any(is_within(path, one) for one in backed_up)
+            if is_plain and _has_used(view, service, node, path):
+                yield path, service
+
+
+def _has_used(view: View, service: Service, node: Node, path: str) -> bool:
+    """Whether a slot last ran on the node. Without any task, the nodes that have the path decide."""
+    started = (t for t in view.tasks.by("service", service.id) if t.status.started_at or at_work(t))
+    slots = group_by_slot(task for task in started if task.node_id).values()
+    if slots:
+        return any(max(tasks, key=lambda task: task.created_at).node_id == node.id for tasks in slots)
+    record = view.tables[HostPath].get(path)
+    return record is not None and node.id in record.present
+
+
+def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[str]:
+    """Yield a sentence for each kind of data that stays on the host although no task needs it."""
+    host = node.description.hostname
+    kept = [(v, copy) for v in view.volumes.all() for copy in v.copies if copy.node_id == node.id and copy.id]
+    copies = {copy.name for _, copy in kept}
+    names = (name for name in node.description.volumes if name not in known and name not in copies)
+    if unused := [name for name in names if not is_shared(node, name) and not _is_standby(view, node, name)]:
+        yield f"{host} keeps volumes that no task needs there: {join_names(unused)}"
+    if diverged := [c.name or f"a snapshot of {v.id}" for v, c in kept if c.reason == "diverged"]:
+        yield (
+            f"{host} keeps copies with data that the current ones may lack, and the swarm forgets them: "
+            f"{join_names(diverged)}"
+        )
+    if earlier := [c.name or f"a snapshot of {v.id}" for v, c in kept if c.reason != "diverged"]:
+        yield f"{host} keeps earlier copies of volumes: {join_names(earlier)}"
+
+
+def _is_standby(view: View, node: Node, name: str) -> bool:
+    volume = view.volumes.get(name)
+    return volume is not None and any(standby.node_id == node.id for standby in volume.standbys)
+
+
+def join_names(names: list[str] | tuple[str, ...], most: int = 10) -> str:
+    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if names[most:] else "")

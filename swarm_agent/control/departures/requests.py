@@ -1,0 +1,157 @@
+"""Turns a client's request into the changed nodes, and a plan into the response. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from swarm_agent.control.departures.model import DataTransfer
+from swarm_agent.control.departures.plan import DeparturePlan, find_reconnecting
+from swarm_agent.control.departures.progress import DepartureStep, decide_steps
+from swarm_agent.control.tasks import draining
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.specs import NodeSpec
+from swarm_agent.objects.stored.departure_records import ABSENT, AssumedNode, Departure
+from swarm_agent.objects.stored.records import Node, NodeStatus
+from swarm_agent.store import View
+
+
+class LeavingNodeView(msgspec.Struct, rename="pascal"):
+    """``Step``: planned, transfer, drain, demote or remove."""
+
+    id: str = msgspec.field(name="ID")
+    hostname: str
+    mode: str
+    step: str
+    waiting: str
+
+
+class TransferView(msgspec.Struct, rename="pascal"):
+    """``Method``: move, standby, failover or restore. ``State``: due, running, or failed until a retry."""
+
+    method: str
+    volumes: list[str]
+    services: list[str]
+    stack: str
+    source: str
+    source_id: str = msgspec.field(name="SourceID")
+    target: str
+    target_id: str = msgspec.field(name="TargetID")
+    state: str
+    error: str
+    text: str
+    loss_seconds: int
+
+
+class ObstacleView(msgspec.Struct, rename="pascal"):
+    node: str
+    code: str
+    text: str
+
+
+class DeparturesView(msgspec.Struct, rename="pascal"):
+    """A node is no longer listed once it has been removed, nor is a transfer that has ended."""
+
+    changed: bool
+    nodes: list[LeavingNodeView]
+    transfers: list[TransferView]
+    obstacles: list[ObstacleView]
+    notes: list[str]
+
+
+def mark(node: Node, mode: str, now: int) -> Node:
+    """Return the node with the intent. A repeated request changes nothing."""
+    if node.departure is None:
+        return replace(node, departure=Departure(mode=mode, since=now))
+    if node.departure.mode == mode:
+        return node
+    return replace(node, departure=Departure(mode=mode, since=now, availability=node.departure.availability))
+
+
+def abandon(node: Node, plan: DeparturePlan) -> Node:
+    """Record the data that is an obstacle now. What fails to move later is still not left behind."""
+    assert node.departure is not None
+    names = {obstacle.data for obstacle in plan.plans[node.id].obstacles if obstacle.data}
+    abandoned = tuple(sorted(names.union(node.departure.abandoned)))
+    return replace(node, departure=replace(node.departure, abandoned=abandoned))
+
+
+def list_refusals(plan: DeparturePlan, changed: Iterable[Node]) -> list[str]:
+    """Return the obstacles that refuse a request. Those of an earlier absent node do not delay a lost one."""
+    own = {node.id: node.departure.mode for node in changed if node.departure}
+    return [one.text for one in plan.obstacles if ABSENT in own.values() or one.node_id in ("", *own)]
+
+
+def cancel(node: Node) -> Node:
+    """Return the node without its departure, and without the drain that this has caused."""
+    former = node.departure.availability if node.departure and draining(node) else ""
+    return replace(
+        node, departure=None, spec=replace(node.spec, availability=former or node.spec.availability)
+    )
+
+
+def sketch_nodes(view: View, assumed: Iterable[AssumedNode]) -> Iterator[Node]:
+    """Yield a healthy, empty node for each host that has not joined. It is as large as the largest one."""
+    like = max(view.nodes.all(), key=lambda node: (node.description.memory_bytes, node.id))
+    number = max(node.number for node in view.nodes.all())
+    for offset, host in enumerate(assumed, 1):
+        description = replace(
+            like.description,
+            hostname=host.hostname,
+            volumes=(),
+            volume_details={},
+            volume_tools=("btrfs", "restic", "rsync"),
+            held_ports=(),
+            conditions=(),
+            trouble="",
+            manager_trouble="",
+        )
+        yield Node(
+            id=f"assumed-{offset}",
+            spec=NodeSpec(role=host.role, availability="active", labels=host.labels),
+            role=host.role,
+            number=number + offset,
+            description=description,
+            status=NodeStatus(state=NodeState.READY),
+            feature_level=max(node.feature_level for node in view.nodes.all()),
+        )
+
+
+def show(view: View, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_stored: bool) -> DeparturesView:
+    """``changed``: as for the plan. While a node reconnects, a running departure reports no obstacle."""
+    hosts = {node.id: node.description.hostname for node in (*view.nodes.all(), *changed)}
+    steps = decide_steps(view, plan) if is_stored else {}
+    is_uncertain = is_stored and bool(find_reconnecting(view.nodes.all()))
+    nodes = []
+    for node in plan.nodes:
+        assert node.departure is not None
+        step = steps.get(node.id) or DepartureStep("planned", plan.plans[node.id].waiting)
+        nodes.append(LeavingNodeView(node.id, hosts[node.id], node.departure.mode, step.name, step.waiting))
+    obstacles = [ObstacleView(hosts.get(one.node_id, ""), one.code, one.text) for one in plan.obstacles]
+    return DeparturesView(
+        changed=any(view.nodes.get(node.id) for node in changed),
+        nodes=nodes,
+        transfers=[_show_transfer(transfer, hosts) for transfer in plan.transfers],
+        obstacles=[] if is_uncertain else obstacles,
+        notes=[note for one in plan.plans.values() for note in one.notes],
+    )
+
+
+def _show_transfer(transfer: DataTransfer, hosts: dict[str, str]) -> TransferView:
+    return TransferView(
+        method=transfer.method,
+        volumes=list(transfer.volumes),
+        services=list(transfer.services),
+        stack=transfer.stack,
+        source=hosts.get(transfer.source, ""),
+        source_id=transfer.source,
+        target=hosts.get(transfer.target, ""),
+        target_id=transfer.target,
+        state=transfer.state,
+        error=transfer.error,
+        text=transfer.text,
+        loss_seconds=-(-transfer.loss // SECOND),
+    )

@@ -1,0 +1,37 @@
+"""The intent that a node leaves the swarm (feature level 12). See ``control.departures``."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from swarm_agent.objects.base import Part
+
+ABSENT: Final = "absent"  # the host works, so its data moves
+LOST: Final = "lost"  # the host is off for good
+
+
+class Departure(Part, frozen=True, kw_only=True):
+    """A part of the node's record. The leader derives every step from the other records."""
+
+    mode: str
+    since: int = 0
+    abandoned: tuple[str, ...] = ()  # the volumes and host paths that the user has agreed to leave behind
+    availability: str = ""  # what the node had before the departure drained it; "": it has not done so
+    problem: str = ""  # why it does not advance
+
+
+class AssumedNode(Part, frozen=True, kw_only=True):
+    """A host that will join before the departure begins."""
+
+    hostname: str
+    role: str = "worker"
+    labels: dict[str, str] = {}
+
+
+class DepartureRequest(Part, frozen=True, kw_only=True):
+    """Nodes are named as the client named them."""
+
+    action: str  # "plan", "start", "show" or "cancel"
+    modes: dict[str, str] = {}  # by node
+    leaves_data: bool = False
+    assumed: tuple[AssumedNode, ...] = ()

@@ -343,9 +343,11 @@ class MountResolver:
         subject = "and one more such mount tie their" if len(others) == 1 else subject
         advice = (
             f"list a mount under {DATA_KEY} if it will hold live data, so that deployments leave it alone. "
-            "If nothing is ever written to it, add :ro, which frees it from that node and allows start-first"
+            "If nothing is ever written to it, add :ro, which allows start-first"
         )
-        self._notes.append(first.remark(f"{subject} services to one node: {advice}"))
+        self._notes.append(
+            first.remark(f"{subject} services to one node once a task changes the files: {advice}")
+        )
 
     def _list_former(self, path: MountedPath) -> list[str]:
         """Return the host paths that had this path's data, unless a volume or a config has replaced them."""

@@ -8,10 +8,12 @@ from msgspec.structs import replace
 
 from swarm_agent.control.controller import Controller, PerServiceController, Wanted
 from swarm_agent.control.orchestrator.slot import is_current
-from swarm_agent.control.tasks import aim, at_work, make, shifted
+from swarm_agent.control.restore import project_files
+from swarm_agent.control.tasks import aim, at_work, draining, invalid_node, make, shifted
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.control.volumes import claims, location, managed
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.spec.project_files import is_seeded
 from swarm_agent.objects.stored.records import Cluster, Node, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import VOLUME_MOVED, list_volume_keys, uses_volumes
@@ -87,12 +89,17 @@ class VolumeClaimController(PerServiceController):
             for claim in found:
                 if claim != p.view.volume_claims.get(claim.id):
                     p.put(claim)
-                if claim.pending:
+                # A drain prepares the next task first, and unchanged files need no earlier stop.
+                if claim.pending and not (claim.unchanged and _is_drained(p, tasks)):
                     chosen = location.locate(p.view, claim)
             if task.ready and claims.list_owned(p.view, task):
                 _set_warning(p, task, {one.volume: claims.format_warning([one]) for one in found})
         if chosen and service is not None:
             _move_slot(p, service, key.slot_key, chosen)
+
+
+def _is_drained(tx: Transaction, tasks: list[Task]) -> bool:
+    return any(task.ready and draining(tx.view.nodes.get(task.node_id)) for task in tasks)
 
 
 def _set_warning(tx: Transaction, task: Task, warnings: dict[str, str]) -> None:
@@ -128,13 +135,14 @@ class VolumeController(Controller):
         if isinstance(row, VolumeClaim):
             # a node's report may have been committed between the decision and this write
             if change.new and (
-                (row.restored and not (change.old and change.old.restored))
+                is_seeded(row.volume)
+                or (row.restored and not (change.old and change.old.restored))
                 or claims.refresh(self.store, row) != row
                 or not claims.find_service(self.store, row)
             ):
                 names = {row.volume}
         elif isinstance(row, ManagedVolume):
-            names = {row.id} if change.new is None else set()
+            names = {row.id} if change.new is None or is_seeded(row.id) else set()
         elif isinstance(row, Service):
             if change.new is None or change.old is None or change.old.spec != row.spec:
                 names = {claim.volume for claim in table.by("service", row.spec.name)}
@@ -142,10 +150,14 @@ class VolumeController(Controller):
             names = {name for name, _ in _list_reported(change.old) ^ _list_reported(change.new)}
             if managed.is_ready(change.new) and not managed.is_ready(change.old):
                 names |= {c.volume for c in table.all() if any(copy.untracked for copy in c.previous)}
+            if _get_files_state(change.old) != _get_files_state(change.new):
+                names.update(filter(is_seeded, table.keys("volume")))
         return [Key(self.kind, name) for name in sorted(names) if table.has("volume", name)]
 
     def reconcile(self, p: Transaction, key: Key) -> None:
         p.view.group(f"{key.kind}/{key.id}")
+        if project_files.reconcile(p, key.id):
+            return
         stored = sorted(p.view.volume_claims.by("volume", key.id), key=lambda c: (-c.used_at, c.id))
         p.charge(len(stored))
         removed = list(dict.fromkeys(c.service for c in stored if claims.find_service(p.view, c) is None))
@@ -160,6 +172,10 @@ class VolumeController(Controller):
             fresh = claims.add_untracked_copies(p.view, fresh, p.usage.volumes.get(key.id, ()))
             if fresh != claim:
                 p.put(fresh)
+
+
+def _get_files_state(node: Node | None) -> tuple[object, ...]:
+    return (invalid_node(node), managed.is_ready(node), node and node.description.unchanged_files)
 
 
 def _list_reported(node: Node | None) -> set[tuple[str, bool]]:

@@ -80,6 +80,8 @@ def told(outcome: dict[str, Any]) -> list[str]:
             "until a failed node recovers" if one["Seconds"] is None else f"for about {one['Seconds']:g} s"
         )
         lines.append(f"down    {one['Service']} {how_long}")
+    if unrouted := outcome.get("Unrouted"):
+        lines.append(f"down    the routes of {', '.join(unrouted)}, because no other proxy host is up")
     can = "keeps quorum" if outcome["Quorum"] else "loses quorum; tasks keep running, but are not rescheduled"
     lines.append(f"managers: {outcome['Managers']} of {outcome['ManagersOf']} available, so the swarm {can}")
     return lines
@@ -101,6 +103,7 @@ def _table(outcomes: list[dict[str, Any]]) -> None:
     rows = [("LOST", "MOVE", "WAIT", "DOWN FOR A TIME", "DOWN", "QUORUM")]
     for one in outcomes:
         ends = [service["Service"] for service in one["Interrupted"] if service["Seconds"] is None]
+        ends += ["all routes"] if one.get("Unrouted") else []
         short = [service["Service"] for service in one["Interrupted"] if service["Seconds"] is not None]
         moves = sum(1 for placed in one["Placed"] if placed["Before"])
         rows.append(
@@ -116,6 +119,8 @@ def _table(outcomes: list[dict[str, Any]]) -> None:
     print_table(rows[0], rows[1:])
     for text in dict.fromkeys(volume["Text"] for one in outcomes for volume in one.get("Volumes", ())):
         print(f"data at risk: {text}")
+    for one in (one for one in outcomes if one.get("Unrouted")):
+        print(f"routes at risk: no proxy host is left without {', '.join(one['Lost'])}")
 
 
 def _slot(one: dict[str, Any]) -> str:

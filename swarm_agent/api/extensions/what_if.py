@@ -17,6 +17,7 @@ from swarm_agent.control.diagnostics.what_if import Outcome, Paper, Supposition
 from swarm_agent.dispatcher.liveness import SILENCE
 from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.http.server import HttpError, Request, Response
+from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.limits import WHAT_IF_PAIRS, WHAT_IF_S
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.store import Store
@@ -29,7 +30,7 @@ _answering: set[str] = set()  # one person's question at a time, as each takes h
 
 async def ask(backend: Reader, request: Request) -> Response:
     """Parameters: ``lose``, hosts that are lost together, separated by commas, as names, ids or label=value; ``add``, a host to which a new one is equal; ``each``, a label
-    whose values are lost one at a time; ``drain`` or ``activate``, a node whose availability changes. Without any, each host is lost alone. ``pairs``: what would be lost one at a time is lost two at a time."""
+    whose values are lost one at a time; ``drain`` or ``activate``, a node whose availability changes. Without any, each host that is not down is lost alone. ``pairs``: what would be lost one at a time is lost two at a time."""
     questions = _questions(backend.store, request.query, pairs=flag(request, "pairs"))
     return Response(200, await outcomes(backend, request, questions), (("Content-Type", "application/json"),))
 
@@ -87,6 +88,8 @@ def _questions(store: Store, query: dict[str, str], *, pairs: bool = False) -> t
     if not groups:
         raise HttpError(404, f"no node has the label {query.get('each', '')}")
     lost = [ids for _, ids in sorted(groups.items())] if "each" in query else list(groups.values())
+    down = {node.id for node in store.nodes.all() if node.status.state == NodeState.DOWN}
+    lost = [ids for ids in lost if not down.issuperset(ids)]  # they cannot fail again
     if not pairs:
         return tuple(Supposition(lose=tuple(ids)) for ids in lost)
     number = len(lost) * (len(lost) - 1) // 2

@@ -16,9 +16,11 @@ from typing import Final, NamedTuple
 import msgspec
 
 from swarm_agent.control.model import ClusterModel
-from swarm_agent.control.tasks import live, runs_under_lease
+from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.tasks import live, lost_node, runs_under_lease
 from swarm_agent.control.volumes import claims, lookups, managed, operations, verification
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.labels import http_routes
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
@@ -93,7 +95,8 @@ class StrandedVolume(msgspec.Struct, frozen=True, rename="pascal"):
 
 class Outcome(msgspec.Struct, frozen=True, rename="pascal"):
     """``lost``, ``added``: host names. ``managers``: how many would work, of ``managers_of``; ``quorum``: whether the swarm could still be changed.
-    ``harm``: whether something would stay down, lack its data, or could not be changed, until a host is back."""
+    ``harm``: whether something would stay down, lack its data, or could not be changed, until a host is back.
+    ``unrouted``: the services whose routes would be down, because no proxy host would be left."""
 
     lost: tuple[str, ...]
     added: str
@@ -105,6 +108,7 @@ class Outcome(msgspec.Struct, frozen=True, rename="pascal"):
     quorum: bool
     harm: bool
     volumes: tuple[StrandedVolume, ...] = ()
+    unrouted: tuple[str, ...] = ()
 
 
 class Present(NamedTuple):
@@ -139,7 +143,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     """``before``: what is present in ``model``, which this changes."""
     store = model.store
     lost = [node for node in map(store.nodes.get, question.lose) if node is not None]
-    added = ""
+    added, unrouted = "", _list_unrouted(store, question.lose)
     if lost:
         model.write(*map(_down, lost))
     if like := store.nodes.get(question.add):
@@ -197,12 +201,26 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         managers=up,
         managers_of=len(managers),
         quorum=quorum,
-        harm=bool(stranded or stuck) or not quorum or any(one.seconds is None for one in interrupted),
+        unrouted=unrouted,
+        harm=bool(stranded or stuck or unrouted)
+        or not quorum
+        or any(one.seconds is None for one in interrupted),
         volumes=tuple(
             _add_recovery(store, _strand_volume(store, c, left), owned.get(c.volume), now_ns)
             for c in sorted(at_risk, key=lambda c: c.id)
         ),
     )
+
+
+def _list_unrouted(store: Store, lost: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the names of the services with routes if the last proxy hosts are among the lost nodes."""
+    proxies = {
+        one.id for one in store.nodes.all() if http_routes.is_proxy(one.spec.labels) and not lost_node(one)
+    }
+    if not proxies or not proxies.issubset(lost):
+        return ()
+    routed = (one for one in store.services.all() if options_of(one).routes and one.one_off is None)
+    return tuple(sorted(one.spec.name or "" for one in routed))
 
 
 def _list_grace_periods(store: Store, names: Iterable[str]) -> dict[str, float]:

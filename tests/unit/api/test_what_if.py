@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.api.extensions import what_if as api
-from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.labels.http_routes import PROXY_LABEL
 from swarm_agent.objects.spec.specs import NodeSpec
 from tests.unit.api.backend_double import NODE_ID, House, play, replace
 from tests.unit.api.test_swarmctl_calls import SPEC, create, swarmctl, with_nodes
@@ -62,6 +63,38 @@ def test_the_loss_of_hosts(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -
         table, _ = await what_if(home, capsys, "lose", "--each", "rack")
         assert [line.split("  ")[0] for line in table.splitlines()[1:3]] == ["host1, host2", "host3"]
         assert home.backend.store.index == before, "nothing is changed"
+
+    play(tmp_path, story)
+
+
+def test_dead_node_is_no_tolerated_failure(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    async def story(home: House) -> None:
+        with_nodes(home, "host2", "host3")
+        (dead,) = home.backend.store.nodes.by("hostname", "host3")
+        home.backend.put(replace(dead, status=replace(dead.status, state=NodeState.DOWN)))
+        table, _ = await what_if(home, capsys, "lose")
+        assert table.endswith("1 of 2 failures would be tolerated\n")
+
+    play(tmp_path, story)
+
+
+def test_loss_of_the_only_proxy_host_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    def make_proxy(home: House, name: str) -> None:
+        (node,) = home.backend.store.nodes.by("hostname", name)
+        home.backend.put(replace(node, spec=NodeSpec(labels={PROXY_LABEL: "true"})))
+
+    async def story(home: House) -> None:
+        with_nodes(home, "host2", "host3")
+        make_proxy(home, "host2")
+        await create(home, SPEC)
+        (web,) = home.backend.store.services.all()
+        route = {"swarm-agent.http.hosts": "a.example", "swarm-agent.http.port": "80"}
+        home.backend.put(replace(web, spec=replace(web.spec, labels=route)))
+        said, harm = await what_if(home, capsys, "lose", "host2")
+        assert (harm, "down    the routes of web, because no other proxy host is up" in said) == (True, True)
+        assert "no proxy host is left without host2" in (await what_if(home, capsys, "lose"))[0]
+        make_proxy(home, "host3")
+        assert not (await what_if(home, capsys, "lose", "host2"))[1]
 
     play(tmp_path, story)
 

@@ -1,7 +1,8 @@
 """Lets tasks start without the volumes and host paths that a restore cannot bring back. Pure.
 
 Services that share such data, directly or through others, get it on one node. That is the node that has their
-other volumes, or else the least busy one that suits them all. Global services get a path on every node.
+other volumes, else their stack's home, or else the least busy one that suits them all. Global services get a
+path on every node.
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.control.restore import inventory
-from swarm_agent.control.scheduler import host_paths
+from swarm_agent.control.scheduler import homes, host_paths
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
-from swarm_agent.control.scheduler.usage import takes_tasks
+from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.volumes import claims, managed, selection
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.labels.options import options
@@ -22,7 +23,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.store import Store
+from swarm_agent.store import PendingView, Store
 
 SYSTEM_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")
 
@@ -36,14 +37,17 @@ def give_up(store: Store, names: Sequence[str]) -> list[ManagedVolume | VolumeCl
     ]
     rows: list[ManagedVolume | VolumeClaim | HostPath] = []
     load = Counter(task.node_id for task in store.tasks.all() if task.ready)
+    view, usage = PendingView(store), ClusterUsage(store)
     for group in _group(lost):
         users = {name for item in group for name in item.services}
         services = [one for one in store.services.all() if one.spec.name in users]
-        node = _choose_node(store, services, load, group[0].name)
+        node = _choose_node(view, usage, services, load, group[0].name)
         load[node.id] += len(services)
         for item in group:
             rows += _empty_volume(store, item.volume, node) if item.volume else []
             rows += _create_path(store, item.name, node) if item.kind == "host path" else []
+        for row in rows:  # the stack's next group follows this one
+            view.put(row)
     return rows
 
 
@@ -63,7 +67,10 @@ def _suits(store: Store, service: Service, node: Node) -> bool:
     return takes_tasks(node) and not (revision and static_refusal(demand_of(revision, store), node))
 
 
-def _choose_node(store: Store, services: list[Service], load: Counter[str], subject: str) -> Node:
+def _choose_node(
+    view: PendingView, usage: ClusterUsage, services: list[Service], load: Counter[str], subject: str
+) -> Node:
+    store = view.base
     placed = [one for one in services if not defaults.is_global(one.spec)]
     names = {name for one in placed for user in managed.list_slots(store, one) for name in user.mounts}
     holders = {volume.owner for volume in map(store.volumes.get, names) if volume and volume.epoch}
@@ -72,7 +79,8 @@ def _choose_node(store: Store, services: list[Service], load: Counter[str], subj
     if not nodes:
         users = ", ".join(sorted(one.spec.name or "" for one in placed))
         raise FailedPrecondition(f"no active node suits all users of {subject} ({users}): see swarmctl why")
-    return min(nodes, key=lambda node: (node.id not in holders, load[node.id], node.id))
+    nodes = homes.select_nodes(view, usage, placed, [node for node in nodes if node.id in holders] or nodes)
+    return min(nodes, key=lambda node: (load[node.id], node.id))
 
 
 def _empty_volume(store: Store, name: str, node: Node) -> list[ManagedVolume | VolumeClaim]:

@@ -10,6 +10,7 @@ with volumes of their own are no members. Of the nodes that can take some data, 
 4. It fits the most members together.
 5. It has data of other members.
 6. It has the fewest tasks with data, so that different stacks spread.
+7. It has the fewest tasks of other services. Those of the stack do not count, so that its plan holds.
 """
 
 from __future__ import annotations
@@ -59,6 +60,10 @@ def is_member(view: View, service: Service) -> bool:
     return (wanted.data_placement or default) == "together" and has_common_data(view, service)
 
 
+def has_data(view: View, service: Service) -> bool:
+    return bool(list_local_data(service.spec) or _list_paths(view, service))
+
+
 def has_common_data(view: View, service: Service) -> bool:
     """Return whether a service has local data, and its replicas are meant to share that."""
     spec, wanted = service.spec, options_of(service)
@@ -66,7 +71,7 @@ def has_common_data(view: View, service: Service) -> bool:
         return False
     names = [mount.source or "" for mount in list_local_data(spec)]
     if claims.has_one_slot(service) and wanted.autoscaling is None:
-        return bool(names or _list_paths(view, service))
+        return has_data(view, service)
     common = [name for name in names if TEMPLATED not in name]
     if wanted.volume is not None or list_data_volumes(spec.task_template):  # they keep the replicas together
         return bool(common)
@@ -145,7 +150,7 @@ def _get_networks(view: View, service: Service) -> set[str]:
 
 
 def select_nodes(view: View, usage: ClusterUsage, users: Sequence[Service], nodes: list[Node]) -> list[Node]:
-    """Return the best of ``nodes`` for the data of ``users``, by the rules above; all if it has no home."""
+    """Return the one of ``nodes`` that the rules choose for the data of ``users``; all if it has no home."""
     members = list_members(view, users) if nodes[1:] else []
     for score in _list_scores(view, usage, users, members) if members else ():
         scores = [score(node) for node in nodes]
@@ -153,7 +158,7 @@ def select_nodes(view: View, usage: ClusterUsage, users: Sequence[Service], node
         nodes = [node for node, own in zip(nodes, scores, strict=True) if own == best]
         if len(nodes) == 1:
             break
-    return nodes
+    return [min(nodes, key=lambda node: node.id)] if members else nodes
 
 
 def _list_scores(
@@ -176,6 +181,12 @@ def _list_scores(
     yield _score_misfits(view, usage, [one for one in members if one.spec.name not in peers])
     yield lambda node: -separate[node.id]
     yield _score_load(view, usage)
+    related = [one.id for one in _list_related(view, members[0])]
+    yield lambda node: _count_others(usage.nodes.get(node.id) or NodeUsage(), related)
+
+
+def _count_others(use: NodeUsage, service_ids: Iterable[str]) -> int:
+    return use.active - sum(use.by_service.get(id_, 0) for id_ in service_ids)
 
 
 def _find_host(view: View, copy: VolumeCopy) -> str:

@@ -14,7 +14,7 @@ from swarm_agent.control import leasing, rehearsal
 from swarm_agent.control.allocator import allocate_task
 from swarm_agent.control.host_names.assignment import name_task
 from swarm_agent.control.names import names_itself
-from swarm_agent.control.scheduler import host_paths, predecessors, volume_affinity
+from swarm_agent.control.scheduler import homes, host_paths, predecessors, volume_affinity
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -103,7 +103,11 @@ def _can_wait(task: Task) -> bool:
 
 # --- tasks without a preset node ------------------------------------------------------------------------------------------
 def _has_data(p: Transaction, service: Service | None, revision: Revision) -> bool:
-    return uses_volumes(service, revision.template) or bool(predecessors.describe_running(p.view, service))
+    if uses_volumes(service, revision.template) or predecessors.describe_running(p.view, service):
+        return True
+    return (
+        service is not None and bool(options_of(service).created_paths) and homes.is_member(p.view, service)
+    )
 
 
 def _place_with_data(p: Transaction, task: Task, avoid: str, left: list[Task]) -> bool:

@@ -10,25 +10,41 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Iterable
 from itertools import combinations
+from typing import NamedTuple
 
 from swarm_agent.objects.images import complete_image, parse_image
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import Mount, ServiceSpec
+from swarm_agent.objects.spec.specs import ServiceSpec
+
+
+class _Writer(NamedTuple):
+    """A writable mount, with the sources of all mounts of its service, and of its writable volumes."""
+
+    service: str
+    source: str | None
+    used: set[str | None]
+    written: set[str | None]
 
 
 def find_peers(specs: Iterable[ServiceSpec]) -> dict[str, set[str]]:
     """Return the names of each service's peers, by its name. A service without any is left out."""
-    alike: defaultdict[tuple[str, str], list[tuple[ServiceSpec, Mount]]] = defaultdict(list)
+    alike: defaultdict[tuple[str, str], list[_Writer]] = defaultdict(list)
     for spec in (one for one in specs if not defaults.is_job(one)):
-        for mount in _list_named(spec):
-            if not mount.read_only:
-                alike[_get_repository(spec), posixpath.normpath(mount.target or "/")].append((spec, mount))
+        mounts = [mount for mount in defaults.container(spec.task_template).mounts or () if mount.source]
+        writable = [mount for mount in mounts if not mount.read_only]
+        used, written = (
+            {one.source for one in mounts},
+            {one.source for one in writable if one.type == "volume"},
+        )
+        for mount in writable:
+            key = _get_repository(spec), posixpath.normpath(mount.target or "/")
+            alike[key].append(_Writer(spec.name or "", mount.source, used, written))
     peers: defaultdict[str, set[str]] = defaultdict(set)
     for found in alike.values():
-        for (first, mount), (second, other) in combinations(found, 2):
-            if mount.source != other.source and not (_feeds(first, second) or _feeds(second, first)):
-                peers[first.name or ""].add(second.name or "")
-                peers[second.name or ""].add(first.name or "")
+        for one, other in combinations(found, 2):
+            if one.source != other.source and not (one.written & other.used or other.written & one.used):
+                peers[one.service].add(other.service)
+                peers[other.service].add(one.service)
     return dict(peers)
 
 
@@ -36,12 +52,3 @@ def _get_repository(spec: ServiceSpec) -> str:
     image = defaults.container(spec.task_template).image or ""
     parsed = parse_image(complete_image(image))
     return parsed.name if parsed else image
-
-
-def _list_named(spec: ServiceSpec) -> list[Mount]:
-    return [mount for mount in defaults.container(spec.task_template).mounts or () if mount.source]
-
-
-def _feeds(writer: ServiceSpec, user: ServiceSpec) -> bool:
-    written = {one.source for one in _list_named(writer) if one.type == "volume" and not one.read_only}
-    return any(mount.source in written for mount in _list_named(user))

@@ -322,6 +322,29 @@ class DataStoreView(ApiAnswer, frozen=True, kw_only=True):
     read_only: bool
 
 
+class StackDataView(ApiAnswer, frozen=True, kw_only=True):
+    """Where a stack's data is. ``Nodes``: those whose loss stops the stack. ``Volumes``: those that a move of the
+    stack carries. ``Command`` moves them to one node, if they are on several. ``Text`` states all this."""
+
+    nodes: list[str]
+    volumes: list[str]
+    text: str
+    command: str
+
+
+class StackMovedView(ApiAnswer, frozen=True, kw_only=True):
+    """``ID`` is the operation of the ``Volumes``. Without ``Changed``, an earlier request has begun it.
+
+    ``Left``: a sentence for each volume or host path that stays on another node.
+    """
+
+    id: str = msgspec.field(name="ID")
+    changed: bool
+    volumes: list[str]
+    node: str
+    left: list[str]
+
+
 class StackView(ApiAnswer, frozen=True, kw_only=True):
     name: str
     services: list[ProgressView]
@@ -333,6 +356,7 @@ class StackView(ApiAnswer, frozen=True, kw_only=True):
     drift: list[DriftedView]
     removed: Maybe[bool] = UNSET  # as in the list of stacks
     backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
+    data: Maybe[StackDataView] = UNSET  # if it has any, and the swarm has several nodes
     outcome: Maybe[OutcomeView] = UNSET
 
 
@@ -368,6 +392,7 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     warnings: list[str]
     deployment: int
     backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
+    data: Maybe[StackDataView] = UNSET  # in a plan, it includes the data of new tasks
     to: Maybe[int] = UNSET
     change: Maybe[str] = UNSET  # for the query that gets its outcome
     fingerprint: Maybe[str] = UNSET  # only in the plan of a rollback

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.api.answers import ApiAnswer, CrashLogView, ReasonView
+from swarm_agent.api.answers import ApiAnswer, CrashLogView, Maybe, ReasonView
 
 
 class TaskExplainedView(ApiAnswer, frozen=True, kw_only=True):
@@ -99,3 +99,4 @@ class DiagnosisView(ApiAnswer, frozen=True, kw_only=True):
     paths: list[PathView]
     measured: int
     fine: int
+    notes: Maybe[list[str]] = msgspec.UNSET  # advice that is no finding, and does not affect the exit code

@@ -284,6 +284,8 @@ ROUTES = add_dry_runs(
     route(LEADER, DEPLOYER, "POST /swarm-agent/stacks/{id}/rollback", stacks.parse_rollback,
           "Return a stack to an earlier deployment", answers.StackAppliedView,
           takes=stacks.StackRollbackRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/stacks/{id}/move", volume_operations.parse_stack_move,
+          "Move a stack's data to one node", answers.StackMovedView, takes=volume_operations.MoveStackRequest),
     route(LEADER, DEPLOYER, "DELETE /swarm-agent/stacks/{id}", stacks.parse_remove,
           "Remove a stack, except for its volumes", answers.StackRemovedView, dry_run=True),
     route(MANAGER, VIEWER, "GET /swarm-agent/identities", identities.list_,

@@ -34,7 +34,12 @@ def doctor(path: str, arguments: argparse.Namespace) -> None:
         if muted:
             what += f", {len(muted)} muted{'' if arguments.all else ' (--all shows them)'}"
         nodes, paths = len(answer["Nodes"]), answer["Measured"]
-        print(f"{what}; {answer['Examined']} of {nodes} nodes examined, {paths} paths between them measured")
+        print(
+            f"{what}; {answer['Examined']} of {nodes} nodes examined, {paths} paths between them measured",
+            flush=True,
+        )
+        for note in answer.get("Notes", ()):
+            print(escape_controls(f"note: {note}"), file=sys.stderr)
     if found:
         sys.exit(EXIT_FINDINGS)
 

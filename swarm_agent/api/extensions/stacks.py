@@ -26,6 +26,7 @@ from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.deployments.recording import refresh
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
+from swarm_agent.control.volumes.stores.stack_data import describe_data
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import features, limits
 from swarm_agent.objects.commands import ApplyStack, RemoveStack, RollBackStack
@@ -281,6 +282,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
         ],
         "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
         **({"Backups": stores} if (stores := describe_stores(store, wanted)) else {}),
+        **describe_data(store, wanted),
         "Drift": _drift(store, stack, services) if stack is not None else [],
         **_mark_removed(store, wanted),
     }

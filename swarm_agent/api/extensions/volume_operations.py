@@ -31,6 +31,12 @@ class MoveVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
     source: str | None = msgspec.field(default=None, name="From")
 
 
+class MoveStackRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
+    """Without ``Node``, the data goes to the node that has most of it."""
+
+    node: str | None = None
+
+
 class ForceVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
     force: bool | None = None
 
@@ -81,6 +87,13 @@ async def parse_move(backend: Reader, request: Request, wanted: str) -> StartVol
     if not body.node:
         raise HttpError(400, "Node is missing: it names the node to move the volume to")
     return _build(wanted, "move", body, source=body.source or "")
+
+
+async def parse_stack_move(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
+    if backend.store.feature_level < features.LEVEL_12:
+        raise Unimplemented("moving a stack needs feature level 12: upgrade every manager")
+    body = await _read(backend, request, MoveStackRequest)
+    return StartVolumeOperation("", "move", body.node or "", dry_run=bool(body.dry_run), stack=wanted)
 
 
 async def parse_failover(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:

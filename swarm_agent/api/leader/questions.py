@@ -18,6 +18,7 @@ from swarm_agent.control.diagnostics.findings import Finding
 from swarm_agent.control.diagnostics.update_forecast import list_update_warnings
 from swarm_agent.control.plan import PlanStep, forecast
 from swarm_agent.control.replica_count import keep_live_count, list_scaling_warnings
+from swarm_agent.control.volumes.stores.stack_data import list_spread_stacks
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects.commands import Examine, PlanService, PlanServices, TraceRequest
 from swarm_agent.objects.json_types import Json
@@ -122,6 +123,7 @@ async def examine(backend: Leader, command: Examine) -> Response:  # noqa: ARG00
                 for node_id, path in (paths if len(paths) <= MOST_PATHS else bad)
             ],
             "Measured": len(paths),
+            **({"Notes": notes} if (notes := list(list_spread_stacks(backend.store))) else {}),
             "Fine": len(paths) - len(bad),
         }
     )

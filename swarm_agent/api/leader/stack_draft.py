@@ -35,6 +35,7 @@ from swarm_agent.control.references import dealt_with, references
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.scheduler.predecessors import record_predecessors
+from swarm_agent.control.volumes.stores.stack_data import describe_data
 from swarm_agent.objects import features, kept_volumes
 from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.enums import TaskState
@@ -256,6 +257,7 @@ class StackDraft:
             **({} if self.retried is None else {"Retried": sorted(s.spec.name or "" for s in self.retried)}),
             **({"Conflicts": msgspec.to_builtins(self._conflicts)} if self._conflicts else {}),
             **({"Backups": stores} if (stores := describe_stores(self.view, self._name, images)) else {}),
+            **describe_data(self.view, self._name, placements),
             **({"Change": self._change} if self._change else {}),
         }
 

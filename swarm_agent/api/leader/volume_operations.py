@@ -7,9 +7,11 @@ import asyncio
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.api.answers import StackMovedView
 from swarm_agent.api.backend import Leader, Reader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
+from swarm_agent.control.deployments import history
 from swarm_agent.control.volumes import (
     backup_retention,
     backups,
@@ -20,6 +22,7 @@ from swarm_agent.control.volumes import (
     state_backups,
     verification,
 )
+from swarm_agent.control.volumes.stores import stack_data
 from swarm_agent.dispatcher.volume_steps import add_credentials
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import backup_choice, features
@@ -44,6 +47,8 @@ _SEE_LIST = "see swarmctl volume ls"
 async def start(backend: Leader, command: StartVolumeOperation) -> Response:
     await backend.read_barrier()
     id_ = backend.new_id()
+    if command.stack:
+        return json_response(msgspec.to_builtins(await _move_stack(backend, command, id_)))
     chosen = await _choose_backups(backend, command) if command.operation == "restore" else {}
     while (changed := _plan(backend, command, id_, chosen)) and not command.dry_run:
         writes = tuple(Put(volume, volume.version) for volume in changed)
@@ -60,6 +65,47 @@ async def start(backend: Leader, command: StartVolumeOperation) -> Response:
         backups=chosen or msgspec.UNSET,
     )
     return json_response(msgspec.to_builtins(view))
+
+
+async def _move_stack(backend: Leader, command: StartVolumeOperation, id_: str) -> StackMovedView:
+    """A repeated request gets the move that is in progress."""
+    target = await _choose_stack_node(backend, command)
+    while target is not None:
+        store, usage = backend.store, backend.controllers.usage
+        data, target = _survey_stack(store, command.stack), resolve(store, Node, target.id)
+        planner = planning.VolumePlanner(store, usage, backend.manager.replica.now(), id_)
+        changed = stack_data.plan_move(store, usage, planner, data.common, target)
+        writes = tuple(Put(volume, volume.version) for volume in changed)
+        group = Group(f"volumes/{command.stack}", writes)
+        if not changed or command.dry_run or (await backend.propose((group,))).accepted[0]:
+            moving = changed or stack_data.list_arriving(store, data.common)
+            names = [volume.id for volume in moving]
+            return StackMovedView(
+                id=next((one.operation.id for one in moving if one.operation), ""),
+                changed=bool(changed),
+                volumes=names,
+                node=managed.get_hostname(store, target.id),
+                left=stack_data.list_left(data, target.id, names),
+            )
+    left = stack_data.list_left(_survey_stack(backend.store, command.stack), "", ())
+    return StackMovedView(id="", changed=False, volumes=[], node="", left=left)
+
+
+def _survey_stack(store: Store, stack: str) -> stack_data.StackData:
+    if not (services := history.list_services(store, stack)):
+        raise NotFound(f"stack {stack} not found")
+    return stack_data.survey(store, services)
+
+
+async def _choose_stack_node(backend: Leader, command: StartVolumeOperation) -> Node | None:
+    """Return None if the stack has no data that belongs on one node."""
+    common = _survey_stack(backend.store, command.stack).common
+    node = resolve(backend.store, Node, command.node) if command.node else None
+    if node is not None or not common:
+        return node if common else None
+    is_spread = len({data.copy.node_id for data in common}) > 1
+    sizes = await _measure(backend, {data.name for data in common}) if is_spread else {}
+    return stack_data.choose_target(backend.store, command.stack, common, sizes)
 
 
 async def _choose_backups(backend: Leader, command: StartVolumeOperation) -> dict[str, str]:
@@ -167,18 +213,23 @@ def complete_backup(
 
 
 async def query(backend: Reader, command: QueryVolumes) -> Response:
+    sizes = await _measure(backend, {command.volume} - {""}) if command.sizes else {}
+    return json_response(msgspec.to_builtins(LiveVolumes(sizes, backend.volume_dispatcher.progress)))
+
+
+async def _measure(backend: Reader, wanted: set[str]) -> dict[str, dict[str, int]]:
+    """Return the sizes of the ``wanted`` volumes, or else of all, by node id and name."""
     dispatcher = backend.volume_dispatcher
     sizes: dict[str, dict[str, int]] = {}
 
     async def measure(node: Node) -> None:
-        names = tuple(name for name in node.description.volumes if command.volume in ("", name))
+        names = tuple(name for name in node.description.volumes if not wanted or name in wanted)
         if names and managed.is_ready(node) and node.feature_level >= features.LEVEL_5:
             step = VolumeStep(id=backend.new_id(), action="measure", names=names)
             sizes[node.id] = (await dispatcher.query(node.id, step, MEASURE_TIMEOUT_S)).sizes
 
-    if command.sizes:
-        await asyncio.gather(*map(measure, backend.store.nodes.all()))
-    return json_response(msgspec.to_builtins(LiveVolumes(sizes, dispatcher.progress)))
+    await asyncio.gather(*map(measure, backend.store.nodes.all()))
+    return sizes
 
 
 async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:

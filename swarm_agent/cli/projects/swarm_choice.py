@@ -25,7 +25,7 @@ OFFLINE = ("init", "use", "completion", "fetch-backup")
 CHANGING = {
     **dict.fromkeys(("rollback", "pause", "retry", "rebalance", "run", "exec", "log-level"), ("",)),
     **dict.fromkeys(("restore", "recover"), ("",)),
-    "stack": ("deploy", "rollback", "rm", "backup", "restore"),
+    "stack": ("deploy", "rollback", "rm", "backup", "restore", "move"),
     "image": ("push", "rm", "restore"),
     "secret": ("set",),
     "config": ("set",),

@@ -8,7 +8,7 @@ from typing import Any
 from swarm_agent.cli.client import add_command
 from swarm_agent.cli.images.stack_builds import add_build_options
 from swarm_agent.cli.services import add_show_values
-from swarm_agent.cli.stacks import backups
+from swarm_agent.cli.stacks import backups, moves
 from swarm_agent.cli.stacks.deployment import deploy, plan, remove, rollback
 from swarm_agent.cli.stacks.drift import diff, export
 from swarm_agent.cli.stacks.history import list_deployments
@@ -49,6 +49,7 @@ def register(commands: Any) -> None:
         if run is diff:
             add_show_values(command)
     backups.register(verbs)
+    moves.register(verbs)
 
 
 def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:

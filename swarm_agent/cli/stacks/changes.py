@@ -79,6 +79,13 @@ def _shorten_images(change: Json) -> tuple[Json, str]:
     return {**change, "Changes": fields}, build
 
 
+def print_data(answer: Json) -> None:
+    """Print which nodes the stack needs, to standard error, because scripts read the standard output."""
+    if data := answer.get("Data"):
+        sys.stdout.flush()
+        print(plain(data["Text"]), file=sys.stderr)
+
+
 def print_backups(answer: Json) -> None:
     """Print how each of the stack's stores of data is backed up, if the swarm uses backups."""
     if stores := answer.get("Backups"):

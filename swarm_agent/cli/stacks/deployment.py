@@ -12,7 +12,13 @@ from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.services import hide_in_change
 from swarm_agent.cli.stacks import older_agents
-from swarm_agent.cli.stacks.changes import print_backups, print_changes, print_files, print_warnings
+from swarm_agent.cli.stacks.changes import (
+    print_backups,
+    print_changes,
+    print_data,
+    print_files,
+    print_warnings,
+)
 from swarm_agent.cli.stacks.files import STACK_PATIENCE_S, load_project
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.terminal import confirm, is_terminal, plain
@@ -21,16 +27,16 @@ from swarm_agent.objects.spec.project_files import is_writable_part
 
 
 class _StackReader:
-    """Inspects a stack, and keeps the URLs of the last response, so that the summary needs no request."""
+    """Inspects a stack, and keeps the last response, so that the summary needs no request."""
 
     def __init__(self, path: str, name: str) -> None:
         self._path, self._target = path, to_stack_path(name)
-        self._urls: dict[str, list[str]] = {}
+        self._last: Json = {}
         self._services: list[str] = []
 
     def read(self, query: str = "") -> Json:
         stack: Json = call(self._path, "GET", self._target + query)
-        self._urls = stack.get("URLs", {})
+        self._last = stack
         self._services = [service["Name"] for service in stack.get("Services", ())]
         return stack
 
@@ -44,7 +50,8 @@ class _StackReader:
     def print_summary(self, began: float) -> None:
         """Print to standard error, because scripts read the last line of the standard output."""
         sys.stdout.flush()
-        for service, urls in self._urls.items():
+        print_data(self._last)
+        for service, urls in self._last.get("URLs", {}).items():
             print(plain(f"{service}: {' '.join(urls)}"), file=sys.stderr)
         print(f"finished in {time.monotonic() - began:.1f} s", file=sys.stderr)
 
@@ -66,6 +73,7 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
     )
     print_files(answer, is_verbose=arguments.verbose)
     print_backups(answer)
+    print_data(answer)
 
 
 def deploy(path: str, arguments: argparse.Namespace) -> None:
@@ -87,6 +95,7 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     print_changes(answer, would=False, show_values=arguments.show_values, known=known, brief=brief)
     print_files(answer, is_verbose=arguments.verbose)
     if arguments.detach:
+        print_data(answer)
         return
     reader = _StackReader(path, name)
     is_watched = arguments.rollback_on_failure and answer["Deployment"]

@@ -44,12 +44,14 @@ class StackModule:
         self.renewed: set[tuple[str, str]] = set()
         self.warned: set[str] = set()
         self.urls: dict[str, list[str]] = {}  # as of the last inspection
+        self.data: Json = {}  # likewise, or as planned
 
     def run(self) -> Json:
         if self.params["request"]:
             return self.relay(self.params["request"])
         result = self.apply()
-        return dict(result, urls=self.urls)
+        data = {key.lower(): value for key, value in self.data.items()}
+        return dict(result, urls=self.urls, **({"data": data} if data else {}))
 
     def apply(self) -> Json:
         level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
@@ -229,6 +231,7 @@ class StackModule:
 
     def report(self, answer: Json, deployment: int = 0, **more: Any) -> Json:
         """``deployment``: the number of one that the swarm judges by itself."""
+        self.data = answer.get("Data", {})
         self.warn(answer["Warnings"])
         result = {
             "changed": bool(answer["Changes"] or self.retried),
@@ -290,6 +293,7 @@ class StackModule:
                 raise
             raise ApiError("the deployment was superseded by the removal of the stack", 404) from error
         self.urls = stack.get("URLs", {})
+        self.data = self.data if self.module.check_mode else stack.get("Data", {})
         return stack
 
     def fail(self, result: Json, cause: str) -> None:

@@ -290,6 +290,14 @@ services:
   type: list
   elements: dict
   sample: [{"Name": "shop_web", "State": "converged", "Running": 2, "Wanted": 2}]
+data:
+  description:
+    - Where the stack's data is, or would be in check mode. The loss of one of the C(nodes) stops the stack.
+    - If the data could be on fewer nodes, C(command) moves it, as does M(swarm.cluster.swarm_volume_move) with C(stack).
+  returned: when the stack has data and the swarm has several nodes
+  type: dict
+  sample: {"nodes": ["node1"], "volumes": ["shop_data"], "text": "stack shop needs node1, which has its data", "command": ""}
+  version_added: 0.10.0
 urls:
   description: The URLs of the stack's HTTPS routes, by service. In check mode, they are at most those that exist already.
   returned: success

@@ -7,6 +7,7 @@ host, the user and the port are read here, so the inventory's options for ssh ha
    in ``group_vars`` or ``host_vars``, and may insert other variables, as in ``{{ env }}_managers``.
 2. If there are several such groups, ``managers`` is chosen. Without it, the inventory is refused.
 3. A host whose variable needs Jinja counts as having the default, with a warning.
+4. A host whose ``swarm_node_state`` is ``absent`` or ``lost`` is left out.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from swarm_agent.cli.projects.variable_files import parse_variable_file, read_va
 from swarm_agent.cli.terminal import plain
 
 _VARIABLE = "swarm_managers_group"
+_STATE = "swarm_node_state"
 _DEFAULT = InventoryValue("managers", "")
 _REFERENCE = re.compile(r"\{\{\s*(\w+)\s*\}\}")
 _ADVICE = f"correct it, or list the managers in {FILE} with swarmctl use --force USER@HOST"
@@ -36,14 +38,18 @@ def list_managers(name: str) -> tuple[str, ...]:
             raise Failed(f"cannot read {name}: it is not UTF-8")
         inventory = IniInventory(text, name)
         group = _choose_group(inventory, name)
-        return tuple(_build_url(inventory, group, host) for host in inventory.list_hosts(group))
+        states = _read_variable(inventory, Path(name).parent, _STATE, InventoryValue("present", ""))
+        hosts = [host for host in inventory.list_hosts(group) if states[host].text not in ("absent", "lost")]
+        if not hosts:
+            raise Failed(f"{name} has only managers whose {_STATE} is absent or lost")
+        return tuple(_build_url(inventory, group, host) for host in hosts)
     except Failed as err:
         raise Failed(f"{plain(str(err))}: {_ADVICE}") from err
 
 
 def _choose_group(inventory: IniInventory, name: str) -> str:
     """Return a group that has hosts. Raises Failed."""
-    named = _read_group_names(inventory, Path(name).parent)
+    named = _read_variable(inventory, Path(name).parent, _VARIABLE, _DEFAULT)
     if unknown := next((value for value in named.values() if _is_template(value)), None):
         text = f"{unknown.place}: swarmctl cannot evaluate the template in {_VARIABLE}"
         print(f"warning: {plain(text)}, and assumes {_DEFAULT.text}", file=sys.stderr)
@@ -61,8 +67,8 @@ def _choose_group(inventory: IniInventory, name: str) -> str:
     return groups[0]
 
 
-def _read_group_names(inventory: IniInventory, folder: Path) -> Variables:
-    """Return each host's ``swarm_managers_group``."""
+def _read_variable(inventory: IniInventory, folder: Path, name: str, default: InventoryValue) -> Variables:
+    """Return each host's value of a variable."""
     read = functools.cache(read_variable_files)
     found = {}
     for host, own in inventory.host_variables.items():
@@ -70,13 +76,13 @@ def _read_group_names(inventory: IniInventory, folder: Path) -> Variables:
         in_ini = [inventory.group_variables[group] for group in groups]
         of_groups = [file for group in groups for file in read(folder / "group_vars", group).items()]
         of_host = list(read(folder / "host_vars", host).items())
-        is_in_files = any(_VARIABLE in text for _, text in (*of_groups, *of_host))
+        is_in_files = any(name in text for _, text in (*of_groups, *of_host))
         variables: Variables = {}
-        if is_in_files or any(_VARIABLE in layer for layer in (*in_ini, own)):  # only then is YAML parsed
+        if is_in_files or any(name in layer for layer in (*in_ini, own)):  # only then is YAML parsed
             layers = [*in_ini, *(parse_variable_file(*file) for file in of_groups)]
             layers += [own, *(parse_variable_file(*file) for file in of_host)]
             variables = {key: value for layer in layers for key, value in layer.items()}
-        found[host] = _insert_variables(variables.get(_VARIABLE, _DEFAULT), variables)
+        found[host] = _insert_variables(variables.get(name, default), variables)
     return found
 
 

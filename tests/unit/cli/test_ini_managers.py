@@ -127,3 +127,14 @@ def test_error_names_its_line_or_its_groups(text, cause):
 def test_init_accepts_a_user_with_a_domain():
     main(["init", "jo@corp.example@server"])
     assert list_managers("hosts.ini") == ("ssh://jo@corp.example@server",)
+
+
+def test_absent_and_lost_managers_are_left_out(tmp_path):
+    inventory = tmp_path / "hosts.ini"
+    inventory.write_text("[managers]\none swarm_node_state=lost\ntwo\nthree swarm_node_state=present\n")
+    (tmp_path / "host_vars").mkdir()
+    (tmp_path / "host_vars/two.yml").write_text("swarm_node_state: absent")
+    assert list_managers(str(inventory)) == ("ssh://three",)
+    inventory.write_text("[managers]\ntwo\n")
+    with pytest.raises(Failed, match="only managers whose swarm_node_state is absent or lost"):
+        list_managers(str(inventory))

@@ -5,6 +5,10 @@ site:
     description: Remove the last proxy host although services have routes, which then become unreachable.
     type: bool
     default: false
+  cluster_timeout:
+    description: Timeout for moving or restoring the data of absent and lost hosts, in seconds.
+    type: int
+    default: 3600
 scale:
   cluster_remove_last_proxy: *remove_last_proxy
   cluster_remove:
@@ -12,7 +16,7 @@ scale:
     type: list
     elements: str
   cluster_timeout:
-    description: Drain timeout for each node, in seconds.
+    description: Drain timeout for each node, in seconds. Moving data has 3600 by default.
     type: int
     default: 600
 upgrade:

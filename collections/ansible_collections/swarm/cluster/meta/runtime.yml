@@ -5,6 +5,7 @@ action_groups:
     - swarm_backup
     - swarm_config
     - swarm_config_info
+    - swarm_departure
     - swarm_doctor_info
     - swarm_exec
     - swarm_host_info

@@ -1,6 +1,7 @@
 ---
 # Removes hosts from the swarm and uninstalls swarm-agent. Images and volumes are kept. If a manager remains
-# (--limit), the hosts are drained first. Otherwise the swarm is backed up and, after confirmation, destroyed.
+# (--limit), their data is moved and they are drained first.
+# Otherwise the swarm is backed up and, after confirmation, destroyed.
 - name: Check the run
   ansible.builtin.import_playbook: internal/check.yml
   vars:
@@ -60,6 +61,8 @@
         step: report
       loop: "{{ cluster_own_nodes }}"
       delegate_to: "{{ cluster_manager or inventory_hostname }}"
+      # Otherwise the next play reports what it has not moved.
+      when: not cluster_remaining or cluster_force | default(false) | bool
 
     - name: Back up the swarm and ask for confirmation
       ansible.builtin.include_tasks: tasks/confirm_reset.yml
@@ -100,6 +103,27 @@
           when:
             - cluster_manager != ''
             - not cluster_remove_last_proxy | default(false) | bool
+
+        - name: Move the data that tasks need, and remove its nodes
+          swarm.cluster.swarm_departure:
+            step: rescue
+            absent: "{{ ansible_play_hosts | map('extract', hostvars, 'cluster_own_nodes') | flatten }}"
+            wait_timeout: "{{ cluster_timeout | default(omit) }}"
+          delegate_to: "{{ cluster_manager or inventory_hostname }}"
+          run_once: true
+          register: cluster_rescued
+          when: cluster_manager != ''
+
+        - name: List the host's other nodes
+          ansible.builtin.set_fact:
+            cluster_own_nodes: "{{ cluster_own_nodes | reject('in', cluster_rescued.removed | default([])) }}"
+
+        - name: Report data that stays on the host
+          swarm.cluster.swarm_maintenance:
+            node: "{{ item }}"
+            step: report
+          loop: "{{ cluster_own_nodes }}"
+          delegate_to: "{{ cluster_manager or inventory_hostname }}"
 
         - name: Check that no task needs a volume on the host
           swarm.cluster.swarm_maintenance:

@@ -12,6 +12,12 @@
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   any_errors_fatal: true
+  vars: &scratch
+    cluster_scratch: /var/lib/swarm-agent/backup
+    cluster_target_options:
+      - --repository={{ swarm_backup_targets[cluster_backup_target].repository }}
+      - --password-file={{ cluster_scratch }}/password
+      - --env-file={{ (cluster_scratch ~ '/env') if cluster_backup_env_file | default('') else '' }}
   roles: [pipelining]
   tasks:
     - name: Check groups and variables
@@ -84,6 +90,32 @@
         - inventory_hostname == q('swarm.cluster.swarm_hosts', 'managers')[0]
         - cluster_before.state not in ['absent', 'inactive']
 
+    # After site.yml on blank hosts, a new swarm has stored its own state in the target.
+    - name: Check the target before the installation
+      when:
+        - inventory_hostname == q('swarm.cluster.swarm_hosts', 'managers')[0]
+        - cluster_before.manager
+        - cluster_backup_target is defined
+        - cluster_backup_id | default('latest') == 'latest'
+      block:
+        - name: Fetch the latest backup
+          ansible.builtin.include_tasks: tasks/fetch_state.yml
+
+        - name: Fail if the running swarm shares the target with another one
+          ansible.builtin.fail:
+            msg: >-
+              Nothing was restored: {{ inventory_hostname }} already runs a swarm, and the target also has the state of
+              another, as after site.yml on blank hosts. To keep the running swarm, deploy each stack and restore its
+              data with swarmctl stack restore STACK. To get the former swarm back instead, run reset.yml on all
+              hosts, which ends their tasks, and then this playbook with cluster_backup_id. {{ cluster_fetched.stderr }}
+          when: "'has backups of several swarms' in cluster_fetched.stderr | default('')"
+      always:
+        - name: Remove the temporary directory
+          ansible.builtin.file:
+            path: "{{ cluster_scratch }}"
+            state: absent
+          changed_when: false
+
 - name: Install the engine and the agent on the first manager
   hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
@@ -100,49 +132,13 @@
 - name: Restore the swarm on the first manager
   hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
-  vars:
-    cluster_scratch: /var/lib/swarm-agent/backup
-    cluster_target_options:
-      - --repository={{ swarm_backup_targets[cluster_backup_target].repository }}
-      - --password-file={{ cluster_scratch }}/password
-      - --env-file={{ (cluster_scratch ~ '/env') if cluster_backup_env_file | default('') else '' }}
+  vars: *scratch
   roles: [pipelining]
   tasks:
     - name: Restore the backup
       block:
-        - name: Create a private temporary directory
-          ansible.builtin.file:
-            path: "{{ cluster_scratch }}"
-            state: directory
-            mode: "0700"
-          changed_when: false
-
-        - name: Copy the backup and its key, or the target's credentials
-          ansible.builtin.copy:
-            src: "{{ item.from | ansible.builtin.expanduser | ansible.builtin.realpath }}"
-            dest: "{{ cluster_scratch }}/{{ item.to }}"
-            mode: "0600"
-          loop:
-            - {from: "{{ cluster_backup | default('') }}", to: swarm.backup, fetched: false}
-            - {from: "{{ cluster_backup_key | default('') }}", to: swarm.key, fetched: false}
-            - {from: "{{ cluster_backup_password_file | default('') }}", to: password, fetched: true}
-            - {from: "{{ cluster_backup_env_file | default('') }}", to: env, fetched: true}
-          loop_control:
-            label: "{{ item.to }}"
-          when: item.from != '' and item.fetched == (cluster_backup_target is defined)
-          diff: false
-          changed_when: false
-
-        - name: Fetch the backup from the target
-          ansible.builtin.command:
-            argv: >-
-              {{ ['/opt/swarm-agent/current/bin/swarmctl', 'fetch-backup'] + cluster_target_options
-                 + ['--backup=' ~ cluster_backup_id | default('latest'), cluster_scratch] }}
-          timeout: 3600
-          register: cluster_fetched
-          when: cluster_backup_target is defined
-          changed_when: false
-          failed_when: false  # the next task fails with the cause as its message
+        - name: Fetch the backup
+          ansible.builtin.import_tasks: tasks/fetch_state.yml
 
         - name: Fail if the backup was not fetched
           ansible.builtin.fail:

@@ -1,6 +1,7 @@
 ---
 # Makes the swarm match the inventory: as with site.yml, new hosts join, and hosts that changed their group are promoted or demoted. Nodes
 # that have left the inventory are drained and removed only if they are named: -e cluster_remove=host4,host5
+# Their removal precedes any restart of an agent.
 - name: Configure the hosts of the inventory
   ansible.builtin.import_playbook: site.yml
   vars:
@@ -25,19 +26,33 @@
       run_once: true
       register: cluster_found
 
-    - name: Report data that stays on the hosts
-      swarm.cluster.swarm_maintenance:
-        node: "{{ item }}"
-        step: report
-      loop: "{{ cluster_found.leaving }}"
-      run_once: true
-
     - name: Check that routes keep a proxy host
       swarm.cluster.swarm_maintenance:
         step: check_proxies
         nodes: "{{ cluster_found.leaving }}"
       run_once: true
       when: not cluster_remove_last_proxy | default(false) | bool
+
+    - name: Move the data that tasks need, and remove its nodes
+      swarm.cluster.swarm_departure:
+        step: rescue
+        absent: "{{ cluster_found.leaving }}"
+        wait_timeout: "{{ cluster_timeout | default(omit) }}"
+      run_once: true
+      register: cluster_rescued
+
+    - name: List the other nodes
+      ansible.builtin.set_fact:
+        cluster_found:
+          leaving: "{{ cluster_found.leaving | reject('in', cluster_rescued.removed) }}"
+      run_once: true
+
+    - name: Report data that stays on the hosts
+      swarm.cluster.swarm_maintenance:
+        node: "{{ item }}"
+        step: report
+      loop: "{{ cluster_found.leaving }}"
+      run_once: true
 
     - name: Check that no task needs a volume on the nodes
       swarm.cluster.swarm_maintenance:
@@ -99,3 +114,9 @@
         swarm_agent_silence_ends: true
         swarm_agent_silence_nodes: []
       when: cluster_found.leaving | length > 0
+
+- name: Update the hosts that had to wait
+  ansible.builtin.import_playbook: internal/postponed.yml
+  vars:
+    cluster_playbook: scale
+    cluster_has_removed: true

@@ -28,9 +28,14 @@
     - name: Inspect the managers in turn
       ansible.builtin.import_tasks: tasks/release.yml
 
+- name: Inspect the hosts that leave
+  ansible.builtin.import_playbook: internal/inspect_leaving.yml
+
 # Each task costs a process for each host, even if it is skipped. So hosts that need no change leave a play early.
 - name: Install the engine and the agent on all hosts
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+  hosts: >-
+    {{ [lookup('swarm.cluster.swarm_group', 'managers', 'workers')]
+       + lookup('swarm.cluster.swarm_site', 'departure.hosts_without_tools') }}
   gather_facts: false
   vars:
     cluster_installed: "{{ lookup('swarm.cluster.swarm_site', 'is_installed') }}"
@@ -92,6 +97,11 @@
       when:
         - cluster_installed
         - not swarm_engine_source.pending | default(false)
+
+    - name: Postpone the roles until a node is removed
+      tags: [always]
+      ansible.builtin.meta: end_host
+      when: lookup('swarm.cluster.swarm_site', 'departure.is_postponed')
   roles:
     - role: pipelining
     - role: swarm.cluster.swarm_engine
@@ -219,6 +229,12 @@
       when:
         - cluster_others | length > 0
         - cluster_playbook | default('') != 'restore'
+
+- name: Remove the hosts that leave
+  ansible.builtin.import_playbook: internal/remove_leaving.yml
+
+- name: Update the hosts that had to wait
+  ansible.builtin.import_playbook: internal/postponed.yml
 
 # Last, so that new workers and proxy hosts take part. restore.yml and scale.yml must not wait for services.
 - name: Converge the workloads

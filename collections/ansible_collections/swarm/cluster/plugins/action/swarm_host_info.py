@@ -10,7 +10,7 @@ from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _confinement, _haproxy, _programs
 from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKEN
-from ansible_collections.swarm.cluster.plugins.plugin_utils import pipelining, run_facts
+from ansible_collections.swarm.cluster.plugins.plugin_utils import node_states, pipelining, run_facts
 
 PYTHON_AT_LEAST = (3, 9)  # for this collection's modules, not the agent
 # Those for which the package index has wheels of everything in requirements.lock.
@@ -166,6 +166,8 @@ class ActionModule(ActionBase):
             found += _haproxy.list_problems(host["proxy"])
         if "member" in (arguments.get("checks") or []):
             found += run_facts.list_cache_problems(task_vars)
+            if node_states.read_state(self._templar, task_vars) != node_states.PRESENT:
+                found.append("its swarm_node_state is not present, which only site.yml applies: leave the host out of this play")
         if host["confinement"]:
             for text in _confinement.list_warnings(host["confinement"], installed=host["units"]["swarm-agent.service"]["there"]):
                 self._display.warning("%s %s" % (task_vars["inventory_hostname"], text))

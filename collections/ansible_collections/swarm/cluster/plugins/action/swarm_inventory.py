@@ -17,7 +17,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
-from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, own_variables, run_facts, shared_variables, workload_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, workload_variables
 
 ROLES = Path(__file__).resolve().parents[2] / "roles"
 PLAYBOOKS = ROLES.parent / "meta" / "options.yml"
@@ -276,20 +276,22 @@ class ActionModule(ActionBase):
             return result
         named = inventory_groups.read_names(self._templar, task_vars)
         managers, workers = arguments["managers"] or named.managers, arguments["workers"] or named.workers
+        used_names = named._replace(managers=managers, workers=workers)
+        leaving = node_states.read_leaving(self._templar, task_vars, used_names.list_members(task_vars["groups"]))
+        groups, hostvars = node_states.omit_hosts(task_vars["groups"], used_names, leaving), task_vars["hostvars"]
         if arguments["compare_managers"]:
-            found = [inventory_groups.describe_missing_managers(named, task_vars["groups"])]
-            if task_vars["groups"].get(managers):
-                found = self._compare_managers(task_vars["groups"][managers], task_vars["hostvars"])
+            found = [inventory_groups.describe_missing_managers(named, groups)]
+            if groups.get(managers):
+                found = self._compare_managers(groups[managers], hostvars)
             if found:
                 result.update(failed=True, problems=found, msg="invalid inventory: " + "; ".join(found))
             return result
-        groups, hostvars = task_vars["groups"], task_vars["hostvars"]
         hosts = sorted(set(groups.get(managers, ())) | set(groups.get(workers, ())))
-        addresses = {host: self._address(hostvars[host], host) for host in hosts}
         if arguments["nodes"]:
             # This is the end of a run: the roles have set variables of their own, so the user's cannot be checked any more.
             known = {_seen(hostvars[host]).get("node_id") or "" for host in hosts}
-            plain = {host: str(hostvars[host].get("ansible_host") or host) for host in hosts}
+            listed = [*hosts, *(leaving if arguments["remove"] is None else ())]
+            plain = {host: str(hostvars[host].get("ansible_host") or host) for host in listed}
             found = strangers(arguments["nodes"], known, plain)
             unnamed = [text for _node, text in found]
             result.update(changed=False, problems=[], strangers=unnamed)
@@ -308,11 +310,15 @@ class ActionModule(ActionBase):
                     % (", ".join(unnamed), ",".join(one.partition(" ")[0] for one in unnamed))
                 ]
             return result
-        found = group_problems(groups, managers, workers, addresses, named.proxies)
+        # A replacement may have the address of a lost host. That of an absent one would get it stopped.
+        lost = [host for host, state in leaving.items() if state == node_states.LOST]
+        contacted = node_states.omit_hosts(task_vars["groups"], used_names, lost)
+        addresses = {host: self._address(hostvars[host], host) for host in used_names.list_members(contacted)}
+        found = group_problems(contacted, managers, workers, addresses, named.proxies)
         labelled = task_vars["ansible_play_hosts"] if task_vars.get("cluster_sets_labels") else ()
         problems, warnings = check_variables(self._templar, hostvars, hosts, labelled)
         found += problems
-        used = set().union(*(hostvars[host] for host in hosts))
+        used = set().union(*(hostvars[host] for host in (*hosts, *leaving)))
         warnings += list_ignored_files(task_vars.get("ansible_inventory_sources") or (), groups, used)
         keys = {host: self._own(hostvars[host], "ansible_ssh_private_key_file") for host in hosts}
         found += key_problems(keys, next((hint for hint in (self._own(hostvars[host], "inventory_hint") for host in hosts) if hint), ""))
@@ -350,6 +356,12 @@ class ActionModule(ActionBase):
         if elsewhere and not found and first not in members:
             return [], ["%s.yml does nothing, because --limit has no host of %s or %s" % (playbook, names.managers, names.workers)]
         found = found or inventory_groups.list_source_problems(names, groups, variables, play)
+        try:
+            leaving = node_states.read_leaving(self._templar, task_vars, members)
+        except AnsibleError as error:
+            return ["invalid inventory: " + error.message], []
+        found = found or node_states.list_problems(names, groups, leaving)
+        groups = node_states.omit_hosts(groups, names, leaving)
         if not found and playbook in shared_variables.PLAYBOOKS:
             found = self._compare_managers(groups.get(names.managers, ()), hostvars)
         if not found and playbook == "site" and groups.get(names.managers):
@@ -360,7 +372,12 @@ class ActionModule(ActionBase):
             found = workload_variables.list_problems(self._templar, self._loader, managers, workers)
         if found:
             found[0] = "invalid inventory: " + found[0]
-        found = found or find_host_problems(playbook, groups, selected, removes, step, names)
+        left_out = [host for host in selected if host in leaving]
+        is_removal = left_out and playbook in ("site", "scale") and not removes
+        if not found and not is_removal:
+            found = find_host_problems(playbook, groups, selected, removes, step, names)
+            if found and left_out:
+                found.append("it leaves out %s, whose swarm_node_state is not present" % ", ".join(left_out))
         known = yaml.safe_load(PLAYBOOKS.read_text())
         allowed = inventory_groups.read_allowed(self._templar, variables)
         found += option_problems(playbook, extra, known, allowed)

@@ -4,11 +4,17 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import Collection
 from typing import Any
 
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, port_plan, port_verdict
+from ansible_collections.swarm.cluster.plugins.plugin_utils import (
+    inventory_groups,
+    node_states,
+    port_plan,
+    port_verdict,
+)
 
 Json = dict[str, Any]
 DEFAULTS = {port_plan.PROBE: True, port_plan.OPEN: False, "swarm_agent_volumes": False}
@@ -19,11 +25,14 @@ LIFETIME_S = 300
 LIFETIME_PER_HOST_S = 10
 
 
-def plan(job: Json, variables: Json, names: inventory_groups.GroupNames) -> Json:
+def plan(
+    job: Json, variables: Json, names: inventory_groups.GroupNames, omitted: Collection[str] = ()
+) -> Json:
     hostvars, playing = variables["hostvars"], list(variables["ansible_play_hosts"])
     failed = set(variables["ansible_play_hosts_all"]).difference(playing)
+    skipped = failed.union(omitted)
     groups = {
-        name: [host for host in variables["groups"].get(getattr(names, name), ()) if host not in failed]
+        name: [host for host in variables["groups"].get(getattr(names, name), ()) if host not in skipped]
         for name in ("managers", "workers")
     }
     hosts = {host: hostvars[host] for host in groups["managers"] + groups["workers"]}
@@ -42,6 +51,12 @@ def plan(job: Json, variables: Json, names: inventory_groups.GroupNames) -> Json
         "lifetime": LIFETIME_S + LIFETIME_PER_HOST_S * sum(map(len, planned["delegates"].values())),
     }
     return {**planned, "complete": not failed, "job": shared}
+
+
+def list_omitted(leaving: dict[str, str], variables: Json) -> list[str]:
+    """Until their removal, absent hosts must admit the new ones, which join them and receive their data."""
+    members = () if "cluster_removal" in variables else variables.get("cluster_leaving", {}).get("hosts", ())
+    return [host for host, state in leaving.items() if state == node_states.LOST or host not in members]
 
 
 def gather(planned: Json, variables: Json, register: str) -> Json:
@@ -65,7 +80,11 @@ class ActionModule(ActionBase):
         if step not in ("plan", "assign", "judge"):
             return {**result, **self._execute_module(task_vars=task_vars)}
         if step == "plan":
-            return {**result, **plan(job, variables, inventory_groups.read_names(self._templar, variables))}
+            names = inventory_groups.read_names(self._templar, variables)
+            leaving = node_states.read_leaving(
+                self._templar, variables, names.list_members(variables["groups"])
+            )
+            return {**result, **plan(job, variables, names, list_omitted(leaving, variables))}
         planned = job["plan"]
         results = {name: gather(planned, variables, register) for name, register in job["registers"].items()}
         if step == "assign":

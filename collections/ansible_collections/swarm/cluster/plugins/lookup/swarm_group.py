@@ -9,6 +9,7 @@ short_description: (Internal) Get the names of the swarm's inventory groups
 version_added: 0.9.0
 description:
   - Follows C(swarm_managers_group), C(swarm_workers_group) and C(swarm_proxies_group).
+  - In a play's C(hosts), leaves out the hosts whose C(swarm_node_state) is not V(present).
   - Internal to this collection's roles and playbooks.
 options:
   _terms:
@@ -26,7 +27,7 @@ members: "{{ q('swarm.cluster.swarm_group', 'managers', 'workers') }}"
 
 RETURN = r"""
 _raw:
-  description: The names, or a pattern that matches no host if the run has no swarm.
+  description: The names of the groups or of their present hosts, or a pattern that matches no host.
   type: list
   elements: str
 """
@@ -34,10 +35,17 @@ _raw:
 from typing import Any
 
 from ansible.plugins.lookup import LookupBase
-from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups
+from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states
 
 
 class LookupModule(LookupBase):
     def run(self, terms: list[str], variables: Any = None, **_options: Any) -> list[str]:
         names = inventory_groups.resolve_names(self._templar, variables)
-        return [getattr(names, kind) for kind in terms] if names else ["!all"]
+        if names is None:
+            return ["!all"]
+        groups = [getattr(names, kind) for kind in terms]
+        if "inventory_hostname" in variables:
+            return groups
+        hosts = [host for group in groups for host in variables["groups"].get(group, ())]
+        present = node_states.select_hosts(self._templar, variables, hosts)
+        return groups if present == hosts else present or ["!all"]

@@ -16,6 +16,12 @@ options:
     type: list
     elements: str
     required: true
+  state:
+    description: The C(swarm_node_state) of the hosts to list.
+    type: str
+    choices: [present, absent, lost]
+    default: present
+    version_added: 0.10.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -34,12 +40,13 @@ _raw:
 from typing import Any
 
 from ansible.plugins.lookup import LookupBase
-from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups
+from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states
 
 
 class LookupModule(LookupBase):
-    def run(self, terms: list[str], variables: Any = None, **_options: Any) -> list[str]:
+    def run(self, terms: list[str], variables: Any = None, **options: Any) -> list[str]:
         names = inventory_groups.resolve_names(self._templar, variables)
         if names is None:
             return []
-        return [host for kind in terms for host in variables["groups"].get(getattr(names, kind), ())]
+        hosts = [host for kind in terms for host in variables["groups"].get(getattr(names, kind), ())]
+        return node_states.select_hosts(self._templar, variables, hosts, options.get("state", "present"))

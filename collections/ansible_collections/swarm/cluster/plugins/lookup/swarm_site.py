@@ -12,7 +12,7 @@ description:
   - Internal to this collection's playbooks.
 options:
   _terms:
-    description: Names of the properties of C(SiteRun), in C(plugin_utils/site_run.py).
+    description: Dotted paths to properties of C(SiteRun), in C(plugin_utils/site_run.py).
     type: list
     elements: str
     required: true
@@ -31,6 +31,7 @@ _raw:
   elements: raw
 """
 
+from operator import attrgetter
 from typing import Any
 
 from ansible.plugins.lookup import LookupBase
@@ -40,4 +41,4 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import Site
 class LookupModule(LookupBase):
     def run(self, terms: list[str], variables: Any = None, **_options: Any) -> list[Any]:
         run = SiteRun(self._templar, self._loader, variables)
-        return [getattr(run, term) for term in terms]
+        return [attrgetter(term)(run) for term in terms]

@@ -115,7 +115,7 @@ def compare_units(units: Json) -> list[str]:
 def is_node_as_desired(desired: Json) -> bool:
     """Whether ``swarm_member`` and ``swarm_node`` would neither change nor await anything."""
     record = desired["record"]
-    if not record or record["Status"]["State"] != "ready":
+    if not record or record["Status"]["State"] != "ready" or record["Status"].get("Departure"):
         return False
     spec, availability = record["Spec"], desired["availability"]
     if spec["Role"] != desired["role"] or bool(record.get("ManagerStatus")) != (spec["Role"] == "manager"):

@@ -16,10 +16,12 @@ from typing import Any
 from ansible.template import Templar
 from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     inventory_groups,
+    node_states,
     run_facts,
     site_summary,
     workload_variables,
 )
+from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_run import DepartureRun
 from ansible_collections.swarm.cluster.plugins.plugin_utils.run_facts import Variables
 
 Json = dict[str, Any]
@@ -51,7 +53,8 @@ class SiteRun:
     def _list_hosts(self, *kinds: str) -> list[str]:
         names = inventory_groups.resolve_names(self._templar, self._variables)
         groups = self._variables["groups"]
-        return [host for kind in kinds for host in groups.get(getattr(names, kind), ())] if names else []
+        hosts = [host for kind in kinds for host in groups.get(getattr(names, kind), ())] if names else []
+        return node_states.select_hosts(self._templar, self._variables, hosts)
 
     def _list_play_variables(self) -> list[Variables]:
         return [self._variables["hostvars"][host] for host in self._variables["ansible_play_hosts"]]
@@ -95,11 +98,19 @@ class SiteRun:
     # -- nodes
 
     @property
-    def leaving(self) -> list[str]:
-        """The nodes that ``scale.yml`` is about to remove."""
+    def _named_nodes(self) -> list[str]:
         named = self._get("cluster_remove") or []
         entries = [named] if isinstance(named, str | int) else named
         return [name.strip() for entry in entries for name in str(entry).split(",")]
+
+    @property
+    def departure(self) -> DepartureRun:
+        return DepartureRun(self._templar, self._variables, self._named_nodes)
+
+    @property
+    def leaving(self) -> list[str]:
+        """The nodes that this run is about to remove."""
+        return [*self._named_nodes, *self.departure.nodes]
 
     @property
     def host_identities(self) -> list[Json]:
@@ -107,8 +118,8 @@ class SiteRun:
 
     @property
     def _nodes(self) -> list[Json]:
-        """The swarm's nodes, without the former ones of rebuilt hosts."""
-        former = self._get("cluster_replaced", {}).get("former", ())
+        """The swarm's nodes, without those of leaving hosts and the former ones of rebuilt hosts."""
+        former = [*self._get("cluster_replaced", {}).get("former", ()), *self.departure.nodes]
         return [node for node in self._get("cluster_found", {}).get("nodes", ()) if node["ID"] not in former]
 
     @property

@@ -33,6 +33,12 @@ argument_specs:
         description: Node availability. If unset, new nodes are active and existing nodes are unchanged.
         type: str
         choices: [active, pause, drain]
+      swarm_node_state:
+        description: >-
+          V(present), the default, V(absent) or V(lost). C(site.yml) moves the data of an absent host away and removes
+          its node. A lost host is off for good and is never contacted: its data comes from standbys or backups.
+          The other playbooks leave both out.
+        type: raw
       swarm_node_labels:
         description: The complete set of the node's labels. If omitted, labels are not changed.
         type: dict

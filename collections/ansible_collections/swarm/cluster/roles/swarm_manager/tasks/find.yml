@@ -4,7 +4,7 @@
 
 - name: List the managers in this run
   ansible.builtin.set_fact:
-    swarm_manager_outside: "{{ q('swarm.cluster.swarm_hosts', 'managers') | reject('in', swarm_manager_seen) }}"
+    swarm_manager_outside: "{{ swarm_manager_hosts | reject('in', swarm_manager_seen) }}"
     # A swarm that the managers' own play found or created takes precedence over facts that were gathered earlier.
     swarm_manager_candidates: >-
       {{ (swarm_manager_known
@@ -16,15 +16,22 @@
     swarm_manager_known: >-
       {{ q('swarm.cluster.swarm_hosts', 'managers') | map('extract', hostvars) | selectattr('swarm_manager_seed', 'defined')
          | map(attribute='swarm_manager_seed') | select | list }}
+    # The absent managers are the only members if the whole group is being replaced.
+    swarm_manager_hosts: >-
+      {{ q('swarm.cluster.swarm_hosts', 'managers') + q('swarm.cluster.swarm_hosts', 'managers', state='absent') }}
     swarm_manager_seen: >-
-      {{ q('swarm.cluster.swarm_hosts', 'managers') | map('extract', hostvars) | swarm.cluster.swarm_inspected
-         | map(attribute='inventory_hostname') }}
+      {{ swarm_manager_hosts | map('extract', hostvars) | swarm.cluster.swarm_inspected | map(attribute='inventory_hostname') }}
 
 # With --limit, or when some managers are down, the others have to be asked.
 - name: Query managers outside this run
   swarm.cluster.swarm_info:
   delegate_to: "{{ item }}"
   loop: "{{ swarm_manager_outside }}"
+  loop_control:
+    extended: true
+    break_when:
+      - swarm_manager_asked.manager | default(false)
+      - ansible_loop.nextitem | default('') in q('swarm.cluster.swarm_hosts', 'managers', state='absent')
   run_once: true
   ignore_unreachable: true
   ignore_errors: true  # or run_once ends the play if a manager is unreachable

@@ -12,11 +12,13 @@
       {{ 'cannot be reached' if swarm_manager_members | length == 0 else 'may be members of a swarm' }}:
       start the managers or remove them from the inventory; to create a new swarm anyway, set swarm_force_init to true
   vars:
-    swarm_manager_members: "{{ (swarm_manager_active + swarm_manager_failed + swarm_manager_stopped) | unique }}"
+    swarm_manager_members: >-
+      {{ (swarm_manager_active + swarm_manager_failed + swarm_manager_stopped
+          + q('swarm.cluster.swarm_hosts', 'managers', state='lost')) | unique }}
     # Managers whose agent is stopped or locked, and that have failed in this run or are outside it.
     swarm_manager_failed: >-
-      {{ q('swarm.cluster.swarm_hosts', 'managers') | reject('in', ansible_play_hosts)
-         | map('extract', hostvars) | swarm.cluster.swarm_inspected
+      {{ (q('swarm.cluster.swarm_hosts', 'managers') + q('swarm.cluster.swarm_hosts', 'managers', 'workers', state='absent'))
+         | reject('in', ansible_play_hosts) | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | selectattr('ansible_facts.cluster_host.stored.node_id') | map(attribute='inventory_hostname') }}
     swarm_manager_stopped: >-
       {{ swarm_manager_asked.results | default([]) | selectattr('member', 'defined') | selectattr('member') | map(attribute='item') }}

@@ -1,6 +1,15 @@
 ---
 # Sets the node's role, availability and labels; for managers and workers. swarm_manager_node: the result of joining;
 # swarm_manager_role: the node's role.
+- name: Cancel the node's removal
+  swarm.cluster.swarm_departure:
+    step: cancel
+    absent: ["{{ swarm_manager_node.node_id }}"]
+  delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+  when: >-
+    swarm_manager_node.node_id | default('')
+    in swarm_manager_swarm.nodes | default([]) | selectattr('Status.Departure', 'defined') | map(attribute='ID')
+
 - name: Set the node's role, availability and labels
   swarm.cluster.swarm_node:
     node: "{{ swarm_manager_node.node_id or ansible_facts.cluster_host.hostname }}"

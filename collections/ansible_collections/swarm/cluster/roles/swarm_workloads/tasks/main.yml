@@ -7,5 +7,10 @@
     prune: "{{ swarm_prune_workloads | default(false) | bool }}"
     new_swarm: "{{ ansible_check_mode and swarm_manager_seed | default(none) == '' }}"
     step: "{{ cluster_progress_interval | default(omit) }}"
-  delegate_to: "{{ swarm_manager_seed if swarm_manager_seed | default('') in ansible_play_hosts else inventory_hostname }}"
+  # In check mode, the managers that replace the absent ones have not joined.
+  delegate_to: >-
+    {{ swarm_manager_seed if swarm_manager_seed | default('') in ansible_play_hosts
+       or (ansible_check_mode and swarm_manager_seed | default('') in cluster_leaving.hosts | default([]))
+       else inventory_hostname }}
   run_once: true
+  register: swarm_workloads_result

@@ -1,0 +1,254 @@
+#!/usr/bin/python
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: EXE001 - Ansible requires this shebang, and a file that is not executable
+"""Have the leader move the data of nodes away, and remove them."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_departure
+short_description: (Internal) Move the data of nodes away, and remove them
+version_added: 0.10.0
+description:
+  - The leader does the work, and continues it if the run is interrupted.
+  - Internal to this collection's roles and playbooks.
+  - Must run on a manager that stays.
+extends_documentation_fragment:
+  - swarm.cluster.connection
+  - swarm.cluster.attributes
+attributes:
+  check_mode:
+    support: full
+  diff_mode:
+    support: none
+  idempotent:
+    support: full
+options:
+  step:
+    description:
+      - V(inspect) returns the obstacles. It fails only for those that the rest of the run cannot remove.
+      - V(remove) starts the removal, and waits for its end.
+      - V(rescue) does the same for the O(absent) nodes that are up, if they have data and all of it can move.
+        Otherwise, and below feature level 12, it changes nothing.
+      - V(cancel) keeps the O(absent) nodes in the swarm.
+    type: str
+    choices: [inspect, remove, rescue, cancel]
+    required: true
+  absent:
+    description: The IDs of nodes whose data is moved.
+    type: list
+    elements: str
+    default: []
+  lost:
+    description: The IDs of nodes that are off, whose data comes from standbys and backups.
+    type: list
+    elements: str
+    default: []
+  joining:
+    description: For a prediction, the C(Hostname), C(Role) and C(Labels) of each host that would join first.
+    type: list
+    elements: dict
+    default: []
+  resolved:
+    description: In check mode, the codes of obstacles that earlier tasks would have removed.
+    type: list
+    elements: str
+    default: []
+  wait_timeout:
+    description: Timeout in seconds.
+    type: int
+    default: 3600
+  resume:
+    description: Set by the action plugin, to keep waiting for these nodes.
+    type: list
+    elements: str
+author:
+  - The swarm-agent authors (@swarm-agent)
+"""
+
+EXAMPLES = r"""
+- name: Move the data of a node away, and remove it
+  swarm.cluster.swarm_departure:
+    step: remove
+    absent: [k55byvyv9qp3vxxh3m1tlyhdz]
+"""
+
+RETURN = r"""
+changes:
+  description: A line for each transfer of data, with its loss, and for each node.
+  returned: when nodes were removed, or would be
+  type: list
+  elements: str
+losses:
+  description: A line for each volume of a lost node, with what it has lost.
+  returned: when nodes were removed
+  type: list
+  elements: str
+removed:
+  description: The IDs of the nodes that were removed, or would be.
+  returned: when O(step=remove) or O(step=rescue)
+  type: list
+  elements: str
+obstacles:
+  description: The C(Node), C(Code) and C(Text) of each reason to refuse the removal.
+  returned: when O(step=inspect)
+  type: list
+  elements: dict
+"""
+
+import time
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+
+Json = dict[str, Any]
+PATH = "/swarm-agent/departures"
+LEVEL = 12
+POLL_S = 0.5
+# No joining host and no deployment removes these obstacles.
+FINAL_CODES = ("node-up", "node-down")
+CONTINUES = (
+    "The swarm continues the removal when it can. Run the playbook again to wait for it. To cancel it, run "
+    "site.yml with the hosts present"
+)
+
+
+class DepartureModule:
+    """Runs one step."""
+
+    def __init__(self, module: AnsibleModule) -> None:
+        self.module, self.params = module, module.params
+        self.client = _client.Client.of(module)
+        self.absent: list[str] = self.params["absent"]
+        self.lost: list[str] = self.params["lost"]
+
+    def run(self) -> Json:
+        if self.params["resume"]:
+            return self.wait(self.params["resume"])
+        level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
+        if level >= LEVEL:
+            result: Json = getattr(self, self.params["step"])()
+            return result
+        if self.params["step"] in ("rescue", "cancel"):
+            return {"changed": False, "removed": []}
+        raise ApiError(
+            f"no node was removed: swarm_node_state needs feature level {LEVEL}, and the swarm has {level}. "
+            "Unset it, and run upgrade.yml without swarm_agent_feature_level. A dead host prevents the "
+            "upgrade: recover its data, and remove its node with scale.yml -e cluster_remove=NODE"
+        )
+
+    def plan(self, *, assume: bool) -> Json:
+        body = {"Absent": self.absent, "Lost": self.lost, "Assume": self.params["joining"] if assume else []}
+        view: Json = self.client.call("POST", PATH, {"plan": "1"}, body)
+        return view
+
+    def inspect(self) -> Json:
+        obstacles = self.plan(assume=True)["Obstacles"]
+        refuse([obstacle for obstacle in obstacles if obstacle["Code"] in FINAL_CODES])
+        return {"changed": False, "obstacles": obstacles}
+
+    def remove(self) -> Json:
+        view = self.plan(assume=self.module.check_mode)
+        refuse([one for one in view["Obstacles"] if one["Code"] not in self.params["resolved"]])
+        for obstacle in view["Obstacles"]:
+            self.module.warn(f"The removal depends on the changes predicted above: {obstacle['Text']}")
+        return self.start(view)
+
+    def rescue(self) -> Json:
+        ready = {node["ID"] for node in self.client.get("/nodes") if node["Status"]["State"] == "ready"}
+        self.absent = [node for node in self.absent if node in ready]
+        view = self.plan(assume=self.module.check_mode) if self.absent else {"Transfers": [], "Obstacles": []}
+        if view["Transfers"] and not view["Obstacles"]:
+            return self.start(view)
+        return {"changed": False, "removed": []}
+
+    def cancel(self) -> Json:
+        leaving = [node["ID"] for node in self.client.get(PATH)["Nodes"] if node["ID"] in self.absent]
+        for node in () if self.module.check_mode else leaving:
+            self.client.call("DELETE", PATH, {"node": node})
+        return {"changed": bool(leaving)}
+
+    def start(self, view: Json) -> Json:
+        """The action plugin prints the changes, and then waits with ``resume``."""
+        if not self.module.check_mode:
+            view = self.client.call("POST", PATH, body={"Absent": self.absent, "Lost": self.lost})
+        for note in view["Notes"]:
+            self.module.warn(note)
+        ids = [*self.absent, *self.lost]
+        changes = [transfer["Text"] for transfer in view["Transfers"]]
+        changes += [text for text in list_losses(view, ids) if text not in changes]
+        changes += [f"remove the node {node['Hostname']}" for node in view["Nodes"] if node["ID"] in ids]
+        return {"changed": True, "changes": changes, "removed": ids}
+
+    def wait(self, ids: list[str]) -> Json:
+        deadline = time.monotonic() + self.params["wait_timeout"]
+        while True:
+            view = self.client.get(PATH)
+            nodes = [node for node in view["Nodes"] if node["ID"] in ids]
+            if not nodes:
+                self.confirm(ids)
+                return {"changed": False, "losses": list_losses(view, ids)}
+            if time.monotonic() >= deadline:
+                awaited = describe_progress(view, nodes)
+                message = f"timed out waiting until {awaited}. {CONTINUES}"
+                obstacles = [obstacle["Text"] for obstacle in view["Obstacles"]]
+                return {"failed": True, "msg": message, "awaited": awaited, "paused_by": obstacles}
+            time.sleep(POLL_S)
+
+    def confirm(self, ids: list[str]) -> None:
+        names = [node["Description"]["Hostname"] for node in self.client.get("/nodes") if node["ID"] in ids]
+        if names:
+            raise ApiError(f"another client has cancelled the removal of {', '.join(names)}")
+
+
+def list_losses(view: Json, ids: list[str]) -> list[str]:
+    return [loss["Text"] for loss in view.get("Losses") or () if loss["NodeID"] in ids]
+
+
+def refuse(obstacles: list[Json]) -> None:
+    if not obstacles:
+        return
+    lines = [obstacle["Text"] for obstacle in obstacles]
+    if any(obstacle["Code"] == "node-down" for obstacle in obstacles):
+        lines.append("If a host is off for good, set its swarm_node_state to lost.")
+    raise ApiError("\n".join(["no node was removed:", *lines]))
+
+
+def describe_progress(view: Json, nodes: list[Json]) -> str:
+    """Return the end of a sentence that begins with "until"."""
+    details = [
+        f"{', '.join(transfer['Volumes'])} to {transfer['Target']}"
+        + (f" has failed and is retried: {transfer['Error']}" if transfer["Error"] else "")
+        for transfer in view["Transfers"]
+        if transfer["State"] != "due"
+    ]
+    details += [f"{node['Hostname']}: {node['Waiting']}" for node in nodes if node["Waiting"]]
+    text = f"the removal of {', '.join(node['Hostname'] for node in nodes)} ends"
+    return f"{text} ({'; '.join(details)})" if details else text
+
+
+def main() -> None:
+    names = {"type": "list", "elements": "str", "default": []}
+    spec = dict(
+        _client.ARGUMENTS,
+        step={"type": "str", "choices": ["inspect", "remove", "rescue", "cancel"], "required": True},
+        absent=names,
+        lost=names,
+        joining={"type": "list", "elements": "dict", "default": []},
+        resolved=names,
+        wait_timeout={"type": "int", "default": 3600},
+        resume={"type": "list", "elements": "str"},
+    )
+    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    try:
+        result = DepartureModule(module).run()
+    except ApiError as error:
+        module.fail_json(msg=f"{error}. {CONTINUES}" if module.params["resume"] else str(error))
+    else:
+        (module.fail_json if result.pop("failed", False) else module.exit_json)(**result)
+
+
+if __name__ == "__main__":
+    main()

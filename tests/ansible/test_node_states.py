@@ -1,0 +1,166 @@
+"""Hosts that are absent or lost are left out of the playbooks, and ``site.yml`` finds their nodes."""
+
+import pytest
+from ansible.parsing.dataloader import DataLoader
+from ansible.template import Templar
+from ansible_collections.swarm.cluster.plugins.plugin_utils import leaving_nodes, run_facts
+from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_run import NO_HOST, DepartureRun
+from ansible_collections.swarm.cluster.plugins.plugin_utils.leaving_nodes import InventoryHost
+
+from tests.ansible.fake_hosts import run_playbook
+
+LONG = pytest.mark.part("unit-long")
+LEAVING = "gone-1 swarm_node_state=lost\ngone-2 swarm_node_state=absent"
+LISTS = "[all:vars]\nswarm_networks=[{'name': 'shop'}]\n"
+
+
+def list_contacted(run):
+    return {host for host, _what in run.list_calls()}
+
+
+def test_release_skips_leaving_managers_and_their_variables(tmp_path):
+    hosts = f"[managers]\n{LEAVING} swarm_networks=[] swarm_defaults=docker\nm1\n{LISTS}"
+    run = run_playbook(tmp_path, hosts, "swarm.cluster.site", "--tags=workloads")
+    assert (run.code, list_contacted(run)) == (0, {"m1"})
+
+
+@LONG
+@pytest.mark.parametrize("name", ["backup", "doctor", "prune", "reboot", "reset", "rotate_ca", "upgrade"])
+def test_other_playbooks_contact_no_leaving_host(tmp_path, name):
+    run = run_playbook(tmp_path, f"[managers]\n{LEAVING}\ndead", f"swarm.cluster.{name}")
+    assert list_contacted(run) == {"dead"}
+
+
+def test_lost_quorum_is_refused_before_any_change_and_without_the_lost_host(tmp_path):
+    hosts = "[managers]\ngone swarm_node_state=lost\nleaderless\nblank"
+    run = run_playbook(tmp_path, hosts, "swarm.cluster.site")
+    assert sorted(run.list_calls()) == [("blank", "swarm_host_info"), ("leaderless", "swarm_host_info")]
+    assert (run.code, "first recover the quorum on a survivor" in run.output) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("hosts", "words", "message"),
+    [
+        ("m1\nm2 swarm_node_state=gone", ["site"], "of m2 must be present, absent or lost, not 'gone'"),
+        (f"{LEAVING}\n[workers]\nw1", ["site"], "no manager would remain"),
+        pytest.param(f"m1\n{LEAVING}", ["reboot", "--limit=gone-1"], "it leaves out gone-1", marks=LONG),
+        pytest.param("m1\nm2 ansible_host=m1 swarm_node_state=absent", ["site"], "same address", marks=LONG),
+    ],
+)
+def test_invalid_states_are_rejected_before_any_contact(tmp_path, hosts, words, message):
+    run = run_playbook(tmp_path, f"[managers]\n{hosts}", f"swarm.cluster.{words[0]}", *words[1:])
+    assert (run.code, run.calls, message in run.output) == (2, [], True)
+
+
+def build_node(id_, name, address, state="down"):
+    return {"ID": id_, "Description": {"Hostname": name}, "Status": {"State": state, "Addr": address}}
+
+
+def build_host(name, state, address="", **more):
+    return InventoryHost(name, state, frozenset([name]), frozenset([address]), **more)
+
+
+OLD = build_node("old", "web", "10.0.0.1")
+NEW = build_node("new", "web", "10.0.0.1", "ready")
+LOST = build_host("web.example.com", "lost", "10.0.0.1")
+
+
+@pytest.mark.parametrize(
+    ("nodes", "hosts", "expected"),
+    [
+        ([OLD], [build_host("web.example.com", "lost")], ["old"]),
+        ([OLD], [build_host("alias", "lost", "10.0.0.1")], ["old"]),
+        ([OLD, NEW], [LOST, build_host("web", "present", "10.0.0.1", node_id="new")], ["old"]),
+        ([OLD], [LOST, build_host("web", "present", "10.0.0.1", node_id="")], ["old"]),
+        # The replacement is unreachable, and the lost host's line was never deleted.
+        ([OLD], [LOST, build_host("web.example.org", "present", "10.0.0.1")], []),
+        ([OLD], [build_host("web.a", "lost", "10.0.0.2"), build_host("web.b", "present", "10.0.0.1")], []),
+        ([NEW], [build_host("web", "absent", "10.0.0.1", node_id="")], []),
+        ([build_node("x", "other", "10.0.0.9", "ready")], [build_host("web", "absent", node_id="x")], ["x"]),
+    ],
+)
+def test_only_the_leaving_hosts_nodes_are_selected(nodes, hosts, expected):
+    owners = leaving_nodes.assign_nodes(nodes, hosts)
+    assert [node for node, host in owners.items() if host.state != "present"] == expected
+
+
+@pytest.mark.parametrize(
+    ("nodes", "host", "message"),
+    [
+        ([OLD], build_host("web", "absent", error="timed out"), "set its swarm_node_state to lost"),
+        ([], build_host("web", "absent", error="timed out"), ""),
+        ([OLD], build_host("alias", "lost"), "web (10.0.0.1). Set swarm_advertise_addr on alias"),
+        ([NEW], build_host("alias", "lost"), ""),
+        ([OLD, build_node("twin", "web", "10.0.0.2")], build_host("web", "lost"), "matches several nodes"),
+    ],
+)
+def test_host_without_a_certain_node_is_reported(nodes, host, message):
+    problems = leaving_nodes.list_problems(nodes, [host], [host.name])
+    assert [message in problem for problem in problems] == ([True] if message else [])
+
+
+class HostVariables(dict):
+    raw_get = dict.__getitem__
+
+
+def build_facts(node_id):
+    swarm = {"node_id": node_id}
+    facts = {"run_id": run_facts.get_run_id(), "swarm": swarm, "stored": swarm}
+    return {"ansible_facts": {"cluster_host": facts}}
+
+
+def build_run(hosts, results, named=(), **play):
+    """The run as a play's keyword sees it. ``results``: the variables that all hosts have."""
+    variables = {
+        "groups": {"all": list(hosts), "managers": list(hosts)},
+        "hostvars": HostVariables({host: {**own, **results} for host, own in hosts.items()}),
+        "ansible_play_batch": list(hosts),
+        "ansible_play_hosts_all": list(hosts),
+        **play,
+    }
+    return DepartureRun(Templar(DataLoader(), variables), variables, list(named))
+
+
+DRIFTED = {"swarm_agent_drift": {"differences": ["agent.toml"]}}
+ABSENT = {"swarm_node_state": "absent"}
+PLAYS = ("inspected", "deploying", "removing", "staying", "stopping", "postponed")
+
+
+def test_plays_have_no_host_without_the_variable():
+    own = {**ABSENT, "swarm_allowed_variables": ["swarm_node_state"]}
+    run = build_run({"m1": DRIFTED, "m2": {"swarm_node_state": "present"}, "m3": own}, {})
+    assert [getattr(run, f"{play}_hosts") for play in PLAYS] == [NO_HOST] * len(PLAYS)
+
+
+@pytest.mark.parametrize(
+    ("mode", "code", "postponed", "deploying", "installed"),
+    [
+        ("lost", "", ["m1"], NO_HOST, []),
+        ("lost", "standbys", ["m1"], NO_HOST, []),
+        ("absent", "", NO_HOST, NO_HOST, []),
+        ("absent", "standbys", NO_HOST, ["m1", "new"], []),
+        ("absent", "no-tool", NO_HOST, ["m1", "new"], ["old"]),
+    ],
+)
+def test_order_follows_the_mode_and_the_obstacles(mode, code, postponed, deploying, installed):
+    results = {
+        "cluster_leaving": {mode: ["id"], "hosts": ["old"]},
+        "cluster_departure": {"obstacles": [{"Code": code}] if code else []},
+    }
+    run = build_run({"old": {"swarm_node_state": mode}, "m1": DRIFTED, "new": {}}, results)
+    assert (run.postponed_hosts, run.deploying_hosts) == (postponed, deploying)
+    assert run.hosts_without_tools == installed
+
+
+def test_scale_restarts_agents_only_after_its_own_removal():
+    arguments = ({"m1": DRIFTED}, {}, ["dead"])
+    assert build_run(*arguments, cluster_playbook="scale").postponed_hosts == NO_HOST
+    assert build_run(*arguments, cluster_playbook="scale", cluster_has_removed=True).postponed_hosts == ["m1"]
+
+
+@pytest.mark.parametrize(("removed", "expected"), [(["id"], ["old", "left"]), ([], ["left"])])
+def test_only_hosts_outside_any_swarm_are_stopped(removed, expected):
+    nodes = {"old": "id", "left": "", "reused": "foreign"}
+    hosts = {"m1": {}, "off": ABSENT, **{host: ABSENT | build_facts(id_) for host, id_ in nodes.items()}}
+    results = {"cluster_leaving": {"hosts": ["old"]}, "cluster_removal": {"removed": removed}}
+    assert build_run(hosts, results).stopping_hosts == expected

@@ -176,7 +176,7 @@ def test_every_playbook_checks_its_options() -> None:
         assert re.search(rf"playbook: .*\b{name}\b", text), name
         used = text
         for _ in range(2):  # task files include others
-            used += "".join(p.read_text() for p in (playbooks / "tasks").glob("*.yml") if p.name in used)
+            used += "".join(p.read_text() for p in playbooks.glob("*/*.yml") if p.name in used)
         assert [option for option in options if option not in used] == [], name
 
 

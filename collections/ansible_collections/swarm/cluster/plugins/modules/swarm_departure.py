@@ -142,7 +142,12 @@ class DepartureModule:
     def plan(self, *, assume: bool) -> Json:
         body = {"Absent": self.absent, "Lost": self.lost, "Assume": self.params["joining"] if assume else []}
         view: Json = self.client.call("POST", PATH, {"plan": "1"}, body)
-        return view
+        return {**view, "Obstacles": self.list_obstacles(view)}
+
+    def list_obstacles(self, view: Json) -> list[Json]:
+        """The obstacles of another request's nodes do not delay the recovery of a lost one."""
+        own = {"", *(node["Hostname"] for node in view["Nodes"] if node["ID"] in self.lost)}
+        return [classify(one) for one in view["Obstacles"] if self.absent or one["Node"] in own]
 
     def inspect(self) -> Json:
         obstacles = self.plan(assume=True)["Obstacles"]
@@ -193,7 +198,7 @@ class DepartureModule:
             if time.monotonic() >= deadline:
                 awaited = describe_progress(view, nodes)
                 message = f"timed out waiting until {awaited}. {CONTINUES}"
-                obstacles = [obstacle["Text"] for obstacle in view["Obstacles"]]
+                obstacles = [obstacle["Text"] for obstacle in self.list_obstacles(view)]
                 return {"failed": True, "msg": message, "awaited": awaited, "paused_by": obstacles}
             time.sleep(POLL_S)
 
@@ -201,6 +206,12 @@ class DepartureModule:
         names = [node["Description"]["Hostname"] for node in self.client.get("/nodes") if node["ID"] in ids]
         if names:
             raise ApiError(f"another client has cancelled the removal of {', '.join(names)}")
+
+
+def classify(obstacle: Json) -> Json:
+    """Give the code ``no-tool`` to an obstacle that the agent's role can remove."""
+    lacks_tool = obstacle["Code"] == "no-target" and "swarm_agent_volumes" in obstacle["Text"]
+    return {**obstacle, "Code": "no-tool"} if lacks_tool else obstacle
 
 
 def list_losses(view: Json, ids: list[str]) -> list[str]:

@@ -39,8 +39,8 @@ class Ledger:
         self.ids = {number: lab.node_id(number) for number in WORKERS}
         self.rows, self._numbers = [], itertools.count(1)
 
-    def deploy(self, labels, *, wal=False, **more):
-        """``wal``: with a second volume for the write-ahead log. ``more``: other keys of the service."""
+    def deploy(self, labels, *, wal=False, others=None, **more):
+        """``wal``: with a volume for the write-ahead log. ``others``: services. ``more``: keys of ``db``."""
         config = json.loads(self.image.config)["config"]
         service = {
             "image": self.image.name,
@@ -59,7 +59,9 @@ class Ledger:
             service["command"].append(f"chown postgres /wal\n{script}")
             service["volumes"].append("wal:/wal")
             volumes["wal"] = {}
-        stack = json.dumps({"version": "3.8", "services": {"db": service | more}, "volumes": volumes})
+        services = {"db": service | more, **(others or {})}
+        volumes |= {mount.partition(":")[0]: {} for one in services.values() for mount in one["volumes"]}
+        stack = json.dumps({"version": "3.8", "services": services, "volumes": volumes})
         self.lab[1].swarm("stack", "deploy", "--resolve-image=never", "-c", "-", self.stack, input=stack)
         create = "create table if not exists ledger (number int primary key)"
         until(lambda: self.find_host() and "CREATE" in self.query(create, check=False), "PostgreSQL", 120)

@@ -97,6 +97,67 @@ def test_disconnected_owner_loses_only_the_reported_window_and_keeps_those_rows(
     assert {row.number for row in missing} <= set(map(int, re.findall(r'number = "(\d+)"', output)))
 
 
+def build_uploader(image, labels, replicas, *volumes):
+    """Return a service whose tasks each append their host names to a file in every volume."""
+    appends = "; ".join(f"echo $$name >>/{volume}/names" for volume in volumes)
+    script = f"trap exit TERM; read name </etc/hostname; while :; do {appends}; sleep 0.05; done"
+    return {
+        "image": image.name,
+        "command": ["sh", "-c", script],
+        "volumes": [f"{volume}:/{volume}" for volume in volumes],
+        "deploy": {
+            "replicas": replicas,
+            "labels": {f"swarm-agent.{key}": value for key, value in labels.items()},
+            "placement": {"constraints": ["node.role==worker"]},
+        },
+    }
+
+
+def test_database_and_shared_uploads_enter_the_pool_move_and_fail_over_together(lab, image):
+    def deploy(labels):
+        web = build_uploader(image, labels | {"depends-on": "db:healthy"}, 2, "uploads")
+        opt_out = {"no-standby": "cache"} if "standby-group" in labels else {}
+        worker = build_uploader(image, labels | opt_out, 1, "uploads", "cache")
+        db.deploy(labels, others={"web": web, "worker": worker})
+
+    def count_names(host, volume):
+        mount = f"--volume=group_{volume}:/read:ro"
+        command = ("run", "--rm", "--net=none", mount, image.name, "busybox", "cat", "/read/names")
+        return len(set(lab[host].docker(*command, check=False).split()))
+
+    def await_tasks(host, names):
+        until(lambda: len(lab[host].docker("ps", "-qf", "name=group_").split()) == 4, "all tasks", 120)
+        until(lambda: count_names(host, "uploads") == names, f"the uploads of {names} tasks", 60)
+
+    db = Ledger(lab, image, "group")
+    deploy({"volume.on-drain": "move"})
+    first, second = db.list_roles()
+    until(lambda: "group_uploads" in lab[1].ctl("volume", "ls"), "the uploads", 60)
+    lab[1].ctl("volume", "move", "group_uploads", db.ids[first])
+    with db.writing():
+        db.wait_for_writes(first)
+        labels = {key: value for key, value in AUTOMATIC.items() if key != "singleton"}
+        deploy(labels | {"standby-group": "site"})
+        db.wait_for_snapshot()
+        until(lambda: len(lab[first].docker("ps", "-qf", "name=group_").split()) == 4, "all tasks", 120)
+        db.wait_for_snapshot()
+        names = count_names(first, "uploads")
+        db.move(second)
+        await_tasks(second, names + 3)
+        db.wait_for_writes(second)
+        assert db.list_missing() == []
+        assert count_names(second, "cache") > 1
+
+        db.wait_for_snapshot()
+        lab.cut(second)
+        db.wait_for_writes(first)
+        await_tasks(first, names + 6)
+        assert count_names(first, "cache") == 1
+        assert not lab[second].docker("ps", "-qf", "name=group_")
+        db.revive(second)
+    assert db.list_writers() == [first, second, first]
+
+
 def test_loss_beyond_max_loss_waits_for_the_operator(lab, image):
     db = Ledger(lab, image, "beyond")
     db.deploy({**AUTOMATIC, "volume.failover.max-loss": "16s"})

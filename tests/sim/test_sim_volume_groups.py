@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 
 import pytest
 
 from swarm_agent.control.volumes import managed
+from swarm_agent.dispatcher.volume_steps import list_steps
 from tests.lib.sim_host import ApiError
+from tests.sim.test_sim_one_off import Client
 from tests.sim.test_sim_volume_safety import ON_REQUEST
 from tests.sim.test_sim_volumes import GROUPED, MOVES, PREFIX, REPLICATED, GroupWorld, simulate
 
@@ -178,6 +181,68 @@ async def refuse_writers_that_cannot_follow(world):
     await world.cluster.update("apart", lambda spec: spec["TaskTemplate"]["Placement"].pop("MaxReplicas"))
     with pytest.raises(ApiError, match="separate copies on w1, w2"):
         await world.relabel(REPLICATED, ["apart"])
+    for slot in (1, 2):
+        body = {"Node": "w1", "Service": "apart", "Slot": slot}
+        await world.cluster.api("POST", "/swarm-agent/volumes/copies/use", body)
+    await world.until("both use one copy", lambda: world.locate("apart") == ["w1", "w1"])
+    await world.relabel(REPLICATED, ["apart"])
+    assert "copies" in world.cluster["w2"].engine.volumes
+
+
+async def wait_for_a_one_off_writer(world):
+    _, target = await world.deploy(GROUPED)
+    client = await Client(world.cluster).start("worker")
+    assert not client.warnings
+    tasks = world.cluster.running("db")
+    await world.request("move", Node=target)
+    await world.reach("stop")
+    while world.record.operation:
+        await client.send()
+        await asyncio.sleep(5)
+    assert "the one-off task worker-run-" in world.record.results["move"].error
+    assert world.cluster.running("db") == tasks
+
+
+async def switch_in_seconds(world):
+    """The time is simulated. The database takes 2 s to stop and 1.5 s to start, and each step 0.3 s."""
+    _, target = await world.deploy(GROUPED)
+    await world.relabel(GROUPED | {"swarm-agent.depends-on": "db:healthy"}, ("web", "worker"))
+    await world.cluster.set_image("worker", "web:2")
+    await asyncio.sleep(15)
+    assert await world.run("move", Node=target) == ""
+    times = [row.at for row in world.history["uploads"]]
+    assert max(later - earlier for earlier, later in itertools.pairwise(times)) < 8
+
+
+async def pull_images_in_advance(world):
+    _, standby = await world.deploy(GROUPED)
+    await world.await_standby()
+    (step,) = (s for s in list_steps(world.cluster.store, world.cluster[standby].node_id) if not s.volume)
+    assert sorted(step.other_images) == ["slow:1", "web:1"]
+    await world.until("they are pulled", lambda: len(world.cluster[standby].engine.images) == 2)
+
+
+async def move_writers_without_labels(world):
+    await world.deploy(MOVES)
+    await world.relabel({})
+    (source,) = world.locate("worker")
+    target = "w2" if source == "w1" else "w1"
+    await move_uploads(world, target)
+    assert world.locate("web") + world.locate("worker") == 3 * [target]
+
+
+async def fail_over_by_hand_without_a_cache(world):
+    labels = REPLICATED | {"swarm-agent.no-standby": "cache"}
+    source, standby = await world.deploy(labels, names=("cache", "data"))
+    await world.await_standby()
+    await world.cluster[source].power_cut()
+    await asyncio.sleep(25)
+    assert "of writes and all of cache, make sure that" in await world.explain()
+    assert "--allow-empty" not in await world.explain()
+    world.rewinds.add("cache")
+    world.max_loss_s, world.services, world.together = 30, (), ()
+    assert await world.run("failover", AcceptLoss="1h", Force=True) == ""
+    assert world.owner == standby
 
 
 @pytest.mark.parametrize(
@@ -194,6 +259,11 @@ async def refuse_writers_that_cannot_follow(world):
         pytest.param(drain_shared_writers, marks=slow),
         pytest.param(keep_members_of_a_cluster_apart, marks=slow),
         pytest.param(sum_reservations, marks=slow),
+        pytest.param(wait_for_a_one_off_writer, marks=slow),
+        pytest.param(switch_in_seconds, marks=slow),
+        pytest.param(pull_images_in_advance, marks=slow),
+        pytest.param(move_writers_without_labels, marks=slow),
+        pytest.param(fail_over_by_hand_without_a_cache, marks=slow),
     ],
 )
 def test_scenario(scenario):

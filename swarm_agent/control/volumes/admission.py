@@ -8,17 +8,19 @@ from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, claims, managed, state_backups
 from swarm_agent.control.volumes.stores import groups, other_stacks, sharing
 from swarm_agent.control.volumes.stores.slots import list_candidates
-from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.errors import InvalidSpec, PermissionDenied
 from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
 from swarm_agent.objects.labels.host_paths import BACKUP
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.labels.volume_options import PREFIX, TARGET_LABEL, VolumePolicy
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec
+from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.timetable import Timetable
 from swarm_agent.objects.volumes import classify_mount, is_within, list_binds, list_mounts
 from swarm_agent.policy.lookup import describe_outsider, find_policy
+from swarm_agent.policy.permissions import SHARED_VOLUMES
 from swarm_agent.store import View
 
 
@@ -49,6 +51,30 @@ def check_service(view: View, service: Service) -> None:
     for name in sorted(written) if groups.is_moving(policy) or groups.is_in_use(view) else ():
         _check_writers(view, service, slots, name)
     other_stacks.check_service(view, service, slots)
+    _check_restricted_members(view, service, slots)
+
+
+def _check_restricted_members(view: View, service: Service, slots: list[managed.VolumeUser]) -> None:
+    """A group has one policy and fails over as a whole, so a restricted stack may not join another's."""
+    policy = options_of(service).volume
+    if not any(view.tables[StackPolicy].all()) or not (groups.is_moving(policy) or groups.is_in_use(view)):
+        return
+    written = {name for user in slots for name in user.written}
+    names = sorted({one for name in written for one in managed.list_group(view, name, "writers")})
+    users = [u for u in managed.list_group_users(view, names) if u.service.id != service.id] + slots
+    writers = {user.service.id: user.service for user in users if set(user.written) & set(names)}
+    if len(writers) <= 1 or groups.combine_policies(writers.values()) is None:
+        return
+    for name in names:
+        stacks = {user.service.spec.labels.get(STACK_LABEL, "") for user in users if name in user.mounts}
+        writing = {user.service.spec.labels.get(STACK_LABEL, "") for user in users if name in user.written}
+        if len(stacks) > 1 and any(other_stacks._is_limited(view, stack, name) for stack in writing):
+            shared = f"the shared volume {name}" if name in written else "a shared volume"
+            raise PermissionDenied(
+                f"refused by a stack policy: {shared} would make a restricted stack move and fail over "
+                f"together with another stack: mount it read-only, or list {SHARED_VOLUMES} under allow in "
+                "the restricted stack's policy"
+            )
 
 
 def _check_writers(view: View, service: Service, slots: list[managed.VolumeUser], name: str) -> None:
@@ -66,7 +92,7 @@ def _check_writers(view: View, service: Service, slots: list[managed.VolumeUser]
         return
     problem = _find_straggler(services) or sharing.find_conflict(view, services)
     if not problem and not was_moving and (split := sharing.find_split(view, name, writers)):
-        problem = f"{split}: merge their files, and choose that copy for each with swarmctl volume use"
+        problem = f"{split}: merge their files into one copy, and choose it for each with swarmctl volume use"
     if not problem:
         return
     if any(describe_outsider(view, service.spec.labels, other) for other in services):
@@ -161,7 +187,7 @@ def _find_immovable(user: managed.VolumeUser, written: Mapping[str, Mount]) -> s
     if defaults.is_global(user.service.spec):
         return f"the service must be replicated, not {defaults.mode(user.service.spec)}"
     for name, mount in written.items():
-        if classify_mount(mount).digest and not backups.has_no_standby(user.service, name, mount):
+        if classify_mount(mount).digest:
             return f"volume {name} has driver options, so Docker does not hold its data"
     return ""
 

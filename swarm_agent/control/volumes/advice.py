@@ -21,6 +21,7 @@ from datetime import UTC, datetime
 from swarm_agent.control import leasing, rehearsal
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import claims, managed
+from swarm_agent.control.volumes.stores import followers
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL
@@ -34,11 +35,27 @@ MAX_UNRECORDED = 3  # copies that one message offers
 
 def format_recovery(view: View, volume: ManagedVolume) -> str:
     """Return how to continue without the owner's copy, and why earlier attempts failed."""
+    if leading := _find_leading(view, volume):
+        return f"it has no standby, and follows {leading.id}: {format_recovery(view, leading)}"
     errors = (f"a failover failed ({s.error}); " for s in volume.standbys if managed.has_failed(volume, s))
     standbys = managed.rank_standbys(view, volume)
     is_replaceable = standbys and volume.lost_at
     remedy = _format_standbys(view, volume, standbys) if is_replaceable else _format_restores(view, volume)
     return "".join(errors) + remedy
+
+
+def _find_leading(view: View, volume: ManagedVolume) -> ManagedVolume | None:
+    """Return a volume whose failover would take this one along, which has opted out of standbys."""
+    names = managed.list_group(view, volume.id)[1:] if managed.is_opted_out(view, volume.id) else ()
+    lost = (one for one in map(view.volumes.get, names) if one and one.lost_at and one.owner == volume.owner)
+    replicated = (one for one in lost if not managed.is_opted_out(view, one.id))
+    return next((one for one in replicated if managed.list_promotable(view, one)), None)
+
+
+def _describe_unleased(view: View, volume: ManagedVolume) -> str:
+    """A writer of any volume of the group prevents its automatic failover."""
+    found = (leasing.describe_unleased(view, member) for member in managed.list_unit(view, volume))
+    return next(filter(None, found), "")
 
 
 def describe_newer_copy(view: View, volume: ManagedVolume) -> str:
@@ -118,12 +135,13 @@ def _format_fencing(view: View, volumes: list[ManagedVolume]) -> tuple[str, str]
 def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby) -> str:
     policy = managed.find_policy(view, volume.id)
     is_automatic = policy is not None and policy.failover == "auto"
-    will_be_fenced = is_automatic and not leasing.describe_unleased(view, volume)
-    run, force = _format_fencing(view, [] if will_be_fenced else [volume])
+    will_be_fenced = is_automatic and not _describe_unleased(view, volume)
+    run, force = _format_fencing(view, [] if will_be_fenced else managed.list_unit(view, volume))
     loss = duration_text(managed.estimate_loss(volume, standby))
+    emptied = "".join(f" and all of {one.id}" for one in followers.list_emptied(view, volume))
     text = (
         f"to continue on {managed.get_hostname(view, standby.node_id)} and lose up to {loss} "
-        f"of writes, {run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
+        f"of writes{emptied}, {run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
     )
     newer = _choose_copy(view, volume, [c for c in volume.copies if c.name and c.at > standby.snapshot])
     if newer and newer.reason == "diverged":  # a moved copy equals the snapshot of its move
@@ -135,7 +153,7 @@ def _format_standbys(view: View, volume: ManagedVolume, standbys: list[VolumeSta
     policy, text = managed.find_policy(view, volume.id), _format_failover(view, volume, standbys[0])
     if policy is None or policy.failover != "auto" or not lost_node(view.nodes.get(volume.owner)):
         return text
-    if unleased := leasing.describe_unleased(view, volume):
+    if unleased := _describe_unleased(view, volume):
         return f"it does not fail over automatically: {unleased}; {text}"
     if managed.estimate_loss(volume, standbys[0]) > policy.max_loss:
         return f"a failover would exceed max-loss ({duration_text(policy.max_loss)}); {text}"

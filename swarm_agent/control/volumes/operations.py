@@ -482,6 +482,8 @@ def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int
     if kind == "restore":
         volume = replace(mark_diverged(keep_snapshots(view, old, now)), lookup=None)
         volume = _record_gap(view, volume, operation, now)
+    elif kind == "failover" and not operation.snapshot:  # it starts empty
+        volume = mark_diverged(old)
     reason = _classify_displaced(volume, operation)
     if kind == "failover":  # the standby may be older than the source of the last move
         volume = protect_copies(volume, since=operation.snapshot)

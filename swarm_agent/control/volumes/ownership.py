@@ -201,11 +201,14 @@ def _advance_group(tx: Transaction, members: list[Member]) -> bool:
     else:
         return _retry_failed(tx, members)
     if not error and not all(operations.is_step_complete(store, *member) for member in members):
+        waits = bool(_describe_one_off(tx, members))
         for volume, operation in members:
-            if operation.holds:
+            if operation.holds and not waits:
                 _replace_tasks(tx, managed.list_tasks(tx.view, volume))
             _wake_at_deadline(tx, volume, operation)
         return False
+    if error and 0 < members[0][1].deadline <= tx.now:
+        error = _describe_one_off(tx, members) or error
     for (volume, operation), changed in zip(members, _end_step(tx, members, error), strict=True):
         tx.put(changed)
         ended = changed.operation is None and not operations.has_moved(operation)
@@ -214,6 +217,18 @@ def _advance_group(tx: Transaction, members: list[Member]) -> bool:
         if operation.kind == "restore" and changed.epoch != volume.epoch:
             _restore_host_names(tx, volume, operation)
     return True
+
+
+def _describe_one_off(tx: Transaction, members: list[Member]) -> str:
+    """Name a one-off task that delays the step ``stop``. The other tasks keep serving until it has ended."""
+    for volume, operation in members:
+        if operation.steps[0] != "stop" or lost_node(tx.view.nodes.get(volume.owner)):
+            continue
+        for task in filter(at_work, managed.list_tasks(tx.view, volume)):
+            service = tx.view.services.get(task.service_id)
+            if service is not None and service.one_off is not None and managed.writes_managed(tx.view, task):
+                return f"stop: the one-off task {task.service_name} is still writing to volume {volume.id}"
+    return ""
 
 
 def _end_adoption(tx: Transaction, members: list[Member]) -> bool:

@@ -95,6 +95,18 @@ def test_effect_on_another_stack_needs_the_permission(run, blog, shop, effect):
     run(story)
 
 
+@pytest.mark.parametrize("first", ["blog", "shop"])
+def test_restricted_stack_does_not_join_the_group_of_another_stack(run, first):
+    async def story(stacks):
+        specs = {"blog": {"labels": {"standbys": "1"}}, "shop": {"writes": ("media", "shop_data")}}
+        assert await stacks.apply(first, **specs.pop(first)) == ""
+        second, spec = specs.popitem()
+        assert "fail over together with another stack" in await stacks.apply(second, **spec)
+        assert await stacks.allow("shared-volumes") == await stacks.apply(second, **spec) == ""
+
+    run(story)
+
+
 def test_stack_backs_up_its_own_data_without_the_permission(run):
     async def story(stacks):
         assert await stacks.apply("shop", STOP) == ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from collections.abc import Container
 from typing import Any
 from urllib.parse import urlencode
 
@@ -25,6 +26,7 @@ def remove(path: str, arguments: argparse.Namespace) -> None:
     body = {"Lost" if arguments.lost else "Absent": arguments.nodes, "LeaveData": arguments.leave_data}
     plan = call(path, "POST", f"{ROUTE}?plan=1", body)
     _print_plan(plan)
+    _print_losses(plan, {*arguments.nodes, *(node["ID"] for node in plan["Nodes"])}, is_plan=True)
     if arguments.dry_run or not plan["Nodes"]:
         _check_obstacles(plan, "the nodes cannot be removed")
         return
@@ -49,6 +51,13 @@ def _print_plan(plan: Json) -> None:
         print(plain(transfer["Text"]))
     for node in plan["Nodes"]:
         print(plain(f"remove node {node['Hostname']}"))
+
+
+def _print_losses(progress: Json, node_ids: Container[str], *, is_plan: bool = False) -> None:
+    """A plan's transfers already state their losses."""
+    for loss in progress["Losses"]:
+        if loss["NodeID"] in node_ids and (loss["Done"] or (is_plan and loss["Method"] == "project-files")):
+            print(plain(loss["Text"]))
 
 
 def _check_obstacles(plan: Json, what: str) -> None:
@@ -82,6 +91,7 @@ def _follow(path: str, started: Json, own: str, timeout: float) -> None:
         return Sight((), {}, ended=plain(f"removed {', '.join(hosts.values())}"))
 
     watch(look, timeout=timeout, goal="removed", goes_on=_GOES_ON)
+    _print_losses(last, hosts)
 
 
 def _list_steps(progress: Json) -> dict[str, str]:
@@ -104,6 +114,7 @@ def show_status(path: str, arguments: argparse.Namespace) -> None:
     obstacles = (f"obstacle: {one['Text']}" for one in progress["Obstacles"])
     for line in [*_list_steps(progress).values(), *obstacles] or ["no node is leaving"]:
         print(plain(line))
+    _print_losses(progress, {loss["NodeID"] for loss in progress["Losses"]})
 
 
 def cancel(path: str, arguments: argparse.Namespace) -> None:

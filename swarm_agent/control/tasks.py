@@ -166,6 +166,7 @@ def same_for_tasks(old: Node, new: Node) -> bool:
         and old.status.addr == new.status.addr
         and old.feature_level == new.feature_level
         and (old.departure and old.departure.mode) == (new.departure and new.departure.mode)
+        and (old.departure and old.departure.is_final) == (new.departure and new.departure.is_final)
     )
 
 

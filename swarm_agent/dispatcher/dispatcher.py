@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 
 import msgspec
 
+from swarm_agent.control.departures import finality
 from swarm_agent.control.loop import Propose
 from swarm_agent.dispatcher import assignments, claims
 from swarm_agent.dispatcher.data_survey import DataSurveyor
@@ -466,6 +467,7 @@ class Dispatcher:
                 rpc_addr=(hello.rpc_addr if manages else "") or node.rpc_addr,
                 feature_level=hello.feature_level,
                 status=NodeStatus(state=NodeState.READY, addr=addr),
+                departure=finality.record_return(node),
             )
 
         await self.change_node(node_id, change)

@@ -10,14 +10,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from msgspec.structs import replace
 
 from swarm_agent.control.departures import data
 from swarm_agent.control.departures.data import NeededVolume, join_names
 from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
-from swarm_agent.control.tasks import live, lost_node
+from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import arrival, managed, operations
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects.errors import FailedPrecondition, UserError
@@ -83,7 +83,7 @@ class _AbsentNode:
             assert operation is not None
             target = self._view.nodes.get(operation.target)
             if target is not None and not operations.has_moved(operation):
-                self._scope.bookings.place(_list_slots(self._view, members), target)
+                self._scope.bookings.place(data.list_slots(self._view, members), target)
             transfer = self._describe(members, operation.target)
             self._transfers.append(transfer._replace(state="running"))
 
@@ -157,7 +157,7 @@ class _AbsentNode:
                 self._refuse("node-down", volume.name, text, remedy, is_awaited=volume.is_awaited)
             else:
                 wanted.append(volume)
-        for bundle in _list_bundles(wanted):
+        for bundle in data.list_bundles(wanted):
             if self._add_move(bundle):
                 for volume in bundle:
                     self._add_alone(volume)
@@ -213,7 +213,7 @@ class _AbsentNode:
             raise FailedPrecondition(
                 f"node {target.description.hostname} has too little space: {full.message}"
             )
-        if misfit := self._scope.bookings.place(_list_slots(self._view, [*members.values()]), target):
+        if misfit := self._scope.bookings.place(data.list_slots(self._view, [*members.values()]), target):
             raise FailedPrecondition(misfit)
         return list(members.values())
 
@@ -267,28 +267,6 @@ def _compute_delay(failure: VolumeOperation) -> int:
     if operations.has_moved(failure) or failure.error == operations.CANCELLED:
         first = RETRY_AFTER_START
     return compute_retry_delay(failure.failures, first)
-
-
-def _list_bundles(volumes: list[NeededVolume]) -> list[list[NeededVolume]]:
-    """Apply rule 1."""
-    bundles: list[tuple[set[str], list[NeededVolume]]] = []
-    for volume in volumes:
-        keys, members = volume.stacks | {service.id for service in volume.services}, [volume]
-        for other in [bundle for bundle in bundles if bundle[0] & keys]:
-            bundles.remove(other)
-            keys, members = keys | other[0], other[1] + members
-        bundles.append((keys, members))
-    return [members for _, members in bundles]
-
-
-def _list_slots(view: View, members: Sequence[ManagedVolume]) -> list[tuple[Service, int]]:
-    """Return the slots whose tasks move with the volumes."""
-    owners, slots = {volume.owner for volume in members}, {}
-    for user in (user for volume in members for user in managed.list_users(view, volume.id)):
-        tasks = managed.list_slot_tasks(view, [user]) if defaults.is_replicated(user.service.spec) else ()
-        if any(live(task) and task.node_id in ("", *owners) for task in tasks):
-            slots[user.name] = (user.service, user.slot)
-    return list(slots.values())
 
 
 def _list_peers(view: View, bundle: list[NeededVolume]) -> Iterator[str]:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
 from swarm_agent.control.controller import Controller, Wanted
+from swarm_agent.control.departures import finality
 from swarm_agent.control.departures.model import DataTransfer, LeavingPlan
 from swarm_agent.control.departures.plan import DeparturePlan, find_reconnecting, plan_departures
 from swarm_agent.control.departures.progress import DepartureStep, decide_steps
@@ -94,6 +95,8 @@ class DepartureController(Controller):
             spec = replace(spec, availability="drain")
         elif step == DepartureStep("demote"):
             spec = replace(spec, role="worker")
+        if finality.is_due(self.store, node):
+            departure = replace(departure, is_final=True)
         if self._waits.get(node.id, ("", 0))[0] != step.waiting:
             self._waits[node.id] = (step.waiting, now)
         is_overdue = bool(step.waiting) and now >= self._waits[node.id][1] + PATIENCE

@@ -12,11 +12,11 @@ A global service follows no volume: each of its tasks has the copy of its own no
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 from typing import NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of
-from swarm_agent.control.tasks import at_work, group_by_slot
+from swarm_agent.control.tasks import at_work, group_by_slot, live
 from swarm_agent.control.volumes import claims, location, managed
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import backup_scope
@@ -24,6 +24,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, VolumeClaim
+from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy, is_shared, is_within, list_binds
 from swarm_agent.store import View
 
@@ -156,6 +157,28 @@ def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[
 def _is_standby(view: View, node: Node, name: str) -> bool:
     volume = view.volumes.get(name)
     return volume is not None and any(standby.node_id == node.id for standby in volume.standbys)
+
+
+def list_bundles(volumes: list[NeededVolume]) -> list[list[NeededVolume]]:
+    """Join the volumes of a stack, and those that share a service."""
+    bundles: list[tuple[set[str], list[NeededVolume]]] = []
+    for volume in volumes:
+        keys, members = volume.stacks | {service.id for service in volume.services}, [volume]
+        for other in [bundle for bundle in bundles if bundle[0] & keys]:
+            bundles.remove(other)
+            keys, members = keys | other[0], other[1] + members
+        bundles.append((keys, members))
+    return [members for _, members in bundles]
+
+
+def list_slots(view: View, members: Sequence[ManagedVolume]) -> list[tuple[Service, int]]:
+    """Return the slots whose tasks move with the volumes."""
+    owners, slots = {volume.owner for volume in members}, {}
+    for user in (user for volume in members for user in managed.list_users(view, volume.id)):
+        tasks = managed.list_slot_tasks(view, [user]) if defaults.is_replicated(user.service.spec) else ()
+        if any(live(task) and task.node_id in ("", *owners) for task in tasks):
+            slots[user.name] = (user.service, user.slot)
+    return list(slots.values())
 
 
 def join_names(names: list[str] | tuple[str, ...], most: int = 10) -> str:

@@ -9,6 +9,7 @@ from swarm_agent.control.departures.bookings import PlannedUsage
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects.base import Record
+from swarm_agent.objects.stored.loss_records import VolumeLoss
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.store import PendingView
 
@@ -64,3 +65,4 @@ class LeavingPlan(NamedTuple):
     notes: tuple[str, ...] = ()
     waiting: str = ""
     wake_at: int = 0
+    losses: tuple[VolumeLoss, ...] = ()  # those that are still to come

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control.departures import losses
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec.defaults import HOUR
 from swarm_agent.objects.stored.records import Node
@@ -16,6 +17,7 @@ def list_removal(view: View, node: Node, now: int) -> list[Put | Delete]:
     """The node's record is deleted, its certificate is revoked, and its tasks are orphaned."""
     cluster = view.cluster
     assert cluster is not None
+    cluster = losses.remember(view, cluster, node, now)
     removed = {id_: end for id_, end in cluster.removed_nodes.items() if end + _WEEK > now}
     removed[node.id] = node.cert_not_after
     writes: list[Put | Delete] = [

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.control.departures import losses
 from swarm_agent.control.departures.model import DataTransfer
 from swarm_agent.control.departures.plan import DeparturePlan, find_reconnecting
 from swarm_agent.control.departures.progress import DepartureStep, decide_steps
@@ -14,7 +15,8 @@ from swarm_agent.control.tasks import draining
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import NodeSpec
-from swarm_agent.objects.stored.departure_records import ABSENT, AssumedNode, Departure
+from swarm_agent.objects.stored.departure_records import ABSENT, LOST, AssumedNode, Departure
+from swarm_agent.objects.stored.loss_records import LostNode, VolumeLoss
 from swarm_agent.objects.stored.records import Node, NodeStatus
 from swarm_agent.store import View
 
@@ -52,6 +54,27 @@ class ObstacleView(msgspec.Struct, rename="pascal"):
     text: str
 
 
+class LossView(msgspec.Struct, rename="pascal"):
+    """A volume of a lost node. It lacks the writes from ``SavedAt`` to ``LostUntil``.
+
+    ``Method``: failover, restore, empty or project-files. Until ``Done``, this is a prediction. It stays
+    listed after the node's removal.
+    """
+
+    node: str
+    node_id: str = msgspec.field(name="NodeID")
+    volume: str
+    method: str
+    target: str
+    backup: str
+    saved_at: str | None
+    lost_until: str | None
+    loss_seconds: int
+    done: bool
+    removed_at: str | None
+    text: str
+
+
 class DeparturesView(msgspec.Struct, rename="pascal"):
     """A node is no longer listed once it has been removed, nor is a transfer that has ended."""
 
@@ -60,13 +83,14 @@ class DeparturesView(msgspec.Struct, rename="pascal"):
     transfers: list[TransferView]
     obstacles: list[ObstacleView]
     notes: list[str]
+    losses: list[LossView]
 
 
 def mark(node: Node, mode: str, now: int) -> Node:
-    """Return the node with the intent. A repeated request changes nothing."""
+    """Return the node with the intent. A repeated request changes nothing, unless a lost host was back."""
     if node.departure is None:
         return replace(node, departure=Departure(mode=mode, since=now))
-    if node.departure.mode == mode:
+    if node.departure.mode == mode and not node.departure.has_returned:
         return node
     return replace(node, departure=Departure(mode=mode, since=now, availability=node.departure.availability))
 
@@ -137,6 +161,33 @@ def show(view: View, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_st
         transfers=[_show_transfer(transfer, hosts) for transfer in plan.transfers],
         obstacles=[] if is_uncertain else obstacles,
         notes=[note for one in plan.plans.values() for note in one.notes],
+        losses=list(_show_losses(view, plan)),
+    )
+
+
+def _show_losses(view: View, plan: DeparturePlan) -> Iterator[LossView]:
+    for former in view.cluster.lost_nodes if view.cluster else ():
+        yield from (_show_loss(former, loss, is_done=True) for loss in former.volumes)
+    for node in (one for one in plan.nodes if one.departure and one.departure.mode == LOST):
+        lost = LostNode(id=node.id, hostname=node.description.hostname)
+        yield from (_show_loss(lost, loss, is_done=True) for loss in losses.list_recovered(view, node))
+        yield from (_show_loss(lost, loss, is_done=False) for loss in plan.plans[node.id].losses)
+
+
+def _show_loss(node: LostNode, loss: VolumeLoss, *, is_done: bool) -> LossView:
+    return LossView(
+        node=node.hostname,
+        node_id=node.id,
+        volume=loss.volume,
+        method=loss.method,
+        target=loss.target,
+        backup=loss.backup,
+        saved_at=losses.format_time(loss.saved_at) if loss.saved_at else None,
+        lost_until=losses.format_time(loss.until) if loss.until else None,
+        loss_seconds=losses.compute_period(loss) // SECOND,
+        done=is_done,
+        removed_at=losses.format_time(node.removed_at) if node.removed_at else None,
+        text=losses.describe(loss, node.hostname),
     )
 
 

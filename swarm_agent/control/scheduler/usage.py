@@ -309,7 +309,7 @@ def takes_bound_tasks(node: Node) -> bool:
     """
     return (
         node.status.state == NodeState.READY
-        and (node.departure is None or node.departure.mode == ABSENT)
+        and (node.departure is None or node.departure.mode == ABSENT or node.departure.has_returned)
         and node.spec.availability == "active"
         and node.blocking_condition is None
     )

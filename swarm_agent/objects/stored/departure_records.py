@@ -18,6 +18,8 @@ class Departure(Part, frozen=True, kw_only=True):
     abandoned: tuple[str, ...] = ()  # the volumes and host paths that the user has agreed to leave behind
     availability: str = ""  # what the node had before the departure drained it; "": it has not done so
     problem: str = ""  # why it does not advance
+    is_final: bool = False  # lost: its data is being replaced, so the host is refused
+    has_returned: bool = False  # lost: the host came back earlier, so nothing happens until a new request
 
 
 class AssumedNode(Part, frozen=True, kw_only=True):

@@ -45,6 +45,7 @@ from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment
 from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
+from swarm_agent.objects.stored.loss_records import LostNode
 from swarm_agent.objects.stored.mute_records import Mute
 from swarm_agent.objects.stored.notification_records import Notifications
 from swarm_agent.objects.stored.one_off_records import OneOff
@@ -101,6 +102,7 @@ class Cluster(Record, frozen=True, kw_only=True, tag="cluster"):
     state_backup: StateBackup | None = None  # level 6
     lineage: str = ""  # level 11: see ``objects.backup_choice``; "": it was never restored
     rehearsal: str = ""  # level 11: see ``control.rehearsal``
+    lost_nodes: tuple[LostNode, ...] = ()  # level 12: the last ones that were removed as lost
 
 
 # --- nodes -------------------------------------------------------------------------------------------------------

@@ -1,0 +1,49 @@
+"""Decides between a lost host's return and the replacement of its data. Pure.
+
+Both are writes of the node's record, so only one can come first:
+
+- The host opens a session. Its departure pauses, and the restores that this has begun are abandoned.
+- An operation is ready to replace a volume. The departure becomes *final*, and the operation continues.
+  From then on the host is refused as if it had been removed, so it stops its tasks and keeps its volumes.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.objects.errors import NodeRemoved
+from swarm_agent.objects.stored.departure_records import LOST, Departure
+from swarm_agent.objects.stored.records import Node
+from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.store import View
+
+
+def record_return(node: Node) -> Departure | None:
+    """Return the departure of a node that opens a session. Raises NodeRemoved if it is final."""
+    departure = node.departure
+    if departure is None or departure.mode != LOST:
+        return departure
+    if departure.is_final:
+        raise NodeRemoved(f"Permission denied: node {node.id} was declared lost, and its data was replaced")
+    return replace(departure, has_returned=True)
+
+
+def is_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
+    """Return whether an operation has to wait until the departure of the volume's owner is final."""
+    owner = view.nodes.get(volume.owner)
+    departure = owner.departure if owner else None
+    if departure is None or departure.mode != LOST or departure.is_final or departure.has_returned:
+        return False
+    return operation.kind in ("failover", "restore") and operation.steps[0] == "stop"
+
+
+def is_due(view: View, node: Node) -> bool:
+    owned = (volume for volume in view.volumes.all() if volume.owner == node.id)
+    return any(volume.operation and is_awaited(view, volume, volume.operation) for volume in owned)
+
+
+def is_outdated(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
+    """Return whether a departure has begun this restore, and the owner is back."""
+    is_own = operation.kind == "restore" and operation.source == volume.owner
+    return is_own and not lost_node(view.nodes.get(volume.owner))

@@ -1,0 +1,352 @@
+"""Plans the departure of a node whose host is off for good, without contacting it. Pure.
+
+The first rule that applies to a volume of the node decides. No volume of another node is replaced.
+
+1. No task has changed the project's files in it: they are made again (``restore.project_files``).
+2. Its group has a standby that is not lost too, and no newer backups: it fails over. A failover that fails is
+   retried, and never gives way to an older backup.
+3. Another node may have a newer copy than the last backup: the user has to choose.
+4. It has a backup: it is restored where its tasks' other data is, with the lost volumes of the same backup.
+5. It is an obstacle, as is a host path that a task writes to.
+
+Nothing begins before the node's leases have ended. No data is replaced before the departure is final
+(``finality``).
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.control.departures import data, losses
+from swarm_agent.control.departures.data import NeededVolume, join_names
+from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
+from swarm_agent.control.restore import project_files
+from swarm_agent.control.scheduler.usage import takes_tasks
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.volumes import advice, location, managed, operations
+from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
+from swarm_agent.control.volumes.stores import fit
+from swarm_agent.objects import backup_choice
+from swarm_agent.objects.errors import FailedPrecondition, UserError
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.defaults import MINUTE
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.departure_records import LOST
+from swarm_agent.objects.stored.loss_records import VolumeLoss
+from swarm_agent.objects.stored.records import Node
+from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
+
+ANY_LOSS = 1 << 62
+RETRY_AFTER_CANCEL = 10 * MINUTE
+_RECOVERIES = ("failover", "restore")
+
+
+class _Refusal(Exception):
+    def __init__(self, code: str, text: str) -> None:
+        super().__init__(text)
+        self.code = code
+
+
+def plan_node(scope: DepartureScope, node: Node) -> LeavingPlan:
+    """Apply the rules above."""
+    assert node.departure is not None
+    host = node.description.hostname
+    if not lost_node(node):
+        text = (
+            f"{host} still sends heartbeats, or did until a few seconds ago. Switch it off, and repeat the "
+            "request once docker node ls shows it as down. If the host works, remove it as absent instead"
+        )
+    elif node.departure.has_returned:
+        text = (
+            f"{host} has returned since it was declared lost. If it is off for good now, repeat the request"
+        )
+    else:
+        return _LostNode(scope, node).plan()
+    return LeavingPlan(obstacles=(DepartureObstacle(node.id, "node-up", text),))
+
+
+class _LostNode:
+    def __init__(self, scope: DepartureScope, node: Node) -> None:
+        assert node.departure is not None
+        self._scope = scope
+        self._view = scope.view
+        self._node = node
+        self._host = node.description.hostname
+        self._departure = node.departure
+        self._transfers: list[DataTransfer] = []
+        self._obstacles: list[DepartureObstacle] = []
+        self._notes: list[str] = []
+        self._losses: list[VolumeLoss] = []
+        self._waiting: list[str] = [] if node.status.fenced else ["its lease has not ended yet"]
+        self._planned: dict[str, str] = {}  # the method of each volume that has a transfer
+        self._busy: dict[str, ManagedVolume] = {}  # the stored records whose operations have to end first
+
+    def plan(self) -> LeavingPlan:
+        view, node = self._view, self._node
+        needed = data.list_needed(view, node)
+        self._review_operations()
+        for bundle in data.list_bundles(needed):
+            self._add_bundle(bundle)
+        for path, service in data.list_written_paths(view, node):
+            text = (
+                f"service {service.spec.name} writes to host path {path} on {self._host}, which has no backup"
+            )
+            if defaults.is_global(service.spec):
+                self._notes.append(text)
+            else:
+                remedy = "To go on without its data, create the directory on a staying node"
+                self._refuse("host-path", path, f"{text}. {remedy}", may_leave=True)
+        known = {*self._planned, *(volume.name for volume in needed)}
+        self._notes += data.list_left_behind(view, node, known)
+        waiting, planned = next(iter(self._waiting), ""), tuple(self._losses)
+        return LeavingPlan(
+            tuple(self._transfers), tuple(self._obstacles), tuple(self._notes), waiting, losses=planned
+        )
+
+    def _review_operations(self) -> None:
+        running: dict[str, list[ManagedVolume]] = {}
+        for volume in sorted((v for v in self._view.volumes.all() if v.owner == self._node.id), key=_get_id):
+            operation = volume.operation
+            if operation and operation.kind in _RECOVERIES and operation.target != volume.owner:
+                running.setdefault(operation.id, []).append(volume)
+                continue
+            if operation and managed.is_busy(volume):
+                self._busy[volume.id] = volume
+                self._waiting.append(f"volume {volume.id} has an operation in progress ({operation.kind})")
+            if volume.id in self._busy or (volume.epoch and not volume.lost_at):  # plan what follows
+                self._view.put(replace(volume, operations=(), lost_at=volume.lost_at or self._scope.now))
+        for members in running.values():
+            self._transfers.append(self._describe(members)._replace(state="running"))
+
+    def _add_bundle(self, bundle: list[NeededVolume]) -> None:
+        """Failovers come first, because restores can follow them to any node."""
+        refusals: dict[str, _Refusal] = {}
+        wanted = [one for one in bundle if one.name not in self._planned and not self._is_settled(one)]
+        for add in (self._add_failover, self._add_restore):
+            for name in (one.name for one in wanted if one.name not in (*self._planned, *refusals)):
+                try:
+                    add(name)
+                except _Refusal as refusal:
+                    refusals[name] = refusal
+                except UserError as error:
+                    text = f"volume {name} of {self._host} cannot be recovered: {error}"
+                    refusals[name] = _Refusal("no-target", text)
+        for volume in wanted:
+            if volume.name not in self._planned:
+                self._refuse_volume(volume, refusals.get(volume.name))
+        self._book([volume for volume in bundle if volume.name in self._planned])
+
+    def _is_settled(self, volume: NeededVolume) -> bool:
+        if not project_files.is_unchanged(self._view, volume.name, self._node):
+            return False
+        self._losses.append(VolumeLoss(volume=volume.name, method="project-files", target=""))
+        self._waiting.append(f"no node suits the tasks of volume {volume.name} yet: see swarmctl doctor")
+        return True
+
+    def _book(self, bundle: list[NeededVolume]) -> None:
+        """Keep the next stack from counting on the same room."""
+        by_target: dict[str, list[ManagedVolume]] = {}
+        for volume in filter(None, (self._view.volumes.get(one.name) for one in bundle)):
+            by_target.setdefault(_get_operation(volume).target, []).append(volume)
+        for target_id, members in by_target.items():
+            if target := self._view.nodes.get(target_id):
+                self._scope.bookings.place(data.list_slots(self._view, members), target)
+
+    def _add_failover(self, name: str) -> None:
+        view, volume = self._view, self._view.volumes.get(name)
+        current = managed.list_current_standbys(view, volume) if volume else []
+        standbys = [one for one in current if self._scope.leaving.get(one.node_id) != LOST]
+        if volume is None or not standbys:
+            return
+        unit = managed.list_unit(view, volume)
+        if all(self._find_backup_time(one) > max(s.snapshot for s in standbys) for one in unit):
+            self._notes.append(f"the backup of volume {name} is newer than the snapshots of its standbys")
+            return
+        if not managed.list_promotable(view, volume):
+            hosts = join_names([managed.get_hostname(view, one.node_id) for one in standbys])
+            text = (
+                f"the standby of volume {name} is on {hosts}, which is down. Start it, or declare it lost too"
+            )
+            raise _Refusal("standby-down", text)
+        members = self._scope.planner().plan_failover(volume, "", ANY_LOSS, force=True)
+        if healthy := [one.id for one in members if not managed.is_lost(view, one)]:
+            raise FailedPrecondition(f"its failover would also rewind {join_names(healthy)}")
+        # A backup is better than the empty volume that one without standbys would get.
+        self._add_planned([m for m in members if _get_operation(m).snapshot or not self._find_backup_time(m)])
+
+    def _find_backup_time(self, volume: ManagedVolume) -> int:
+        is_backed_up = managed.find_backup(self._view, volume.id) is not None
+        return volume.last_backup.at if volume.last_backup and is_backed_up else 0
+
+    def _add_restore(self, name: str) -> None:
+        view, volume = self._view, self._view.volumes.get(name)
+        backup = managed.find_backup(view, name)
+        if volume is None or backup is None or volume.last_backup is None:
+            return
+        others = (view.volumes.get(one) for one in managed.list_backup_group(view, name)[1:])
+        members = [
+            volume,
+            *(v for v in others if v and v.owner == volume.owner and v.id not in self._planned),
+        ]
+        ids = self._choose_backups(members)
+        error = None
+        for target in self._list_targets(members):
+            try:
+                changed = self._scope.planner().plan_restore(
+                    name, target, backup, ids[name], name, force=True, companions=_omit(ids, name)
+                )
+            except UserError as refusal:
+                error = refusal
+                continue
+            marked = (operations.update(v, replace(_get_operation(v), source=v.owner)) for v in changed)
+            self._add_planned(list(marked))
+            return
+        assert error is not None
+        raise error
+
+    def _choose_backups(self, members: list[ManagedVolume]) -> dict[str, str]:
+        """Only the repositories show which older backups belong together, and a request can read them."""
+        view, first = self._view, members[0]
+        restore = advice.format_backup_restore(view, first)
+        for volume in members:
+            newer = not managed.list_promotable(view, volume) and advice.describe_newer_copy(view, volume)
+            if newer:
+                text = f"volume {volume.id} of {self._host}: {newer}; to continue from the backup, {restore}"
+                raise _Refusal("newer-copy", text)
+            if volume.last_backup:
+                backup_choice.check_default(volume.id, volume.last_backup)
+        if not members[1:]:
+            return {first.id: "latest"}
+        backups = {volume.id: volume.last_backup for volume in members if volume.last_backup}
+        is_inherited = any(claim.awaits_host for claim in view.volume_claims.by("volume", first.id))
+        if is_inherited or len(backups) < len(members) or len({one.at for one in backups.values()}) > 1:
+            names = join_names([volume.id for volume in members])
+            text = (
+                f"the last backups of {names} may be from different times. For the last common one, {restore}"
+            )
+            raise _Refusal("no-copy", text)
+        return {name: backup.id for name, backup in backups.items()}
+
+    def _list_targets(self, members: list[ManagedVolume]) -> list[Node | None]:
+        """None is the planner's choice. After a failure, others come first unless other data binds it."""
+        view, name = self._view, members[0].id
+        failure = self._find_failure(members, "restore")
+        if failure is None or location.list_holders(view, managed.list_group(view, name, "readers")):
+            return [None]
+        candidates = self._scope.planner().list_candidates(name, "restic")
+        return [*(node for node in candidates if node.id != failure.target), None]
+
+    def _find_failure(self, members: list[ManagedVolume], kind: str) -> VolumeOperation | None:
+        results = (volume.results.get(kind) for volume in members)
+        failed = [r for r in results if r and r.error and r.steps and r.finished_at >= self._departure.since]
+        failed = [result for result in failed if result.target != self._node.id]
+        return max(failed, key=lambda result: result.finished_at, default=None)
+
+    def _add_planned(self, members: list[ManagedVolume]) -> None:
+        view, kind = self._view, _get_operation(members[0]).kind
+        # Its target is certain only once the failover of its tasks' other volumes has succeeded.
+        group = managed.list_group(view, members[0].id, "readers") if kind == "restore" else []
+        follows = any(self._planned.get(name) == "failover" for name in group)
+        transfer = self._describe(members)
+        if failure := self._find_failure(members, kind):
+            first = RETRY_AFTER_CANCEL if failure.error == operations.CANCELLED else RETRY
+            retry_at = failure.finished_at + compute_retry_delay(failure.failures, first)
+            error = failure.error + self._offer_backup(members[0], kind)
+            transfer = transfer._replace(state="failed", error=error, retry_at=retry_at)
+        busy = [self._busy[name] for name in transfer.volumes if name in self._busy]
+        if self._node.status.fenced and busy:
+            transfer = transfer._replace(records=tuple(filter(None, map(_cancel_installation, busy))))
+        elif self._node.status.fenced and not follows and transfer.retry_at <= self._scope.now:
+            transfer = transfer._replace(records=tuple(members))
+        self._transfers.append(transfer)
+        for volume in members:
+            view.put(volume)
+
+    def _offer_backup(self, volume: ManagedVolume, kind: str) -> str:
+        at = self._find_backup_time(volume) if kind == "failover" else 0
+        restore = advice.format_backup_restore(self._view, volume) if at else ""
+        return restore and f"; to continue from the older backup of {losses.format_time(at)}, {restore}"
+
+    def _describe(self, members: list[ManagedVolume]) -> DataTransfer:
+        view, operation = self._view, _get_operation(members[0])
+        names = tuple(sorted(map(_get_id, members)))
+        self._planned |= dict.fromkeys(names, operation.kind)
+        found = [losses.estimate(view, self._node, volume, _get_operation(volume)) for volume in members]
+        self._losses += found
+        users = [user.service for user in managed.list_group_users(view, names)]
+        services = tuple(sorted({one.spec.name or "" for one in users if not defaults.is_global(one.spec)}))
+        stack = min(filter(None, (service.spec.labels.get(STACK_LABEL) for service in users)), default="")
+        sources: dict[str, list[str]] = {}
+        for loss in found:
+            sources.setdefault(losses.describe_source(loss), []).append(loss.volume)
+        parts = (f"{join_names(own)} on {found[0].target} from {text}" for text, own in sources.items())
+        return DataTransfer(
+            operation.kind,
+            names,
+            self._node.id,
+            operation.target,
+            f"recover {'; '.join(parts)}",
+            services,
+            stack,
+            loss=max(map(losses.compute_period, found)),
+        )
+
+    def _refuse_volume(self, volume: NeededVolume, refusal: _Refusal | None) -> None:
+        view, name = self._view, volume.name
+        if refusal is not None:
+            self._obstacles.append(DepartureObstacle(self._node.id, refusal.code, str(refusal)))
+            return
+        services = join_names([service.spec.name or "" for service in volume.services])
+        text = f"volume {name} of {services} is on {self._host}, and has neither a standby nor a backup"
+        record = view.volumes.get(name)
+        if record is not None and record.epoch and managed.is_pinned(view, record):
+            text += f": {advice.format_recovery(view, record)}"
+            text += "" if "--allow-empty" in text else f"; {self._offer_empty(name)}"
+        elif any(view.volume_claims.by("volume", name)):
+            text += f": {self._offer_empty(name)}"
+        self._refuse("no-copy", name, text, may_leave=not volume.is_awaited)
+
+    def _offer_empty(self, name: str) -> str:
+        view = self._view
+        group = managed.list_group(view, name, "readers")
+        users, staying = (
+            managed.list_group_users(view, group),
+            filter(takes_tasks, self._scope.list_staying()),
+        )
+        nodes = location.list_holders(view, group[1:])
+        nodes += [node for node in staying if not fit.find_misfit(view, self._scope.usage, users, node)]
+        host = nodes[0].description.hostname if nodes else "NODE"
+        stored = list(view.volume_claims.by("volume", name))
+        own = [claim for claim in stored if claim.current.node_id == self._node.id]
+        slot = f" --service {own[0].service} --slot {own[0].slot}" if own and own != stored else ""
+        return f"to go on without its data, run swarmctl volume use {name} {host}{slot} --allow-empty"
+
+    def _refuse(self, code: str, name: str, text: str, *, may_leave: bool) -> None:
+        if not may_leave:
+            self._obstacles.append(DepartureObstacle(self._node.id, code, text))
+        elif name in self._departure.abandoned:
+            self._notes.append(f"the data of {name} is lost with {self._host}")
+        else:
+            text += ". To give it up, use swarmctl node remove --lost --leave-data"
+            self._obstacles.append(DepartureObstacle(self._node.id, code, text, name))
+
+
+def _get_id(volume: ManagedVolume) -> str:
+    return volume.id
+
+
+def _get_operation(volume: ManagedVolume) -> VolumeOperation:
+    assert volume.operation is not None
+    return volume.operation
+
+
+def _omit(ids: dict[str, str], name: str) -> dict[str, str]:
+    return {other: id_ for other, id_ in ids.items() if other != name}
+
+
+def _cancel_installation(volume: ManagedVolume) -> ManagedVolume | None:
+    """An installation on the owner waits for that node's report, which never comes."""
+    operation = _get_operation(volume)
+    if not operations.is_irrevocable(volume, operation) or operation.error == operations.CANCELLED:
+        return None
+    return operations.update(volume, replace(operation, error=operations.CANCELLED))

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.control.diagnostics.what_if import Paper, Supposition, answer, model_of, present
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 from tests.sim.test_sim_stack_backups import FILES, play, service, slow  # noqa: F401
 
@@ -101,3 +102,17 @@ def test_unchanged_file_waits_for_the_other_data_and_follows_it(play):
         assert (await until_elsewhere(site, host, 15)).name == site.record(FILES).hostname
 
     play(story, workers=3)
+
+
+@BACKUPS
+@pytest.mark.parametrize("unchanged", [(CONF,), ()])
+def test_only_a_changed_file_ties_the_stack_to_its_node(play, backup, unchanged):
+    async def story(site):
+        host, c = await deploy(site, backup, unchanged=unchanged), site.cluster
+        store, now = c.store, c.leader().manager.replica.now()
+        model = model_of(Paper(tuple(store.snapshot()), store.index, store.feature_level, now, 4, ()))
+        outcome = answer(model, present(model.store), Supposition((host.node_id,)), 4)
+        has_data = "Data" in await c.api("GET", "/swarm-agent/stacks/shop")
+        assert outcome.harm == bool(outcome.volumes) == has_data == (not unchanged)
+
+    play(story)

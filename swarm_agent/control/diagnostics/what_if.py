@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from swarm_agent.control.model import ClusterModel
+from swarm_agent.control.restore import project_files
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.tasks import live, lost_node, runs_under_lease
 from swarm_agent.control.volumes import claims, lookups, managed, operations, verification
@@ -160,6 +161,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     left = gone | {question.drain}
     ended = {key: task for id_ in left for key, task in before.on.get(id_, {}).items()}
     at_risk = [c for c in store.volume_claims.all() if _has_data_on(c, left) and claims.is_active(store, c)]
+    at_risk = [claim for claim in at_risk if not (quorum and _is_replaceable(store, claim))]
     owned, now_ns = {volume.id: volume for volume in managed.list_owned_by(store, gone)}, model.now
     delays = _list_grace_periods(store, owned)
     for volume in owned.values():
@@ -290,6 +292,11 @@ def _describe_proof(store: Store, volume: ManagedVolume, now: int) -> str:
 
 def _has_data_on(claim: VolumeClaim, node_ids: set[str]) -> bool:
     return claim.current.node_id in node_ids and not claim.current.deleted
+
+
+def _is_replaceable(store: Store, claim: VolumeClaim) -> bool:
+    node = store.nodes.get(claim.current.node_id)
+    return node is not None and project_files.is_unchanged(store, claim.volume, node)
 
 
 def _strand_volume(store: Store, claim: VolumeClaim, unavailable: set[str]) -> StrandedVolume:

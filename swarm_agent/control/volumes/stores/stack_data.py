@@ -49,9 +49,10 @@ class StackNeeds(NamedTuple):
 def survey(view: View, services: Sequence[Service], planned: Mapping[str, Sequence[str]] = {}) -> StackData:
     """Locate the data of a stack's services. ``planned``: by service id, the hosts of its future tasks."""
     found: list[PlacedData] = []
-    for service in sorted(filter(claims.is_tracked, services), key=lambda one: one.spec.name or ""):
+    stateful = (one for one in services if claims.is_tracked(one) and homes.has_data(view, one))
+    for service in sorted(stateful, key=lambda one: one.spec.name or ""):
         own = list(homes.locate_data(view, service))
-        if not own and homes.has_data(view, service):
+        if not own:
             hosts = (
                 node
                 for name in planned.get(service.id, ())

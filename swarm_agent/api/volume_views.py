@@ -16,7 +16,7 @@ from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.host_names.slots import has_own_name
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.volumes import advice, claims, lookups, managed, verification
-from swarm_agent.control.volumes.stores import coverage
+from swarm_agent.control.volumes.stores import coverage, switchover
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.json_types import Json
@@ -202,6 +202,14 @@ class NewerCopyView(ApiAnswer, frozen=True, kw_only=True):
     backup_advice: str
 
 
+class SwitchoverView(ApiAnswer, frozen=True, kw_only=True):
+    """The standby that takes over before its owner's maintenance, or else the ``Obstacle``."""
+
+    node_id: str = msgspec.field(name="NodeID")
+    node: str
+    obstacle: str
+
+
 class LiveVolumes(msgspec.Struct, frozen=True):
     """What only the leader knows."""
 
@@ -214,6 +222,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
 
     ``Lookup``: of a new volume's earlier backups: due, found, none, failed, or late (found after its start).
     ``NewerCopy``: only of a lost volume; null unless a reachable copy may be newer than its last backup.
+    ``Switchover``: only of a volume that switches to a standby before its owner's maintenance.
     """
 
     name: str
@@ -238,6 +247,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     undone_migrations: tuple[UndoneMigrationView, ...] = ()
     host_names: tuple[HostNameView, ...] = ()
     newer_copy: Maybe[NewerCopyView | None] = msgspec.UNSET
+    switchover: Maybe[SwitchoverView] = msgspec.UNSET
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
@@ -322,6 +332,11 @@ def _add_record(
         view = replace(view, verification=_show_operation(store, reading, progress))
     if managed.has_level_7(store) and managed.is_lost(store, volume):  # no copy is restorable below it
         view = replace(view, newer_copy=_show_newer_copy(store, volume))
+    if found := switchover.choose(store, volume, policy, now):
+        host = managed.get_hostname(store, found.node_id) if found.node_id else ""
+        view = replace(
+            view, switchover=SwitchoverView(node_id=found.node_id, node=host, obstacle=found.obstacle)
+        )
     return replace(
         view,
         copies=[replace(c, state="current") if c.node_id == volume.owner else c for c in view.copies],

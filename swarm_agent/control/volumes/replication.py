@@ -110,8 +110,15 @@ class ReplicationPass:
                 tx.put(changed)
 
     def _list_free(self, taken: set[str]) -> list[str]:
-        """The candidates for a new standby. Those whose pool is nearly full come last."""
-        nodes = (n for n in self._planner.list_candidates(self._name, "btrfs") if n.id not in taken)
+        """The candidates for a new standby. Those whose pool is nearly full come last.
+
+        A node that the volume has moved from comes first: it needs only the changes, and in a rolling reboot
+        the volume then switches back to a host that is done.
+        """
+        copies = self._load_unit()[0].copies
+        former = {copy.node_id: copy.at for copy in copies if copy.reason == "moved"}
+        free = (n for n in self._planner.list_candidates(self._name, "btrfs") if n.id not in taken)
+        nodes = sorted(free, key=lambda n: -former.get(n.id, 0))
         return [n.id for n in sorted(nodes, key=lambda n: any(c.type == VOLUME_POOL for c in n.conditions))]
 
     def _is_failing(self, unit: list[ManagedVolume], node_id: str) -> bool:

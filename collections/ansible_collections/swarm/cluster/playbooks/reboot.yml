@@ -1,6 +1,6 @@
 ---
-# Drains and reboots hosts one at a time. Tasks with a local volume wait for their host. The run stops at the
-# first host that does not return.
+# Drains and reboots hosts one at a time. Standby groups switch to their standbys first, and other tasks with a
+# local volume wait for their host. The run stops at the first host that does not return.
 - name: Check the run
   ansible.builtin.import_playbook: internal/check.yml
   vars:

@@ -67,6 +67,10 @@
         - name: Look up the node
           ansible.builtin.include_tasks: tasks/find.yml
 
+        # A restart that outlasts the node's lease would kill their writers.
+        - name: Switch data to its standbys
+          ansible.builtin.include_tasks: tasks/switch.yml
+
         - name: Upgrade the agent
           ansible.builtin.include_role:
             name: swarm.cluster.swarm_agent

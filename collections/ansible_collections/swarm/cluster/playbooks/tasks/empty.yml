@@ -1,11 +1,15 @@
 ---
-# Drains a host for maintenance, after find.yml. Tasks with a volume on it stop and wait for refill.yml.
+# Drains a host for maintenance, after find.yml. Standby groups switch to their standbys first.
+# Other tasks with a volume on the host stop and wait for refill.yml.
 - name: Silence notifications
   ansible.builtin.include_role:
     name: swarm.cluster.swarm_agent
     tasks_from: silence.yml
   vars:
     swarm_agent_silence_reason: maintenance by a playbook
+
+- name: Switch data to its standbys
+  ansible.builtin.import_tasks: switch.yml
 
 - name: Put the node into maintenance
   swarm.cluster.swarm_maintenance:

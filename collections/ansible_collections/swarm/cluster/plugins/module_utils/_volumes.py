@@ -34,9 +34,9 @@ class VolumeClient:
         self.changed: list[str] = []
         self.details: Json = {}  # more keys of the module's result
         self.results: Json = {}  # of the finished operations, by volume
-        if module.params["name"] == "":
+        if module.params.get("name") == "":
             raise ApiError("name is empty")
-        if module.params["name"] and self.level < LEVEL:
+        if module.params.get("name") and self.level < LEVEL:
             raise ApiError(f"the swarm is at feature level {self.level}, not {LEVEL}: run upgrade.yml")
 
     def apply(

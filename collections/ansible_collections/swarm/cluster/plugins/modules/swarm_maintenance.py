@@ -55,6 +55,8 @@ options:
   step:
     description:
       - V(report) warns about the data that services have on the node.
+      - V(switch) moves the node's standby groups to their standbys, and waits until each group has a
+        current standby.
       - V(start) records the node's availability, and makes tasks with a volume there wait for the node.
       - V(finish) restores the availability, waits for O(replicas) and rebalances stateless services.
       - V(rebalance) spreads the stateless services that have too many tasks on the node.
@@ -67,7 +69,7 @@ options:
       - V(unsilence) ends the silences with O(reason) a minute from now, when their findings have cleared.
     type: str
     choices:
-      [report, start, finish, rebalance, check_movable, check_moved, check_proxies, replace,
+      [report, switch, start, finish, rebalance, check_movable, check_moved, check_proxies, replace,
        silence, unsilence]
     required: true
   availability:
@@ -98,6 +100,12 @@ replicas:
   description: Running tasks by service ID, for the services with a volume on the node.
   returned: when O(step=start)
   type: dict
+switched:
+  description: The volumes that have moved to a standby.
+  returned: when O(step=switch)
+  type: list
+  elements: str
+  version_added: 0.10.0
 former:
   description: The IDs of the hosts' former nodes, whether they were removed or not.
   returned: when O(step=replace)
@@ -123,6 +131,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _maintenance,
     _outcome,
     _removal,
+    _switchover,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import MAINTENANCE_LABEL, Json
@@ -130,7 +139,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import 
 # Node labels, so that an interrupted run can continue.
 AVAILABILITY_LABEL = "swarm-agent.before-maintenance"
 NOTIFICATIONS_LEVEL = 7
-NODE_STEPS = ("report", "start", "finish", "rebalance", "check_movable", "check_moved")
+NODE_STEPS = ("report", "switch", "start", "finish", "rebalance", "check_movable", "check_moved")
 SILENCE_STEPS = ("silence", "unsilence")
 SILENCE_MARGIN_S = 300
 SILENCE_TAIL_S = 60
@@ -242,6 +251,10 @@ class MaintenanceModule:
             f"To give up the data instead, run: {_removal.format_override(self.node)}",
         ]
         raise ApiError("\n".join(lines))
+
+    def switch(self) -> None:
+        moved = _switchover.StandbySwitcher(self.module, self.node).run()
+        self.result.update(changed=bool(moved), switched=moved)
 
     def start(self) -> None:
         spec = self.node["Spec"]

@@ -52,8 +52,8 @@ options:
     version_added: 0.9.0
   force:
     description:
-      - Confirms for a failover that the unreachable owner is off. Needed unless the service is a strict
-        singleton.
+      - Confirms for a failover that the unreachable owner is off. Needed unless the volume's writers
+        are strict singletons, or its failover is automatic.
     type: bool
     default: false
     version_added: 0.9.0

@@ -78,7 +78,7 @@ def swarm():
         (label("standbys=0"), {}, "from 1 to 4"),
         (label("standby=1"), {}, "did you mean"),
         (label("failover=auto"), {}, "standbys is required"),
-        (label("standbys=1 failover=auto"), {}, "no leader for 12 s"),
+        (label("standbys=1 failover=auto"), {}, "must be set to more than"),
         (label("standbys=1 failover=auto") | STRICT, {}, "max-loss must be set"),
         (label("standbys=1 failover.max-loss=5m"), {}, "must be auto"),
         (MOVES | {"swarm-agent.volume-affinity": "ignore"}, {}, "must be require"),

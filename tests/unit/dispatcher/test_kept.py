@@ -108,7 +108,7 @@ def test_what_is_scaled_away_goes_also_on_a_silent_node() -> None:
 
 
 def test_a_singleton_whose_lease_is_over_has_ended(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(assignments, "_singleton", lambda store, task: True)
+    monkeypatch.setattr(assignments, "runs_under_lease", lambda store, task: True)
     assert told(GONE, OLD)[0] == ("10.240.4.10",)
     assert told(node("n1", 1, NodeState.DOWN, HEARTBEAT_FAILURE, fenced=True), OLD)[0] == ()
 

@@ -11,6 +11,7 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
+from swarm_agent.control.departures import finality
 from swarm_agent.control.host_names import slots
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
@@ -229,8 +230,9 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
     if overdue and not is_step_complete(view, volume, operation):
         host = managed.get_hostname(view, get_executor(volume, operation))
         return f"{operation.steps[0]} on {host} timed out: check its engine and its disk"
-    if operation.kind == "failover" and not any(
-        managed.is_lost(view, v) for v, _ in list_group(view, volume)
+    if finality.is_outdated(view, volume, operation) or (
+        operation.kind == "failover"
+        and not any(managed.is_lost(view, v) for v, _ in list_group(view, volume))
     ):
         return f"node {volume.hostname} is back with the current data"
     if operation.kind == "prune" and not operation.done and managed.is_lost(view, volume):
@@ -275,7 +277,7 @@ def is_step_complete(view: View, volume: ManagedVolume, operation: VolumeOperati
     # The owner's copy of a volume without standbys is given up, so its writers need no fence.
     is_given_up = operation.kind == "failover" and not operation.snapshot
     is_off = (operation.forced or is_given_up) and bool(lost_node(view.nodes.get(volume.owner)))
-    return is_off or managed.is_stopped(view, volume)
+    return (is_off or managed.is_stopped(view, volume)) and not finality.is_awaited(view, volume, operation)
 
 
 def advance(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:

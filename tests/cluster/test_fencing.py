@@ -1,4 +1,4 @@
-"""Strict singletons and pre-start steps on real hosts: what engines say of starts and ends, on one machine's clock."""
+"""Strict singletons, leased writers and pre-start steps on real hosts: what engines say of starts and ends, on one machine's clock."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -89,6 +90,59 @@ def settled(lab: Lab) -> None:
 
     until(ready, "all nodes are ready", 60)
     lab.running(1, "db", 1)
+
+
+@pytest.mark.part("cluster-volumes")
+def test_all_writers_of_a_volume_end_before_its_failover(tmp_path: Path) -> None:
+    """The writers get their lease while they run. This comes first, so that only one lab exists at a time."""
+    with swarm_lab(tmp_path, pool_size="1G") as lab:
+        lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address)
+        token = lab[1].swarm("swarm", "join-token", "-q", "worker").strip()
+        for number in (2, 3):
+            lab[number].swarm("swarm", "join", "--token", token, f"{lab[1].address}:2377")
+        until(lambda: lab[1].get("/info")["Swarm"].get("FeatureLevel", 0) >= 12, "feature level 12")
+        prefix = "swarm-agent.volume."
+        lab[1].swarm(
+            *CREATE, "--name", "db", "--replicas=2", "--constraint=node.role==worker", "--mount=src=data,dst=/data",
+            "--label=swarm-agent.standby-group=shop", f"--label={prefix}failover=manual",
+            f"--label={prefix}replication-interval=2s",
+            SHELL, "/bin/sh", "-c", "while true; do echo row >>/data/log; /bin/sleep 1; done",
+        )  # fmt: skip
+        tasks = lab.running(1, "db", 2)
+        old = next(n for n in (2, 3) if lab.node_id(n) == tasks[0]["NodeID"])
+        containers = [task["Status"]["ContainerStatus"]["ContainerID"] for task in tasks]
+        assert not any(lease_end(lab, old, container) for container in containers)
+
+        automatic = (f"--label-add={prefix}failover=auto", f"--label-add={prefix}failover.grace-period=1s")
+        lab[1].swarm("service", "update", "-d", "--no-resolve-image", *automatic, "db")
+        until(lambda: all(lease_end(lab, old, container) for container in containers), "both have a lease")
+        standbys = partial(lab[1].get, "/swarm-agent/volumes/data")
+        until(lambda: any(one["SnapshotAt"] for one in standbys()["Standbys"]), "a snapshot", 60)
+        until(
+            lambda: all(
+                lease_end(lab, old, one) > lease_watchdog.boottime() + LEASE_S - 1 for one in containers
+            ),
+            "a renewal",
+        )
+        lab.cut(old)
+
+        moved = [task["Status"]["ContainerStatus"]["ContainerID"] for task in until(
+            lambda: list_running_on(lab, 5 - old), "the writers run on the standby", PATIENCE_S + 20
+        )]  # fmt: skip
+        started = min(moment(inspected(lab, 5 - old, container)["StartedAt"]) for container in moved)
+        for container in containers:
+            state = inspected(lab, old, container)
+            assert (state["Running"], state["ExitCode"]) == (False, 137)
+            assert moment(state["FinishedAt"]) < started
+
+
+def list_running_on(lab: Lab, number: int) -> list[dict[str, Any]]:
+    """The two tasks on a host, once both run."""
+    node_id = lab.node_id(number)
+    tasks = [
+        t for t in lab[1].get("/tasks") if t.get("NodeID") == node_id and t["Status"]["State"] == "running"
+    ]
+    return tasks if len(tasks) == 2 else []
 
 
 def test_a_host_that_is_cut_off_ends_it_before_another_starts_it(lab: Lab) -> None:

@@ -73,6 +73,11 @@ def _get_tool(volume: ManagedVolume) -> str:
     return "btrfs" if volume.replicated else "rsync"
 
 
+def _has_tried_adoption(volume: ManagedVolume) -> bool:
+    """A refusal has no steps."""
+    return "adopt" in volume.results and bool(volume.results["adopt"].steps)
+
+
 class VolumePlanner:
     """Each ``plan_`` method returns the changed records, if any, or raises UserError."""
 
@@ -184,11 +189,11 @@ class VolumePlanner:
     def plan_adoption(self, volume: ManagedVolume) -> list[ManagedVolume]:
         """The group's other volumes go along, so that each task is stopped once. After a failure, none do."""
         changed = [self._begin_adoption(volume)]
-        is_joint = volume.epoch and "adopt" not in volume.results and managed.has_level_12(self._view)
+        is_joint = volume.epoch and not _has_tried_adoption(volume) and managed.has_level_12(self._view)
         for name in managed.list_group(self._view, volume.id)[1:] if is_joint else ():
             with contextlib.suppress(UserError):  # its own attempt reports the cause
                 other = self.load(name)
-                is_due = other.epoch and not other.replicated and "adopt" not in other.results
+                is_due = other.epoch and not other.replicated and not _has_tried_adoption(other)
                 if is_due and other.owner == volume.owner and managed.wants_standbys(self._view, name):
                     changed += [] if lookups.is_waiting(other) else [self._begin_adoption(other)]
         return changed

@@ -14,6 +14,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
@@ -262,7 +263,7 @@ class DepartureRun:
             return []
         owns = [self._get_own(host) for host in self._select(PRESENT)]
         diffs = next(filter(None, (own.get("swarm_workloads_result", {}).get("diff") for own in owns)), ())
-        found = ["standbys"] if any(map(_reduces_standbys, diffs)) else []
+        found = ["standbys"] if any(changes_standbys(one["before"], one["after"]) for one in diffs) else []
         switches = (self._read(host, "swarm_agent_volumes", "no") for host in self._select(PRESENT, ABSENT))
         have_tools = all(boolean(switch, strict=False) for switch in switches)
         return found + (["no-tool"] if have_tools else [])
@@ -277,5 +278,13 @@ def _has_drift(variables: Variables) -> bool:
     return bool(variables.get("swarm_agent_drift", {}).get("differences"))
 
 
-def _reduces_standbys(diff: Json) -> bool:
-    return str(diff.get("before")).count("standby") > str(diff.get("after")).count("standby")
+def changes_standbys(before: Any, after: Any) -> bool:
+    """Whether the halves of a diff remove or change a label that asks for standbys."""
+    if not isinstance(before, Mapping):
+        return False
+    after = after if isinstance(after, Mapping) else {}
+    return any(
+        ("swarm-agent." in key and "standby" in key and value and value != after.get(key))
+        or changes_standbys(value, after.get(key))
+        for key, value in before.items()
+    )

@@ -1,15 +1,19 @@
-"""Operations that edit the inventory: its lists of workloads, and the swarm's defaults."""
+"""Operations that edit the inventory: its lists of workloads, the swarm's defaults, and its hosts' states."""
 
 import contextlib
 import json
+import re
+import time
+from datetime import datetime
 
+from tests.faults.alerts import Alert
 from tests.operations import health, verdicts
 from tests.operations.installation import SECRETS
-from tests.operations.inventory import STATUS_REPLICAS
-from tests.operations.on_hosts import PLAYBOOK, keeping_processes, restarting_agents
-from tests.operations.on_services import redeploy
+from tests.operations.inventory import STATUS_REPLICAS, format_inventory_command
+from tests.operations.on_hosts import PLAYBOOK, keeping_processes, restarting_agents, wait_for_notification
+from tests.operations.on_services import check_revoked_key, issue_key, redeploy
 from tests.operations.state import StatusPage
-from tests.operations.user import AGENT_RESTARTED
+from tests.operations.user import AGENT_RESTARTED, VOLUME_BUSY
 
 CONVERGE = f"{PLAYBOOK}.site --tags workloads"
 # It deletes the settings that the defaults replace, so that later steps depend on the defaults.
@@ -116,3 +120,61 @@ def defaults(user):
     user.claim([] if chosen == {"recommended"} else [f"the stack has the defaults {chosen}"])
     order = web.get("UpdateConfig", {}).get("Order")
     user.claim([] if order == "start-first" else [f"the web servers have the order {order}"])
+
+
+def _cut_power(user, number):
+    def list_problems():
+        listed = user.ask("swarmctl volume ls")
+        return [] if re.search(r"standby.* behind", listed) else [listed]
+
+    health.wait_until_empty("a standby with a snapshot", list_problems)
+    user.note(f"cut the power of {user.lab.hosts.name(number)}")
+    start = time.time()
+    user.lab.hosts.kill(number)
+    user.amend_disturbance(injected_at=time.time())
+    wait_for_notification(user, number, Alert("NODE_DOWN", "heartbeat"), start)
+
+
+def _accept_loss(user, output):
+    """Only the writes that the run has declared lost may be missing."""
+    found = re.findall(r"loss: .* notes_data of .* of (\S+), which lacks", output)
+    user.claim([] if found else ["it has not printed the database's loss"])
+    user.state.loss_since = min(user.state.loss_since, datetime.fromisoformat(found[-1]).timestamp())
+
+
+def replace_host(user):
+    """One edit and one run replace a host that works or has died, and a second run changes nothing."""
+    lab, state, is_lost = user.lab, user.state, user.option == "lost"
+    old = user.remember_host(lambda: user.choose_host(state.hosts))
+    new = state.chosen.setdefault("replacement", min({1, 2, 3, 4, 5} - set(state.hosts)))
+    has_database = old in state.hosts and user.has_database(old)
+    # A lost database also waits for the installation of the new host.
+    outage_s = verdicts.RECOVERY_S * (4 if is_lost else 1)
+    user.disturb([old], stops_database=has_database, is_planned=not is_lost, max_outage_s=outage_s)
+    user.effects.append(VOLUME_BUSY)
+    if is_lost and lab.is_on(old):
+        _cut_power(user, old)
+    user.note(f"remove {lab.hosts.name(old)} from DNS, and rent {lab.hosts.name(new)}")
+    lab.point_domain([number for number in state.managers if number not in (old, new)])
+    lab.rent([new])
+    user.scene.avoided.add(new)
+    group = state.workers if {old, new} & set(state.workers) else state.managers
+    group[:] = sorted({*group, new} - {old})
+    lab.save()
+    lines = [[*map(lab.hosts.name, one)] for one in (state.managers, state.workers)]
+    lines[group is state.workers].insert(0, f"'{lab.hosts.name(old)} swarm_node_state={user.option}'")
+    user.type(format_inventory_command(*lines, "hosts.ini"))
+    output = user.begin(f"{PLAYBOOK}.site")
+    if is_lost and has_database:
+        _accept_loss(user, output)
+    user.record_repair()
+    user.claim(health.compare_nodes(lab, user.manager))
+    user.note(f"give up {lab.hosts.name(old)}")
+    lab.destroy(old)
+    user.claim(verdicts.judge_unchanged_run(user.type(f"{PLAYBOOK}.site")))
+    user.type(lab.format_inventory_command())
+    lab.point_domain(state.managers)
+    user.scene.avoided.discard(new)
+    if state.deployer_host == old:
+        issue_key(user)
+    check_revoked_key(user)

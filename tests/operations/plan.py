@@ -60,6 +60,7 @@ KINDS = {
     "reboot": Kind(2, is_interruptible=True),
     "add_host": Kind(3, ("manager", "worker"), is_interruptible=True),
     "remove_host": Kind(3),
+    "replace_host": Kind(4, ("absent", "lost"), is_interruptible=True),
     "site": Kind(2, is_interruptible=True),
     "fault": Kind(10, tuple(FAULTS)),
     "workloads": Kind(3, ("add", "release", "secret", "remove"), is_interruptible=True),
@@ -77,17 +78,18 @@ _DURATIONS_S = {
     "reboot": 30,
     "add_host": 45,
     "remove_host": 30,
+    "replace_host": 120,
     "site": 25,
     "workloads": 20,
     "upgrade": 130,
     "disaster": 170,
     **dict.fromkeys(("revoke", "rotate_secret", "renew_certificate", "doctor"), 2),
 }
-_MISSING_IN_RELEASE = ("workloads", "defaults", "rehearsal")
+_MISSING_IN_RELEASE = ("replace_host", "workloads", "defaults", "rehearsal")
 # It can quote a task's shutdown instead of its error, and does not test the runtime of an idle host.
 _FAULTY_IN_RELEASE = ("bad_deploy", "fault:runc_missing")
 _DRAWN_ONCE = ("workloads:add", "workloads:remove")
-_ALONE = ("disaster", "failover", "defaults", "rehearsal")
+_ALONE = ("replace_host", "disaster", "failover", "defaults", "rehearsal")
 # Their checks assume that nothing else changes the stack, the bucket's keys or the laptop's tools.
 _ONLY_WITH_DOCTOR = ("bad_deploy", "rollback", "refused_backup", "upgrade")
 _DEPLOYMENTS = ("deploy", "redeploy", "bad_deploy", "rollback", "defaults")

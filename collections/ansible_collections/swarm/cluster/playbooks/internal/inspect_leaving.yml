@@ -43,3 +43,13 @@
       run_once: true
       register: cluster_departure
       when: cluster_leaving.hosts | length > 0
+
+    # The leader may have finished the removal after an interrupted run.
+    - name: Show what the removed nodes have lost
+      swarm.cluster.swarm_departure:
+        step: report
+      delegate_to: "{{ cluster_manager or inventory_hostname }}"
+      run_once: true
+      when:
+        - cluster_manager != '' and cluster_leaving.lost | length == 0
+        - q('swarm.cluster.swarm_hosts', 'managers', 'workers', state='lost') | length > 0

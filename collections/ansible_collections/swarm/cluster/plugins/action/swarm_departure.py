@@ -24,12 +24,11 @@ class ActionModule(ActionBase):
             result = self._call()
             for change in result.get("changes", ()):
                 self._show("would change" if self._task.check_mode else "change", change)
-            if self._task.check_mode or not result.get("removed"):
-                return result
-            result |= self._wait(result["removed"])
+            if result.get("removed") and not self._task.check_mode:
+                result |= {**self._wait(result["removed"]), "changed": True}
             for loss in result.get("losses", ()):
                 self._show("loss", loss)
-            return {**result, "changed": True}
+            return result
         finally:
             self._remove_tmp_path(self._connection._shell.tmpdir)
 

@@ -30,9 +30,10 @@ options:
       - V(remove) starts the removal, and waits for its end.
       - V(rescue) does the same for the O(absent) nodes that are up, if they have data and all of it can move.
         Otherwise, and below feature level 12, it changes nothing.
+      - V(report) returns the losses of the last lost nodes that were removed.
       - V(cancel) keeps the O(absent) nodes in the swarm.
     type: str
-    choices: [inspect, remove, rescue, cancel]
+    choices: [inspect, remove, rescue, report, cancel]
     required: true
   absent:
     description: The IDs of nodes whose data is moved.
@@ -81,7 +82,7 @@ changes:
   elements: str
 losses:
   description: A line for each volume of a lost node, with what it has lost.
-  returned: when nodes were removed
+  returned: when nodes were removed, or O(step=report)
   type: list
   elements: str
 removed:
@@ -131,7 +132,7 @@ class DepartureModule:
         if level >= LEVEL:
             result: Json = getattr(self, self.params["step"])()
             return result
-        if self.params["step"] in ("rescue", "cancel"):
+        if self.params["step"] in ("rescue", "report", "cancel"):
             return {"changed": False, "removed": []}
         raise ApiError(
             f"no node was removed: swarm_node_state needs feature level {LEVEL}, and the swarm has {level}. "
@@ -168,6 +169,10 @@ class DepartureModule:
         if view["Transfers"] and not view["Obstacles"]:
             return self.start(view)
         return {"changed": False, "removed": []}
+
+    def report(self) -> Json:
+        losses = self.client.get(PATH)["Losses"]
+        return {"changed": False, "losses": [loss["Text"] for loss in losses if loss["RemovedAt"]]}
 
     def cancel(self) -> Json:
         leaving = [node["ID"] for node in self.client.get(PATH)["Nodes"] if node["ID"] in self.absent]
@@ -215,7 +220,7 @@ def classify(obstacle: Json) -> Json:
 
 
 def list_losses(view: Json, ids: list[str]) -> list[str]:
-    return [loss["Text"] for loss in view.get("Losses") or () if loss["NodeID"] in ids]
+    return [loss["Text"] for loss in view["Losses"] if loss["NodeID"] in ids]
 
 
 def refuse(obstacles: list[Json]) -> None:
@@ -244,7 +249,11 @@ def main() -> None:
     names = {"type": "list", "elements": "str", "default": []}
     spec = dict(
         _client.ARGUMENTS,
-        step={"type": "str", "choices": ["inspect", "remove", "rescue", "cancel"], "required": True},
+        step={
+            "type": "str",
+            "choices": ["inspect", "remove", "rescue", "report", "cancel"],
+            "required": True,
+        },
         absent=names,
         lost=names,
         joining={"type": "list", "elements": "dict", "default": []},

@@ -1,0 +1,91 @@
+"""``swarm_departure`` in a simulated swarm."""
+
+from types import SimpleNamespace
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.modules import swarm_departure
+from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_run import changes_standbys
+
+from tests.ansible import test_removal
+from tests.ansible.test_removal import DB
+
+site = test_removal.site
+HOST_PATH = {"db": DB, "logs": {"image": "web:1", "volumes": ["/srv/logs:/logs"]}}
+
+
+@pytest.fixture
+def depart(site, monkeypatch):
+    monkeypatch.setattr(
+        swarm_departure, "time", SimpleNamespace(sleep=site.sleep, monotonic=site.sim.loop.time)
+    )
+
+    def run(step, mode="absent", **options):
+        return site.run("swarm_departure", step=step, **{mode: [site.node_id]}, **options)
+
+    return run
+
+
+def list_hosts(site):
+    return sorted(node.description.hostname for node in site.cluster.store.nodes.all())
+
+
+@pytest.mark.parametrize("step", ["remove", "rescue"])
+def test_data_moves_as_predicted_before_the_node_is_removed(site, depart, tmp_path, step):
+    site.start({"db": DB}, tmp_path)
+    predicted = depart(step, _ansible_check_mode=True)
+    site.sleep(20)
+    assert "w1" in list_hosts(site)
+    started = depart(step)
+    assert started["changes"] == predicted["changes"]
+    assert started["changes"][0].startswith("move shop_data from w1 to w2")
+    assert not depart(step, resume=started["removed"]).get("failed")
+    assert list_hosts(site) == ["m1", "w2"]
+
+
+def test_host_path_refuses_the_removal_and_leaves_a_reset_to_its_own_checks(site, depart, tmp_path):
+    site.start(HOST_PATH, tmp_path)
+    assert depart("inspect")["obstacles"][0]["Code"] == "host-path"
+    assert depart("remove")["msg"].startswith("no node was removed:\nservice shop_logs writes to host path")
+    assert depart("rescue")["removed"] == []
+    site.refuse()
+
+
+def test_prediction_counts_hosts_that_have_not_joined(site, depart, tmp_path):
+    site.start({"db": DB}, tmp_path)
+    site.set_availability("w2", "drain")
+    assert depart("remove", _ansible_check_mode=True)["failed"]
+    predicted = depart("remove", joining=[{"Hostname": "new", "Role": "worker"}], _ansible_check_mode=True)
+    assert predicted["changes"][0].startswith("move shop_data from w1 to new")
+
+
+def test_node_that_sends_heartbeats_is_refused_as_lost_before_any_change(depart):
+    assert depart("inspect", "lost")["msg"].startswith("no node was removed")
+
+
+def test_timeout_names_the_move_and_a_cancellation_keeps_the_node(site, depart, tmp_path):
+    site.start({"db": DB}, tmp_path)
+    nodes = depart("remove")["removed"]
+    assert "the removal of w1 ends" in depart("remove", resume=nodes, wait_timeout=0)["awaited"]
+    assert [depart("cancel")["changed"] for _ in range(2)] == [True, False]
+    assert "cancelled the removal of w1" in depart("remove", resume=nodes)["msg"]
+
+
+def test_older_swarm_is_refused_with_the_advice_to_upgrade(depart, monkeypatch):
+    monkeypatch.setattr(_client, "require_manager", lambda _client: {"Swarm": {"FeatureLevel": 11}})
+    assert "run upgrade.yml" in depart("inspect")["msg"]
+    assert depart("rescue")["removed"] == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        ({"Labels": {"swarm-agent.standby-group": "shop"}}, {"Labels": {}}, True),
+        ({"service db": {"Labels.swarm-agent.standby-group": "shop"}}, {"service db": {}}, True),
+        ({"service db": {"Labels.swarm-agent.standby-group": None}}, {"service db": {}}, False),
+        ({"service standby": {"Image": "web:1"}}, {"service standby": {"Image": "web:2"}}, False),
+        ("a config's text", "another", False),
+    ],
+)
+def test_only_a_change_of_standby_labels_can_resolve_their_obstacle(before, after, expected):
+    assert changes_standbys(before, after) == expected

@@ -7,7 +7,7 @@ import re
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 
 from tests.ansible.test_outcomes import Swarm, call_without_thread
@@ -15,6 +15,7 @@ from tests.lib.ansible_modules import run_module
 from tests.lib.sim_cluster import simulation
 from tests.sim.test_sim_backups import record_steps
 from tests.sim.test_sim_retention import report_shrinking
+from tests.sim.test_sim_stack_homes import SPREAD, Shop, service
 from tests.sim.test_sim_verification import STOP, set_hanging
 from tests.sim.test_sim_volumes import REPLICATED, World
 
@@ -60,6 +61,31 @@ def test_failover_needs_consent_and_happens_once(swarm):
     assert result["loss_seconds"] > 0
     again = fail_over(node=standby, **consent)
     assert (again["changed"], again["node"], again["warnings"]) == (False, standby, [])
+
+
+def test_stack_is_gathered_once(monkeypatch, capsys, tmp_path):
+    monkeypatch.setattr(asyncio, "to_thread", call_without_thread)
+    with simulation(1) as sim:
+        shop, swarm = (
+            Shop.start(sim),
+            Swarm(sim, functools.partial(run_module, capsys, str(tmp_path / "unused"))),
+        )
+        monkeypatch.setattr(Client, "exchange", lambda _client, *request: swarm.exchange(*request))
+        for module in (_volumes, _change):
+            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=sim.loop.time, sleep=swarm.sleep))
+        services = {"db": service("/d"), "cache": service("/c")}
+        project = {"services": services, "x-swarm-defaults": "recommended", **SPREAD}
+        deploy = functools.partial(
+            swarm.run, "swarm_stack", name="shop", compose=[project], resolve_image="never"
+        )
+        assert len(deploy(check=True)["data"]["nodes"]) == len(deploy()["data"]["nodes"]) == 2
+        swarm.sleep(5)
+        move = functools.partial(swarm.run, "swarm_volume_move", stack="shop")
+        predicted = move(check=True)
+        assert (predicted["changed"], len(shop.find_hosts(*services))) == (True, 2)
+        assert move()["volumes"] == predicted["volumes"]
+        assert list(shop.find_hosts(*services)) == deploy()["data"]["nodes"] == [predicted["node"]]
+        assert not move()["changed"]
 
 
 def test_verification_waits_for_its_result(swarm):
@@ -115,6 +141,10 @@ def test_rekey_removes_old_keys_only_on_request(swarm):
         ("move", {"failover": True, "accept_loss": "soon"}, "accept_loss"),
         ("move", {"failover": True, "source": "one"}, "source"),
         ("move", {"failover": True, "node": ""}, "node"),
+        ("move", {"name": None, "stack": "shop", "failover": True}, "failover"),
+        ("move", {"stack": "shop"}, "name"),
+        ("move", {"name": None, "node": "one"}, "name"),
+        ("move", {"name": None, "stack": "", "node": "one"}, "stack"),
         ("backup", {"backup": "5cbcea09"}, "backup"),
         ("backup", {"name": None, "accept_size": True}, "accept_size"),
         ("backup", {"name": None, "operation": "verify", "backup": "5cbcea09"}, "backup"),
@@ -128,4 +158,4 @@ def test_invalid_option_is_rejected_by_name(capsys, tmp_path, module, options, p
 
 def test_move_still_needs_a_node(capsys, tmp_path):
     result = run_module(capsys, str(tmp_path / "unused"), "swarm_volume_move", name="data")
-    assert result["msg"].endswith("missing: node")
+    assert result["msg"].endswith("missing: node, stack")

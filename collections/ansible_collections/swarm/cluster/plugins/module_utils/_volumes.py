@@ -117,11 +117,13 @@ class VolumeClient:
             return volume
         return self._wait(volume["Name"], lambda now: now.get("Lookup") != "due" or not now["Operation"])
 
-    def operate(self, name: str, verb: str, body: Json) -> Json:
+    def operate(self, name: str, verb: str, body: Json, path: str = "") -> Json:
+        """Act on a volume, or with ``path`` on those of a stack."""
         body = {key: value for key, value in body.items() if value is not None}
         body["DryRun"] = self.module.check_mode
-        started: Json = self.client.call("POST", f"{build_path(name)}/{verb}", body=body)
+        started: Json = self.client.call("POST", f"{path or build_path(name)}/{verb}", body=body)
         if started["Changed"] and not self.module.check_mode:
+            name = name or started["Volumes"][0]
             key = "Verification" if verb == "verify" else "Operation"
             volume = self._wait(name, lambda now: (now.get(key) or {}).get("ID") != started["ID"])
             errors = [one["Error"] for one in volume.get("Results", ()) if one["ID"] == started["ID"]]

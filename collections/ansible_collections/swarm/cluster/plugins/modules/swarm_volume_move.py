@@ -27,13 +27,20 @@ attributes:
     support: full
 options:
   name:
-    description: Name of the volume.
+    description: Name of the volume. Required unless O(stack) is given.
     type: str
-    required: true
+  stack:
+    description:
+      - Move all data of this stack to one node, instead of one volume. Its tasks stop once, for all volumes.
+      - Host paths, the volumes of single replicas and those of peers such as etcd's members stay in place.
+      - Without O(node), the data goes to the node that has most of it. Needs feature level 12.
+    type: str
+    version_added: 0.10.0
   node:
     description:
       - ID or host name of the target node.
-      - Required unless O(failover=true), which by default takes the standby with the most recent snapshot.
+      - Required unless O(stack) is given.
+      - Also optional with O(failover=true), which by default takes the standby with the most recent snapshot.
     type: str
   failover:
     description:
@@ -74,6 +81,10 @@ EXAMPLES = r"""
     name: shop_data
     node: host-2
 
+- name: Keep all data of a stack on one node
+  swarm.cluster.swarm_volume_move:
+    stack: shop
+
 - name: Continue on a standby after the database's host was lost
   swarm.cluster.swarm_volume_move:
     name: shop_data
@@ -91,9 +102,15 @@ volumes:
   sample: [shop_data]
 node:
   description: Host name of the volume's owner afterwards.
-  returned: success, when O(failover=true)
+  returned: success, when O(failover=true) or with O(stack)
   type: str
   version_added: 0.9.0
+left:
+  description: A sentence for each volume or host path of the stack that stays on another node.
+  returned: success, with O(stack)
+  type: list
+  elements: str
+  version_added: 0.10.0
 loss_seconds:
   description: The longest period of writes that the failover has lost.
   returned: after a failover, except in check mode
@@ -101,16 +118,36 @@ loss_seconds:
   version_added: 0.9.0
 """
 
+from urllib.parse import quote
+
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds
+
+STACK_LEVEL = 12
 
 
 def move(volumes: _volumes.VolumeClient, name: str) -> None:
     params = volumes.module.params
     volumes.wait_until_idle(name)
     volumes.operate(name, "move", {"Node": params["node"], "From": params["source"]})
+
+
+def move_stack(volumes: _volumes.VolumeClient) -> _volumes.Json:
+    params = volumes.module.params
+    if volumes.level < STACK_LEVEL:
+        raise ApiError(f"the swarm is at feature level {volumes.level}, not {STACK_LEVEL}: run upgrade.yml")
+    path = f"/swarm-agent/stacks/{quote(params['stack'], safe='')}"
+    for name in volumes.client.get(path).get("Data", {}).get("Volumes", ()):
+        volumes.wait_until_idle(name)
+    started = volumes.operate("", "move", {"Node": params["node"]}, path)
+    return {
+        "changed": started["Changed"],
+        "volumes": volumes.changed,
+        "node": started["Node"],
+        "left": started["Left"],
+    }
 
 
 def fail_over(volumes: _volumes.VolumeClient, name: str) -> None:
@@ -134,8 +171,14 @@ def fail_over(volumes: _volumes.VolumeClient, name: str) -> None:
 
 def check_options(params: _volumes.Json) -> None:
     nanoseconds(params["accept_loss"] or 0, "accept_loss")
-    if params["node"] == "":
-        raise Invalid("node", "must not be empty")
+    for name in ("node", "stack"):
+        if params[name] == "":
+            raise Invalid(name, "must not be empty")
+    if params["name"] is None and params["stack"] is None:  # Ansible accepts an explicit null
+        raise Invalid("name", "is required without stack")
+    for name in ("name", "failover", "source") if params["stack"] else ():
+        if params[name]:
+            raise Invalid(name, "cannot be used with stack")
     if params["failover"] and params["source"]:
         raise Invalid("source", "cannot be used with failover: true")
     for name in ("accept_loss", "force"):
@@ -146,7 +189,8 @@ def check_options(params: _volumes.Json) -> None:
 def main() -> None:
     spec = dict(
         _volumes.ARGUMENTS,
-        name={"type": "str", "required": True},
+        name={"type": "str"},
+        stack={"type": "str"},
         node={"type": "str"},
         failover={"type": "bool", "default": False},
         accept_loss={"type": "str"},
@@ -154,12 +198,17 @@ def main() -> None:
         source={"type": "str"},
     )
     module = AnsibleModule(
-        argument_spec=spec, required_if=[("failover", False, ("node",))], supports_check_mode=True
+        argument_spec=spec,
+        required_one_of=[("name", "stack")],
+        required_if=[("failover", False, ("node", "stack"), True)],
+        supports_check_mode=True,
     )
 
     def run() -> _volumes.Json:
         check_options(module.params)
         volumes = _volumes.VolumeClient(module)
+        if module.params["stack"]:
+            return move_stack(volumes)
         operate = fail_over if module.params["failover"] else move
         return volumes.apply("swarm_volume_move", lambda name: operate(volumes, name))
 

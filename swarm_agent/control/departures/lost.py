@@ -209,8 +209,7 @@ class _LostNode:
         view, first = self._view, members[0]
         restore = advice.format_backup_restore(view, first)
         for volume in members:
-            newer = not managed.list_promotable(view, volume) and advice.describe_newer_copy(view, volume)
-            if newer:
+            if newer := self._describe_newer_copy(volume):
                 text = f"volume {volume.id} of {self._host}: {newer}; to continue from the backup, {restore}"
                 raise _Refusal("newer-copy", text)
             if volume.last_backup:
@@ -226,6 +225,17 @@ class _LostNode:
             )
             raise _Refusal("no-copy", text)
         return {name: backup.id for name, backup in backups.items()}
+
+    def _describe_newer_copy(self, volume: ManagedVolume) -> str:
+        """What an interrupted restore of this departure has left on its target is as old as the backup."""
+        if managed.list_promotable(self._view, volume) or volume.last_backup is None:
+            return ""
+        moved_at = move.finished_at if (move := volume.results.get("move")) else 0
+        copies = tuple(
+            replace(copy, at=volume.last_backup.at) if moved_at != copy.at >= self._departure.since else copy
+            for copy in volume.copies
+        )
+        return advice.describe_newer_copy(self._view, replace(volume, copies=copies))
 
     def _list_targets(self, members: list[ManagedVolume]) -> list[Node | None]:
         """None is the planner's choice. After a failure, others come first unless other data binds it."""

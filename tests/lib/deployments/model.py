@@ -63,6 +63,8 @@ class Model:
         self.worked: list[Services] = []  # each state in which all services ran
         self.releases: set[tuple[str, Service]] = set()  # each service that ran
         self.sharers: set[tuple[str, frozenset[str]]] = set()  # the writers that the user has asked for
+        self.mounted: set[str] = set()
+        self.spread: set[str] = set()  # as in Docker, separate services may each create their own copy
         self.most_replicas: Counter[str] = Counter()
         self.exception = ""
         self.steps: list[Step] = []
@@ -403,6 +405,9 @@ class Model:
         for (name, one), (other_name, other) in combinations(services.items(), 2):
             if one.volume and one.volume == other.volume:
                 self.sharers.add((PREFIX + one.volume, frozenset((name, other_name))))
+                if not (self.client.is_stack or self.story.is_recommended or one.volume in self.mounted):
+                    self.spread.add(PREFIX + one.volume)
+        self.mounted.update(one.volume for one in services.values() if one.replicas)
 
     def check_volumes(self, before: Services) -> None:
         swarm = self.swarm
@@ -416,7 +421,7 @@ class Model:
         swarm.overlaps.clear()
         lost = swarm.written - swarm.list_volumes()
         require(not lost, "no volume is deleted", lost)
-        copies = Counter(name for _, name in swarm.written)
+        copies = Counter(name for _, name in swarm.written if name not in self.spread)
         require(max(copies.values(), default=1) == 1, "no task starts on an empty copy", swarm.written)
         require(not (self.story.is_recommended and swarm.unkept), "an image's volume is kept", swarm.unkept)
         for name, volumes in swarm.stores.items():

@@ -227,6 +227,16 @@ SECTIONS = {
 }
 
 
+EXTENSIONS = {
+    "x-swarm-backup": "[Backs up the stack's data](../backups.md) to the named target.",
+    "x-swarm-data": "[Sends the files of these mounts only once](../defaults.md#declare-a-mount-as-data).",
+    "x-swarm-data-placement": "Starts the stack's new data on one node (`together`), or on several (`spread`).",
+    "x-swarm-defaults": "Chooses the [defaults](../defaults.md): `recommended` or `docker`.",
+    "x-swarm-standbys": "Gives the stack's data 1 to 4 [standbys](../replication.md), or none with `0`. "
+    "The long form has `count` and `volumes`.",
+}
+
+
 WITHOUT = {
     "services.web": {
         "attach": "it is for `docker compose` alone",
@@ -269,6 +279,13 @@ def compose() -> str:
         "# Fields of Compose files\n",
         GENERATED,
         "What `swarmctl stack` reads; [stacks.md](../stacks.md) says how. A field without effect is a warning, one that is not listed an error.\n",
+        "## Keys of swarm-agent\n",
+        "These are written at the top level of a file. `docker compose` ignores them.\n",
+        "| key | effect |\n|---|---|\n"
+        + "\n".join(
+            f"| `{key}` | {EXTENSIONS[key]} |" for key in sorted(_Recorder.read[""]) if key[:2] == "x-"
+        )
+        + "\n",
     ]
     for path, title in SECTIONS.items():
         fields = _Recorder.read[path] | WITHOUT.get(path, {})

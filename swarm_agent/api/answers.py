@@ -13,6 +13,7 @@ from msgspec import UNSET, UnsetType
 
 from swarm_agent.compose.builds import ServiceBuild
 from swarm_agent.compose.relative.paths import NeededMounts
+from swarm_agent.control.deployments.standbys import StandbyReport
 from swarm_agent.control.diagnostics.service_state import ServiceSummary
 from swarm_agent.manager.overview import TaskFact
 from swarm_agent.objects.errors import Conflict
@@ -182,6 +183,7 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     needed_mounts: Maybe[NeededMounts] = UNSET
     name: Maybe[str] = UNSET
     defaults: Maybe[str] = UNSET  # recommended or docker
+    standbys: Maybe[int] = UNSET  # of x-swarm-standbys; agents that ignore that key do not send it
     spec: Maybe[StackSpec] = UNSET
     registry_auth: Maybe[dict[str, str]] = UNSET
     warnings: Maybe[list[str]] = UNSET
@@ -356,6 +358,7 @@ class StackView(ApiAnswer, frozen=True, kw_only=True):
     drift: list[DriftedView]
     removed: Maybe[bool] = UNSET  # as in the list of stacks
     backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
+    standbys: Maybe[StandbyReport] = UNSET  # with x-swarm-standbys or a standby group
     data: Maybe[StackDataView] = UNSET  # if it has any, and the swarm has several nodes
     outcome: Maybe[OutcomeView] = UNSET
 
@@ -392,6 +395,7 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     warnings: list[str]
     deployment: int
     backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
+    standbys: Maybe[StandbyReport] = UNSET  # with x-swarm-standbys or a standby group
     data: Maybe[StackDataView] = UNSET  # in a plan, it includes the data of new tasks
     to: Maybe[int] = UNSET
     change: Maybe[str] = UNSET  # for the query that gets its outcome

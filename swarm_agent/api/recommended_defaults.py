@@ -68,11 +68,10 @@ async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
     for spec in stack.services:  # the steps below read all services' labels, and could not name the service
         with name_errors("service", spec):
             options(spec.labels)
-    # Only a named volume can be backed up, so backups keep the volumes of images whatever the defaults.
-    backed_up = {spec.name for spec in stack.services if stack.backup and not defaults.is_job(spec)}
-    specs = [
-        s for s in stack.services if s.name in backed_up or _needs_image(s, find_stored(backend.store, s))
-    ]
+    # Backups and standbys need named volumes, so they keep the volumes of images whatever the defaults.
+    is_copied = stack.backup is not None or stack.standbys is not None
+    keeping = {spec.name for spec in stack.services if is_copied and not defaults.is_job(spec)}
+    specs = [s for s in stack.services if s.name in keeping or _needs_image(s, find_stored(backend.store, s))]
     facts = await gather_facts(backend, specs, command.registry_auth, command.name, is_plan=command.dry_run)
     awaited, services = restoration.list_awaited(command.name, stack.services), []
     for spec in stack.services:
@@ -82,7 +81,7 @@ async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
                 own = own._replace(image_volumes=())
             needs_defaults = DEFAULTS in spec.labels or spec.name in facts
             filled = fill_service(backend.store, spec, own) if needs_defaults else spec
-            if spec.name in backed_up and not choice.is_recommended(spec):
+            if spec.name in keeping and not choice.is_recommended(spec):
                 filled = keep_volumes(filled, own)
                 check_inheritance(backend.store, filled)
             services.append(filled)

@@ -117,13 +117,13 @@ def _will_wait(spec: ServiceSpec) -> bool:
 
 def _has_placement(spec: ServiceSpec) -> bool:
     """Return whether the file already decides where the service's data is."""
-    has_label = any(label.startswith(f"{PREFIX}volume") for label in spec.labels)
+    has_label = any(label.startswith((f"{PREFIX}volume", f"{PREFIX}standby-group")) for label in spec.labels)
     return has_label or bool(defaults.constraints(spec.task_template)) or not defaults.is_replicated(spec)
 
 
 def _note_anonymous_volumes(given: ComposeFields, key: str, spec: ServiceSpec) -> None:
     """Note only new ones, because the plan of an update names the others."""
-    if given.reading.is_recommended or given.reading.has_backups:
+    if given.reading.is_recommended or given.reading.keeps_volumes:
         return
     deployed = given.reading.sources.deployed.get(spec.name or "")
     mounts = (deployed and defaults.container(deployed.task_template).mounts) or ()

@@ -27,7 +27,7 @@ def read_backup(project: ComposeFields, names: StackNames) -> StackBackup | None
     volumes, excluded = {}, []
     section = given.fields("volumes") or given.nothing("volumes")
     for key in section.others():
-        name = _resolve(section, key, names)
+        name = resolve_entry(section, key, names)
         if settings := section.fields(key) if section.is_mapping(key) else None:
             volumes[name] = _read_settings(settings)
         elif section.truth(key) is False:
@@ -61,7 +61,7 @@ def _read_paths(given: ComposeFields) -> tuple[str, ...]:
         return ()
 
 
-def _resolve(section: ComposeFields, key: str, names: StackNames) -> str:
+def resolve_entry(section: ComposeFields, key: str, names: StackNames) -> str:
     """Return the swarm's name of a volume, a normalised path, or ``SERVICE:PATH`` with the full name."""
     service, colon, path = key.partition(":")
     if key.startswith("/"):

@@ -41,6 +41,10 @@ class ComposeFields:
         node = self._nodes.get(key)
         return None if node is None or node.value is None else node
 
+    def has_written(self, key: str) -> bool:
+        """Unlike ``in``, this does not make the field a known one."""
+        return key in self._nodes
+
     def is_mapping(self, key: str) -> bool:
         node = self._node(key)
         return node is not None and isinstance(node.value, dict)

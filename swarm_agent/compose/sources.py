@@ -76,7 +76,7 @@ class Reading:
         self.devices: dict[str, tuple[DeviceMapping, ...]] = {}
         self.host_paths: dict[str, dict[str, bool]] = {}
         self.is_recommended = False  # the stack's defaults
-        self.has_backups = False
+        self.keeps_volumes = False  # backups and standbys name anonymous volumes, whatever the defaults
         self.buildable: set[str] = set()  # images that are built if they turn out to be absent
         self.includes = 0
         self.env_files: dict[tuple[str, str | None], SharedEnvFile] = {}  # by path and format

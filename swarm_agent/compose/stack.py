@@ -6,7 +6,7 @@ import re
 
 import msgspec
 
-from swarm_agent.compose import backups, resources, services, stack_defaults
+from swarm_agent.compose import backups, resources, services, stack_defaults, standbys
 from swarm_agent.compose.advice import add_advice, condense_warnings
 from swarm_agent.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
@@ -164,8 +164,9 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     specs = stack_defaults.record_choice(entries | jobs, specs, chosen)
     specs = stack_defaults.record_placement(project, specs)
     backup = backups.read_backup(project, names)
-    reading.has_backups = backup is not None
-    specs = backups.complete_labels(specs, backup)
+    standby_settings = standbys.read_standbys(project, names)
+    reading.keeps_volumes = backup is not None or standby_settings is not None
+    specs = standbys.complete_labels(backups.complete_labels(specs, backup), name, standby_settings)
     data_paths = project.texts(DATA_KEY) or ()
     add_advice(entries | jobs, specs)
     resources.volumes(names)
@@ -175,10 +176,12 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         secrets=resources.secrets(names, find_build_only_secrets(entries | jobs, builds)),
         configs=resources.configs(names),
         backup=backup,
+        standbys=standby_settings,
     )
     project.finish()
     fields = {f"network {names.scoped(DEFAULT_NETWORK)}": project.nothing("services")}
     fields[backups.KEY] = project.nothing(backups.KEY)
+    fields[standbys.KEY] = project.nothing(standbys.KEY)
     fields[DATA_KEY] = project.nothing(DATA_KEY)
     fields |= {f"service {names.scoped(key)}": entry for key, entry in (entries | jobs).items()}
     for kind in ("network", "secret", "config"):
@@ -191,6 +194,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         spec=spec,
         defaults=chosen,
         warnings=condense_warnings(reading.warnings),
+        cautions=tuple(standbys.list_cautions(project, (entries | jobs).values())),
         notes=tuple(reading.notes),
         builds=tuple(builds.values()),
         fields=fields,

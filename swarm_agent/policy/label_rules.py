@@ -26,6 +26,7 @@ _OURS = "swarm-agent"
 _RESERVED = (_OURS, "com.docker.")
 _LISTED = [PREFIX + key for key, label in OPTIONS.items() if label.rule is LabelRule.LISTED]
 _LISTABLE = (SOCKET_LABEL, *sorted(_LISTED, key=lambda name: name.startswith(volume_options.PREFIX)))
+_HINTS = {volume_options.GROUP_LABEL: " (x-swarm-standbys sets it to the stack's name)"}
 
 
 def check_labels(scope: Scope, labels: Mapping[str, str]) -> Iterator[str]:
@@ -47,7 +48,7 @@ def check_service_labels(scope: Scope, labels: Mapping[str, str]) -> Iterator[st
         elif label.rule is not LabelRule.LISTED:
             yield from (f"{key}: {reason}" for reason in _apply_rule(scope, label, labels[key], labels))
         elif not _is_listed(scope, key, labels[key]):
-            yield f"{key} is not in the policy's labels with this value"
+            yield f"{key} is not in the policy's labels with this value{_HINTS.get(key, '')}"
 
 
 def explain_unlistable(key: str, value: str) -> str:

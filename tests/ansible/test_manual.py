@@ -25,6 +25,7 @@ from devtools import reference
 from swarm_agent.cli import arguments_parser
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
+from swarm_agent.control.volumes.stores import stack_standbys
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec import stack_checks, validate
 from swarm_agent.objects.spec.normalise import normalise
@@ -233,8 +234,8 @@ def test_policy_of_the_ci_recipe_admits_the_tutorials_project_with_a_standby():
     for name, service in project["services"].items():
         if service.pop("build", None):
             service["image"] = f"swarm.internal/notes/{name}"
-    standby = yaml.safe_load(find_document("replication.md", "failover: auto"))
-    standby["services"]["db"]["deploy"]["labels"]["swarm-agent.volume.backup.target"] = "offsite"
+    standby = yaml.safe_load(find_document("replication.md", "x-swarm-standbys: 1"))
+    standby["services"] = {"db": {"deploy": {"labels": {"swarm-agent.volume.backup.target": "offsite"}}}}
     contents = {
         f"/{index}.yaml": yaml.safe_dump(one).encode() for index, one in enumerate((project, standby))
     }
@@ -247,7 +248,7 @@ def test_policy_of_the_ci_recipe_admits_the_tutorials_project_with_a_standby():
     for network in stack.networks:
         view.put(Network(id=network.name, spec=network))
     assert len(stack.services) == len(project["services"])
-    for spec in stack.services:
+    for spec in stack_standbys.fill_labels("notes", stack).services:
         check_service(spec)
         assert not admission.list_spec_violations(view, policy, spec)
 

@@ -21,7 +21,7 @@ from swarm_agent.api.volume_views import describe_stores
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.relative.paths import NeededMounts
 from swarm_agent.compose.sources import FilesNeeded
-from swarm_agent.control.deployments import history, networks
+from swarm_agent.control.deployments import history, networks, standbys
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.deployments.recording import refresh
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -74,6 +74,7 @@ async def read(backend: Reader, request: Request) -> Response:
         {
             "Name": project.name,
             "Defaults": project.defaults,
+            "Standbys": project.spec.standbys.count if project.spec.standbys else 0,
             "Spec": msgspec.to_builtins(prepared.spec),
             "RegistryAuth": prepared.registry_auth,
             "Warnings": prepared.warnings,
@@ -144,6 +145,8 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     if backend.store.feature_level < features.LEVEL_12:
         if command.remove:  # the leader might ignore it
             raise HttpError(501, "Remove needs feature level 12: upgrade all managers")
+        if command.spec.standbys:
+            raise HttpError(501, "x-swarm-standbys needs feature level 12: upgrade all managers")
         command = msgspec.structs.replace(
             command, retry=False, spec=msgspec.structs.replace(command.spec, env_file=None)
         )
@@ -282,6 +285,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
         ],
         "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
         **({"Backups": stores} if (stores := describe_stores(store, wanted)) else {}),
+        **standbys.describe(standbys.build_report(store, services, now or store.now)),
         **describe_data(store, wanted),
         "Drift": _drift(store, stack, services) if stack is not None else [],
         **_mark_removed(store, wanted),

@@ -22,6 +22,7 @@ from swarm_agent.control.revisions import carry_volumes, next_number, revise, re
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.service_logins import assign_logins
 from swarm_agent.control.volumes import admission as volume_admission
+from swarm_agent.control.volumes.stores import standby_needs
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import features, kept_volumes, ports
 from swarm_agent.objects.errors import Conflict, FailedPrecondition, InvalidSpec, Unimplemented
@@ -254,6 +255,7 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
             f"{what} needs feature level {needed}, and this swarm is at level {level}: upgrade every manager "
             "(swarmctl status shows each one's level)"
         )
+    standby_needs.check_services(backend.store, [spec])
     private_ports.check_spec(view, spec, before)
     if before is None or before.task_template != spec.task_template:
         check_startable(spec, view.nodes.all())

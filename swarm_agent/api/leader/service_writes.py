@@ -17,7 +17,7 @@ from swarm_agent.api.leader.service_rows import (
 )
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import resolve
-from swarm_agent.control.deployments import private_ports
+from swarm_agent.control.deployments import private_ports, standbys
 from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import list_scaling_warnings
@@ -112,7 +112,9 @@ def _list_deletions(services: list[Service]) -> list[Delete]:
 
 def _warnings(store: Store, usage: ClusterUsage, id_: str) -> list[str]:
     service = store.services.get(id_)
-    return [] if service is None else warnings(store, usage, service)
+    if service is None:
+        return []
+    return warnings(store, usage, service) + standbys.list_service_warnings(store, service)
 
 
 async def roll_back(backend: Leader, command: RollBackService) -> Response:

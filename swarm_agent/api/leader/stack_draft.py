@@ -22,6 +22,7 @@ from swarm_agent.control.deployments import (
     recording,
     restoration,
     stack_warnings,
+    standbys,
     texts,
 )
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
@@ -110,6 +111,7 @@ class StackDraft:
         self.removed: list[Service] = []
         self.retried: list[Service] | None = None  # unchanged ones; None if no retry was requested
         self._conflicts: list[Conflict] = []  # that only cause warnings
+        self._standbys: standbys.StandbyReport | None = None
         self._number = 0  # of the new deployment
         self._change = ""  # with which the client asks for the outcome
 
@@ -157,12 +159,15 @@ class StackDraft:
                 _check_route_kept(before, service)
                 self.warnings += stack_warnings.list_interruptions(before, service, given)
         self._warn()
+        self._standbys, terms = standbys.review(store, self.view, command, self._backend.now(), self.changes)
+        self.warnings += terms
         noted = {(change["Kind"], change["Name"]) for change in self.changes}
         self.changes[:0] = [c for c in early if (c["Kind"], c["Name"]) not in noted]
         bare = msgspec.structs.replace(
             spec,
             services=tuple(given),
             origins=None,
+            standbys=None,
             env_file="read" if stored is not None and stored.spec.env_file == "read" else spec.env_file,
             secrets=tuple(msgspec.structs.replace(s, data=None) for s in spec.secrets),
             configs=tuple(msgspec.structs.replace(c, data=None) for c in spec.configs),
@@ -257,6 +262,7 @@ class StackDraft:
             **({} if self.retried is None else {"Retried": sorted(s.spec.name or "" for s in self.retried)}),
             **({"Conflicts": msgspec.to_builtins(self._conflicts)} if self._conflicts else {}),
             **({"Backups": stores} if (stores := describe_stores(self.view, self._name, images)) else {}),
+            **standbys.describe(self._standbys),
             **describe_data(self.view, self._name, placements),
             **({"Change": self._change} if self._change else {}),
         }

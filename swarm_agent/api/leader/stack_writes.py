@@ -21,7 +21,7 @@ from swarm_agent.api.service_images.discards import list_discards
 from swarm_agent.api.service_images.facts import read_image_facts
 from swarm_agent.control.deployments.live_files import LiveFileCheck, LiveFiles
 from swarm_agent.control.plan import forecast
-from swarm_agent.control.volumes.stores import coverage, stack_labels
+from swarm_agent.control.volumes.stores import coverage, stack_labels, stack_standbys, standby_needs
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.images import catalog
 from swarm_agent.objects import features
@@ -46,8 +46,9 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
     await backend.read_barrier()
     with locate_errors(command.spec.origins or {}):
         spec = await fill_stack(backend, command)
-        labelled = stack_labels.fill_labels(spec)
-        warnings = stack_labels.list_unused(spec)
+        labelled = stack_standbys.fill_labels(command.name, stack_labels.fill_labels(spec))
+        warnings = stack_labels.list_unused(spec) + stack_standbys.list_unused(spec)
+        standby_needs.check_services(backend.store, labelled.services)
         return await _apply(backend, msgspec.structs.replace(command, spec=labelled), warnings)
 
 

@@ -1,4 +1,4 @@
-"""Checks a Compose project's ``x-swarm-backup`` against the swarm, and resolves its relative paths."""
+"""Checks ``x-swarm-backup`` and ``x-swarm-standbys`` against the swarm, and resolves their relative paths."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from swarm_agent.compose.backups import KEY
 from swarm_agent.compose.relative.paths import MountedPath
 from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import BadProject, Project
-from swarm_agent.control.volumes.stores import stack_labels
+from swarm_agent.control.volumes.stores import stack_labels, stack_standbys
 from swarm_agent.objects import features
 from swarm_agent.objects.labels.volume_options import list_targets
 from swarm_agent.objects.spec import defaults
@@ -21,8 +21,8 @@ from swarm_agent.store import Store
 
 def resolve_folders(project: Project, paths: list[MountedPath]) -> Project:
     """Replace each ``./folder`` by what it has become. ``paths``: as they were before that was decided."""
-    backup = project.spec.backup
-    if backup is None:
+    backup, standbys = project.spec.backup, project.spec.standbys
+    if backup is None and standbys is None:
         return project
     sources = {
         (service.name, mount.target): mount.source or ""
@@ -33,8 +33,19 @@ def resolve_folders(project: Project, paths: list[MountedPath]) -> Project:
         f"./{one.relative}": sources.get((one.uses[0].service.name, one.uses[0].mount.target))
         for one in paths
     }
-    backup = stack_labels.rename_entries(backup, found)
-    return replace(project, spec=replace(project.spec, backup=backup))
+    if backup is not None:
+        backup = stack_labels.rename_entries(backup, found)
+    if standbys is not None:
+        standbys = replace(standbys, excluded=tuple(found.get(one) or one for one in standbys.excluded))
+    return replace(project, spec=replace(project.spec, backup=backup, standbys=standbys))
+
+
+def check_standbys(store: Store, project: Project) -> None:
+    """Raise BadProject if a manager would ignore the standbys. The leader checks the hosts."""
+    if project.spec.standbys is not None and store.feature_level < features.LEVEL_12:
+        key = stack_standbys.KEY
+        text = "it needs feature level 12: upgrade all managers"
+        raise BadProject((Remark(*project.fields[key].place, key, text),))
 
 
 def check_backup(store: Store, project: Project, *, is_admin: bool) -> Project:

@@ -18,7 +18,7 @@ from swarm_agent.api.preparation import env_files, image_digests
 from swarm_agent.api.preparation.build_platforms import assign_platforms
 from swarm_agent.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.api.preparation.project_mounts import resolve_relative_mounts
-from swarm_agent.api.preparation.stack_backups import check_backup
+from swarm_agent.api.preparation.stack_backups import check_backup, check_standbys
 from swarm_agent.api.preparation.stack_paths import apply_host_paths
 from swarm_agent.api.recommended_defaults import add_swarm_state
 from swarm_agent.compose import validation
@@ -29,7 +29,7 @@ from swarm_agent.compose.relative.sent_files import MountConsent
 from swarm_agent.compose.sources import Sources
 from swarm_agent.compose.stack import Project, read_defaults, read_stack
 from swarm_agent.control.deployments import databases, renamed_stacks, stack_warnings
-from swarm_agent.control.volumes.stores import stack_labels
+from swarm_agent.control.volumes.stores import stack_labels, stack_standbys
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import features
 from swarm_agent.objects.spec import stack_checks
@@ -139,6 +139,7 @@ class StackPreparation:
     async def _apply_backup_and_host_paths(self, project: Project) -> Project:
         if not self._is_managing:
             return project
+        check_standbys(self._backend.store, project)
         project = check_backup(self._backend.store, project, is_admin=self._options.is_admin)
         return await apply_host_paths(self._backend, project, is_admin=self._options.is_admin)
 
@@ -165,7 +166,7 @@ class StackPreparation:
                 if databases.list_warnings(store, StackSpec(services=(one,)))
             }
             spec = self._record_sources(project)
-        labelled = stack_labels.fill_labels(spec).services
+        labelled = stack_standbys.fill_labels(project.name, stack_labels.fill_labels(spec)).services
         advice = list_volume_notes(project.name, labelled, project.fields, warned)
         notes = [*map(str, project.notes), *map(str, advice)]
         logins = image_digests.collect_logins(spec, self._given.registries)

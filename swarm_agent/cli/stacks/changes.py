@@ -86,6 +86,19 @@ def print_data(answer: Json) -> None:
         print(plain(data["Text"]), file=sys.stderr)
 
 
+def print_standbys(answer: Json, *, is_plan: bool = False) -> None:
+    """Print the state of each group. A plan also gets the price and the limits that were no warnings."""
+    if (report := answer.get("Standbys")) is None:
+        return
+    lines = [group["Text"] for group in report["Groups"]]
+    if is_plan:
+        terms = (*report["Price"], *report["Excluded"], *report["Gaps"])
+        lines += [text for text in terms if text not in answer["Warnings"]]
+    sys.stdout.flush()
+    for line in lines:
+        print(plain(f"standbys: {line}"), file=sys.stdout if is_plan else sys.stderr)
+
+
 def print_backups(answer: Json) -> None:
     """Print how each of the stack's stores of data is backed up, if the swarm uses backups."""
     if stores := answer.get("Backups"):

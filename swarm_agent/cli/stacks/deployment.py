@@ -17,6 +17,7 @@ from swarm_agent.cli.stacks.changes import (
     print_changes,
     print_data,
     print_files,
+    print_standbys,
     print_warnings,
 )
 from swarm_agent.cli.stacks.files import STACK_PATIENCE_S, load_project
@@ -51,6 +52,7 @@ class _StackReader:
         """Print to standard error, because scripts read the last line of the standard output."""
         sys.stdout.flush()
         print_data(self._last)
+        print_standbys(self._last)
         for service, urls in self._last.get("URLs", {}).items():
             print(plain(f"{service}: {' '.join(urls)}"), file=sys.stderr)
         print(f"finished in {time.monotonic() - began:.1f} s", file=sys.stderr)
@@ -73,6 +75,7 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
     )
     print_files(answer, is_verbose=arguments.verbose)
     print_backups(answer)
+    print_standbys(answer, is_plan=True)
     print_data(answer)
 
 
@@ -96,6 +99,7 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     print_files(answer, is_verbose=arguments.verbose)
     if arguments.detach:
         print_data(answer)
+        print_standbys(answer)
         return
     reader = _StackReader(path, name)
     is_watched = arguments.rollback_on_failure and answer["Deployment"]

@@ -16,7 +16,7 @@ from swarm_agent.cli.input_files import read_standard_input
 from swarm_agent.cli.projects import project_file
 from swarm_agent.cli.projects.short_names import find_stack
 from swarm_agent.cli.projects.stack_name import find_declared_name
-from swarm_agent.cli.stacks import file_choice
+from swarm_agent.cli.stacks import file_choice, older_agents
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
@@ -57,6 +57,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
         raise
     finally:  # an error may come from a file that the user did not name
         _print_files(body, env_files)
+    older_agents.check_standbys(answer, map(body["Contents"].get, body["Files"]))
     if arguments.resolve_image == "changed" and "Defaults" not in answer:
         raise Failed("--resolve-image changed needs swarm-agent 0.9.0 or later on the managers")
     if unread and answer.get("Defaults") == "recommended":  # the next deployment would read other files

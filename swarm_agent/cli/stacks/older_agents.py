@@ -1,10 +1,12 @@
-"""Waits for the change of a stack on agents that report no outcome."""
+"""What swarmctl does itself for older agents, which report no outcome and ignore newer keys."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+import base64
+import re
+from collections.abc import Callable, Collection, Iterable
 
-from swarm_agent.cli.client import EXIT_FAILED
+from swarm_agent.cli.client import EXIT_FAILED, Failed
 from swarm_agent.cli.progress import (
     MOVING,
     describe_delay,
@@ -16,6 +18,15 @@ from swarm_agent.cli.progress import (
 )
 from swarm_agent.cli.watching import EXIT_ROLLED_BACK, Sight
 from swarm_agent.objects.json_types import Json
+
+_STANDBYS = re.compile(rb"""(?m)(^[ {\x80-\xff]*'?|")x-swarm-standbys['"]? *:""")
+
+
+def check_standbys(answer: Json, contents: Iterable[str | None]) -> None:
+    """Refuse the key that an older agent has ignored. ``contents``: the Compose files, in base64."""
+    texts = (base64.b64decode(one).replace(b"\0", b"") for one in contents if one)  # also UTF-16
+    if "Standbys" not in answer and any(map(_STANDBYS.search, texts)):
+        raise Failed("x-swarm-standbys needs swarm-agent 0.10.0 or later: upgrade the hosts")
 
 
 def wait_for_stack(look: Callable[[], Json], response: Json, done: str, timeout: float) -> None:

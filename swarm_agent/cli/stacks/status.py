@@ -44,6 +44,8 @@ def list_services(path: str, arguments: argparse.Namespace) -> None:
     for service in services:
         for text in _list_problems(service):
             print(plain(f"{service['Name']}: {text}"))
+    for group in stack.get("Standbys", {}).get("Groups", ()):
+        print(plain(group["Text"]))
 
 
 def _find_nodes(path: str, stack: str) -> dict[str, list[str]]:

@@ -22,7 +22,7 @@ from swarm_agent.compose.relative.decisions import FILE_NAME, DeployedMounts, Pa
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, MountQuery
 from swarm_agent.compose.stack import Project
 from swarm_agent.objects.labels import backup_scope
-from swarm_agent.objects.labels.volume_options import PREFIX
+from swarm_agent.objects.labels.volume_options import GROUP_LABEL, PREFIX
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec
 from swarm_agent.objects.volumes import is_within, list_binds
@@ -141,7 +141,7 @@ def note_sent(project: Project, sent: Iterable[MountedPath]) -> Project:
 
 def _allows_path(service: ServiceSpec) -> bool:
     """A host path cannot move with replicated volumes, and a dump command allows only one writer."""
-    own = [label for label in service.labels if label.startswith(PREFIX)]
+    own = [label for label in service.labels if label.startswith((PREFIX, GROUP_LABEL))]
     if f"{PREFIX}backup.command" in own and defaults.replicas(service) > 1:
         return False
     return all(label.startswith(f"{PREFIX}backup.") for label in own)

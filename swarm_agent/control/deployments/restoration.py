@@ -30,6 +30,7 @@ from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.revisions import canonical
 from swarm_agent.control.route_secrets import find_secret
 from swarm_agent.control.tasks import at_work
+from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import backup_scope, host_paths, volume_options
 from swarm_agent.objects.labels.http_routes import list_secrets
@@ -41,6 +42,8 @@ from swarm_agent.objects.stored.deployment_records import DeployedService, Deplo
 from swarm_agent.objects.stored.records import Service, Stack
 from swarm_agent.objects.volumes import list_binds, list_mounts
 from swarm_agent.store import View
+
+_STANDBY_LABELS = (volume_options.GROUP_LABEL, volume_options.NO_STANDBY)
 
 
 class RestoredService(NamedTuple):
@@ -228,10 +231,12 @@ def _is_in_first_attempt(view: View, service: Service) -> bool:
 
 
 def _keep_volume_labels(spec: ServiceSpec, service: Service | None, warnings: list[str]) -> ServiceSpec:
-    if service is None or _list_volumes(spec) != _list_volumes(service.spec):
+    if service is None:
+        return spec
+    if _list_volumes(kept_volumes.carry_over(spec, service.spec)) != _list_volumes(service.spec):
         return spec
     prefix = volume_options.PREFIX
-    kept: tuple[str, ...] = (prefix, backup_scope.NO_BACKUP)
+    kept: tuple[str, ...] = (prefix, backup_scope.NO_BACKUP, *_STANDBY_LABELS)
     if list_binds(spec.task_template) == list_binds(service.spec.task_template):
         kept += (host_paths.BACKUP,)
     elif host_paths.BACKUP in spec.labels | service.spec.labels:
@@ -239,7 +244,9 @@ def _keep_volume_labels(spec: ServiceSpec, service: Service | None, warnings: li
     labels = {key: value for key, value in spec.labels.items() if not key.startswith(kept)}
     labels |= {key: value for key, value in service.spec.labels.items() if key.startswith(kept)}
     if labels != spec.labels:
-        warnings.append(f"service {spec.name} keeps its labels {prefix}*, so that its volumes do not change")
+        group = volume_options.GROUP_LABEL
+        names = f"{group} and {prefix}*" if group in spec.labels | labels else f"{prefix}*"
+        warnings.append(f"service {spec.name} keeps its labels {names}, so that its volumes do not change")
     return replace(spec, labels=labels)
 
 

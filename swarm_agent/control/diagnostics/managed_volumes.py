@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -21,6 +21,7 @@ from swarm_agent.control.volumes import (
     state_backups,
     verification,
 )
+from swarm_agent.control.volumes.stores import standby_needs
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.durations import duration_text
@@ -34,7 +35,7 @@ from swarm_agent.objects.volumes import has_copy, uses_volumes
 from swarm_agent.store import View
 
 
-class _Gap(NamedTuple):
+class ReplicationGap(NamedTuple):
     """What a volume's replication lacks."""
 
     text: str
@@ -76,7 +77,39 @@ def _is_first_replication(view: View, volume: ManagedVolume, code: str, now: int
     if code != "VOLUME_REPLICATION_DEGRADED":
         return False
     policy = managed.find_policy(view, volume.id) or VolumePolicy()
-    return all(gap.is_first for gap in _list_replication_gaps(view, volume, policy, now))
+    return all(
+        gap.is_first for gap in list_group_gaps(view, _list_members(view, volume, policy), policy, now)
+    )
+
+
+def _list_members(view: View, volume: ManagedVolume, policy: VolumePolicy) -> list[ManagedVolume]:
+    """The volumes that share one finding about their replication, which belongs to the first."""
+    if not policy.group:
+        return [volume]
+    unit = managed.list_unit(view, volume)
+    return [one for one in unit if one.id == volume.id or not (one.lost_at or lookups.is_waiting(one))]
+
+
+def _describe_replication(view: View, volume: ManagedVolume, policy: VolumePolicy, now: int) -> str:
+    members = _list_members(view, volume, policy)
+    gaps = list_group_gaps(view, members, policy, now) if members[0].id == volume.id else []
+    if not gaps:
+        return ""
+    names = standby_needs.join_names([f'"{one.id}"' for one in members])
+    subject = f"the group of volumes {names}" if members[1:] else f"volume {names}"
+    return f"{subject} is not fully replicated: {'; '.join(gap.text for gap in gaps)}"
+
+
+def list_group_gaps(
+    view: View, members: Sequence[ManagedVolume], policy: VolumePolicy, now: int
+) -> list[ReplicationGap]:
+    """Return what keeps volumes that are replicated together from a failover, each cause once."""
+    gaps = [gap for volume in members for gap in _list_replication_gaps(view, volume, policy, now)]
+    managers = standby_needs.count_managers(view.nodes.all())
+    if policy.group and policy.failover == "auto" and managers < standby_needs.MANAGERS:
+        text = f"a failover needs {standby_needs.MANAGERS} managers, and the swarm has {managers}"
+        gaps.append(ReplicationGap(text))
+    return list(dict.fromkeys(gaps))
 
 
 def _list_hosts(view: View, volume: ManagedVolume, code: str) -> list[str]:
@@ -147,8 +180,8 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
         and move.error
     ):
         yield "VOLUME_DRAIN_BLOCKED", f"{name} cannot leave drained node {volume.hostname}: {move.error}"
-    if policy.standbys and (gaps := [gap.text for gap in _list_replication_gaps(view, volume, policy, now)]):
-        yield "VOLUME_REPLICATION_DEGRADED", f"{name} is not fully replicated: {'; '.join(gaps)}"
+    if policy.standbys and (text := _describe_replication(view, volume, policy, now)):
+        yield "VOLUME_REPLICATION_DEGRADED", text
     yield from _check_leases(view, volume)
     if managed.is_pinned(view, volume) and (tasks := managed.list_misplaced(view, volume)):
         where = ", ".join(
@@ -239,29 +272,29 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
 
 def _list_replication_gaps(
     view: View, volume: ManagedVolume, policy: VolumePolicy, now: int
-) -> Iterator[_Gap]:
+) -> Iterator[ReplicationGap]:
     if not volume.replicated:
         if (adoption := volume.results.get("adopt")) and adoption.error:
-            yield _Gap(adoption.error)
+            yield ReplicationGap(adoption.error)
         return
     if len(volume.standbys) < policy.standbys:
         count = f"{len(volume.standbys)} of {policy.standbys}"
-        yield _Gap(f"it has {count} standbys, as no other suitable node has a btrfs pool")
+        yield ReplicationGap(f"it has {count} standbys, as no other suitable node has a btrfs pool")
     limit = min(2 * policy.interval + MINUTE, policy.max_loss or now)
     for standby in volume.standbys:
         host = managed.get_hostname(view, standby.node_id)
         if lost_node(view.nodes.get(standby.node_id)):
-            yield _Gap(f"standby {host} is down")
+            yield ReplicationGap(f"standby {host} is down")
         elif standby.error:
-            yield _Gap(standby.error)
+            yield ReplicationGap(standby.error)
         elif standby.epoch != volume.epoch:
-            yield _Gap(f"standby {host} has no snapshot yet", is_first=True)
+            yield ReplicationGap(f"standby {host} has no snapshot yet", is_first=True)
         elif standby not in managed.list_current_standbys(view, volume):
-            yield _Gap(
+            yield ReplicationGap(
                 f"standby {host} has no snapshots of all the task's volumes from one instant yet",
                 is_first=True,
             )
         elif now - standby.snapshot > limit:
-            yield _Gap(
+            yield ReplicationGap(
                 f"standby {host} is {duration_text((now - standby.snapshot) // SECOND * SECOND)} behind"
             )

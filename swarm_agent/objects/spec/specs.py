@@ -367,6 +367,13 @@ class StackBackup(Spec, frozen=True, kw_only=True):
     excluded: tuple[str, ...] = ()
 
 
+class StackStandbys(Spec, frozen=True, kw_only=True):
+    """``x-swarm-standbys``. An entry names a volume, a host path, or a mount as ``SERVICE:PATH``."""
+
+    count: int = 0
+    excluded: tuple[str, ...] = ()
+
+
 class StackSpec(Spec, frozen=True, kw_only=True):
     """What a stack consists of, under the names in the swarm. What it only uses is not in here."""
 
@@ -379,6 +386,7 @@ class StackSpec(Spec, frozen=True, kw_only=True):
     backup: StackBackup | None = None  # becomes labels, and is never stored. Feature level 11.
     # Whether the variables came with an env file: "read" or "missing". A stored "read" stays. Feature level 12.
     env_file: str | None = None
+    standbys: StackStandbys | None = None  # becomes labels, and is never stored. Feature level 12.
 
 
 # --- the swarm -------------------------------------------------------------------------------------------------

@@ -34,7 +34,10 @@ from swarm_agent.policy.permissions import SHARED_VOLUMES
 from swarm_agent.store import View
 
 _MOVE = "would move {} on a drain", f"set {PREFIX}on-drain to wait"
-_REPLICATE = "would replicate {}", f"remove the label {PREFIX}standbys"
+_REPLICATE = (
+    "would replicate {}",
+    f"remove the label {PREFIX}standbys, or set the volume to false in x-swarm-standbys",
+)
 _STOP = "would stop the tasks that use {} for each backup", f"list the volume in the label {NO_BACKUP}"
 _BACK_UP = "would back up {}", f"set the volume to false in x-swarm-backup, or list it in {NO_BACKUP}"
 _SPLIT = "would end the backups of {} by writing to a copy on another node", "mount the volume read-only"

@@ -52,16 +52,11 @@ def fill_labels(stack: StackSpec) -> StackSpec:
     lasting = (spec for spec in stack.services if not defaults.is_job(spec))
     owned = {m.source for spec in lasting for m in list_mounts(spec.task_template) if not m.read_only}
     # A setting for one service's mount applies to the volume, whose other writers would otherwise ignore it.
-    sources = {
-        _name_mount(spec, mount): mount.source
-        for spec in stack.services
-        for mount in list_mounts(spec.task_template)
-    }
-    backup = rename_entries(backup, sources)
+    backup = rename_entries(backup, list_sources(stack))
     prepared = []
     for spec in stack.services:
         with name_errors("service", spec):
-            prepared.append(_add_paths(_add_opt_outs(spec, backup), backup))
+            prepared.append(_add_paths(add_opt_outs(spec, backup_scope.NO_BACKUP, backup.excluded), backup))
             options(prepared[-1].labels)  # an invalid label is reported with its service's name
     readers = {path: _choose_readers(prepared, path) for path in backup.host_paths}
     services = []
@@ -70,6 +65,20 @@ def fill_labels(stack: StackSpec) -> StackSpec:
         with name_errors("service", spec):
             services.append(_fill_service(spec, backup, owned, read))
     return replace(stack, services=tuple(services), backup=None)
+
+
+def list_sources(stack: StackSpec) -> dict[str, str | None]:
+    """Return the volume of each mount, by its ``SERVICE:PATH``."""
+    return {
+        _name_mount(spec, mount): mount.source
+        for spec in stack.services
+        for mount in list_mounts(spec.task_template)
+    }
+
+
+def list_keys(stack: StackSpec) -> set[str]:
+    """Return all names by which the settings can refer to the stack's data."""
+    return {key for spec in stack.services for mount in _list_data(spec) for key in _list_keys(spec, mount)}
 
 
 def _choose_readers(services: Sequence[ServiceSpec], path: str) -> list[str | None]:
@@ -102,7 +111,7 @@ def list_unused(stack: StackSpec) -> list[str]:
     """Return a warning for each entry of the settings that names nothing. A profile may be inactive."""
     if stack.backup is None:
         return []
-    known = {key for spec in stack.services for mount in _list_data(spec) for key in _list_keys(spec, mount)}
+    known = list_keys(stack)
     known.update(path for path in stack.backup.host_paths if any(is_within(one, path) for one in set(known)))
     named = (*stack.backup.host_paths, *(one.name for one in stack.backup.volumes), *stack.backup.excluded)
     return [
@@ -130,17 +139,18 @@ def _list_written(spec: ServiceSpec) -> list[Mount]:
     return [mount for mount in _list_data(spec) if not mount.read_only]
 
 
-def _add_opt_outs(spec: ServiceSpec, backup: StackBackup) -> ServiceSpec:
+def add_opt_outs(spec: ServiceSpec, label: str, excluded: Sequence[str]) -> ServiceSpec:
+    """Return the spec with those of the stack's opt-outs in ``label`` that concern it."""
     entries = [
         mount.source if mount.source and TEMPLATED not in mount.source else mount.target or "/"
         for mount in _list_data(spec)
-        if any(key in backup.excluded for key in _list_keys(spec, mount))
+        if any(key in excluded for key in _list_keys(spec, mount))
     ]
     # The path of an image's volume that has no mount
     mounted = {_name_mount(spec, mount) for mount in _list_data(spec)}
-    own = (key for key in backup.excluded if key.startswith(f"{spec.name}:") and key not in mounted)
+    own = (key for key in excluded if key.startswith(f"{spec.name}:") and key not in mounted)
     entries += [key.partition(":")[2] for key in own]
-    return replace(spec, labels=host_paths.add_paths(spec.labels, backup_scope.NO_BACKUP, entries))
+    return replace(spec, labels=host_paths.add_paths(spec.labels, label, entries))
 
 
 def _add_paths(spec: ServiceSpec, backup: StackBackup) -> ServiceSpec:

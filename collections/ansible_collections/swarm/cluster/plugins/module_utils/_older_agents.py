@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import base64
 import functools
 import json
 import random
@@ -19,6 +20,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import
     list_mounts,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._port_addresses import LABEL as ADDRESSES_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 Json = dict[str, Any]
 CURRENT_LEVEL = 12
@@ -27,6 +29,17 @@ CURRENT_LEVEL = 12
 def is_current(client: Client) -> bool:
     """Return whether all managers plan, prune and retry for their clients."""
     return bool(_client.require_manager(client)["Swarm"].get("FeatureLevel", 1) >= CURRENT_LEVEL)
+
+
+# --- standbys, before 0.10.0 ------------------------------------------------------------------------------
+_STANDBYS = re.compile(rb"""(?m)(^[ {\x80-\xff]*'?|")x-swarm-standbys['"]? *:""")
+
+
+def check_standbys(answer: Json, contents: Iterable[str | None]) -> None:
+    """Refuse the key that an older agent has ignored. ``contents``: the Compose files, in base64."""
+    texts = (base64.b64decode(one).replace(b"\0", b"") for one in contents if one)  # also UTF-16
+    if "Standbys" not in answer and any(map(_STANDBYS.search, texts)):
+        raise Invalid("compose", "x-swarm-standbys needs swarm-agent 0.10.0 or later: upgrade the hosts")
 
 
 # --- conflicts, before 0.10.0 -----------------------------------------------------------------------------

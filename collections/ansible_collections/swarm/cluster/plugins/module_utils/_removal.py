@@ -44,7 +44,9 @@ def list_waiting_claims(volume: Json, node_id: str, specs: dict[str, Json]) -> l
 
 def _requires_its_data(spec: Json) -> bool:
     labels = spec.get("Labels") or {}
-    is_labelled = any(label.startswith("swarm-agent.volume.") for label in labels)
+    is_labelled = any(
+        label.startswith(("swarm-agent.volume.", "swarm-agent.standby-group")) for label in labels
+    )
     return is_labelled or labels.get(_maintenance.AFFINITY_LABEL) == "require"
 
 

@@ -321,9 +321,10 @@ class ServiceModule:
         try:
             return {} if self.missing else call("POST", path, query, spec, self.auth_header())
         except ApiError as error:
-            if not self.module.check_mode or not _conflicts.list_missing(error):
+            missing = _conflicts.list_missing(error) + _conflicts.list_missing(error, ("hosts",))
+            if not self.module.check_mode or not missing:
                 raise
-            self.missing += map(" ".join, _conflicts.list_missing(error))
+            self.missing += map(" ".join, missing)
             return {}
 
     def send(self, path: str, query: Json | None, spec: Json) -> Json:

@@ -9,7 +9,7 @@ import json
 import os
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values
+from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values, _older_agents
 from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
@@ -67,6 +67,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
             images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
             body["Registries"] = find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
         answer = _send(client, target, body)
+    _older_agents.check_standbys(answer, map(contents.get, files))
     found = [path for path, content in contents.items() if content is not None and path not in inline]
     return dict(answer, Warnings=warnings + answer["Warnings"], Notes=unread + answer.get("Notes", []), Files=found)
 

@@ -44,14 +44,24 @@ class StackModule:
         self.renewed: set[tuple[str, str]] = set()
         self.warned: set[str] = set()
         self.urls: dict[str, list[str]] = {}  # as of the last inspection
+        self.standbys: Json | None = None  # likewise, or from the plan
         self.data: Json = {}  # likewise, or as planned
 
     def run(self) -> Json:
         if self.params["request"]:
             return self.relay(self.params["request"])
         result = self.apply()
+        if self.standbys is not None:
+            result["standbys"] = self.report_standbys(self.standbys)
         data = {key.lower(): value for key, value in self.data.items()}
         return dict(result, urls=self.urls, **({"data": data} if data else {}))
+
+    def report_standbys(self, report: Json) -> Json:
+        """Warn of each group that could not fail over now. In check mode, a new one cannot yet."""
+        quiet = ("current", "waiting") if self.module.check_mode else ("current",)
+        self.warn(group["Text"] for group in report["Groups"] if group["State"] not in quiet)
+        groups = [{key.lower(): value for key, value in one.items()} for one in report["Groups"]]
+        return {**{key.lower(): value for key, value in report.items()}, "groups": groups}
 
     def apply(self) -> Json:
         level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
@@ -233,6 +243,7 @@ class StackModule:
         """``deployment``: the number of one that the swarm judges by itself."""
         self.data = answer.get("Data", {})
         self.warn(answer["Warnings"])
+        self.standbys = answer.get("Standbys")
         result = {
             "changed": bool(answer["Changes"] or self.retried),
             "changes": ["{} {} {}".format(c["Action"], c["Kind"], c["Name"]) for c in answer["Changes"]]
@@ -293,6 +304,7 @@ class StackModule:
                 raise
             raise ApiError("the deployment was superseded by the removal of the stack", 404) from error
         self.urls = stack.get("URLs", {})
+        self.standbys = stack.get("Standbys", self.standbys)
         self.data = self.data if self.module.check_mode else stack.get("Data", {})
         return stack
 

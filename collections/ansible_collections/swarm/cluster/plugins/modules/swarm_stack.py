@@ -298,6 +298,14 @@ data:
   type: dict
   sample: {"nodes": ["node1"], "volumes": ["shop_data"], "text": "stack shop needs node1, which has its data", "command": ""}
   version_added: 0.10.0
+standbys:
+  description:
+    - What C(x-swarm-standbys) does for the stack. Each of the C(groups) has the C(state) V(current), V(waiting) or V(unprotected).
+    - C(price) states what the standbys cost. C(gaps) and C(excluded) state what would not survive the loss of a server.
+  returned: when the stack has standby groups
+  type: dict
+  sample: {"groups": [{"volumes": ["shop_data"], "node": "node1", "standbys": ["node2"], "state": "current"}], "gaps": []}
+  version_added: 0.10.0
 urls:
   description: The URLs of the stack's HTTPS routes, by service. In check mode, they are at most those that exist already.
   returned: success

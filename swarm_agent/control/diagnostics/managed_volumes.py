@@ -105,6 +105,8 @@ def list_group_gaps(
 ) -> list[ReplicationGap]:
     """Return what keeps volumes that are replicated together from a failover, each cause once."""
     gaps = [gap for volume in members for gap in _list_replication_gaps(view, volume, policy, now)]
+    if unleased := next(filter(None, (leasing.describe_unleased(view, volume) for volume in members)), ""):
+        gaps.append(ReplicationGap(f"it cannot fail over by itself: {unleased}"))
     managers = standby_needs.count_managers(view.nodes.all())
     if policy.group and policy.failover == "auto" and managers < standby_needs.MANAGERS:
         text = f"a failover needs {standby_needs.MANAGERS} managers, and the swarm has {managers}"
@@ -182,7 +184,6 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
         yield "VOLUME_DRAIN_BLOCKED", f"{name} cannot leave drained node {volume.hostname}: {move.error}"
     if policy.standbys and (text := _describe_replication(view, volume, policy, now)):
         yield "VOLUME_REPLICATION_DEGRADED", text
-    yield from _check_leases(view, volume)
     if managed.is_pinned(view, volume) and (tasks := managed.list_misplaced(view, volume)):
         where = ", ".join(
             f"{t.service_name}.{t.slot} on {managed.get_hostname(view, t.node_id)}" for t in tasks[:10]
@@ -196,11 +197,6 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     if diverged := [copy for copy in diverged if failover and copy.at >= failover.snapshot]:
         where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
         yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
-
-
-def _check_leases(view: View, volume: ManagedVolume) -> Iterator[tuple[str, str]]:
-    if unleased := leasing.describe_unleased(view, volume):
-        yield "VOLUME_REPLICATION_DEGRADED", f'volume "{volume.id}" cannot fail over by itself: {unleased}'
 
 
 def _find_stuck_installation(view: View, volume: ManagedVolume, now: int) -> str:

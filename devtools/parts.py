@@ -279,6 +279,20 @@ _FAULTS = (
         + _daemon("environment.py system/addresses.py"),
     ),
     Part(
+        "servers",
+        "long",
+        25,
+        HOSTS,
+        f"{_RESTIC}, tests.servers prepare",
+        env=_PREINSTALLED,
+        timeout=2400,
+        covers="tests/servers/ "
+        + _VOLUMES
+        + _ROLES
+        + _daemon("control/departures/ control/scheduler/ dispatcher/fencing.py agent/tasks/lease.py"),
+        measures=True,
+    ),
+    Part(
         "load",
         "long",
         5,

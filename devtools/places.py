@@ -44,6 +44,7 @@ PLACES = {
     "tests/getting_started/test_on_hosts.py": "getting-started",
     "tests/install/": "platforms",
     "tests/operations/": "operations",
+    "tests/servers/": "servers",
     "tests/vendors/": "vendors",
     "tests/vm/": "vm",
     "tests/load/": "load",

@@ -13,7 +13,7 @@ from statistics import median
 
 from devtools.hosts import packages
 from swarm_agent.volumes import rsync
-from tests.bench import pgbench_image
+from tests.bench import pgbench_image, servers
 from tests.bench.sections import write_section
 from tests.cluster.ledger import WORKERS, Ledger, form_swarm
 from tests.cluster.network.lab import ROOT, run, until
@@ -180,16 +180,8 @@ def measure_database(lab, image, runs, size):
     yield f"host loss: first write, beyond the {GRACE_S} s grace period", f"{late:.1f} s", "15 s", late <= 15
 
 
-def main(argv):
-    parser = argparse.ArgumentParser(prog="./run bench volumes", allow_abbrev=False)
-    parser.add_argument("--runs", type=int, default=3, choices=range(2, 10), help="repetitions (default 3)")
-    parser.add_argument(
-        "--megabytes", type=int, default=MEGABYTES, choices=(200, MEGABYTES), help="200 only prints results"
-    )
-    arguments = parser.parse_args(argv)
-    runs, size = arguments.runs, arguments.megabytes
-    if os.geteuid():
-        sys.exit("./run bench volumes needs root: it starts engines and mounts pools")
+def measure_volumes(runs, size):
+    """Write the section, and return the missed targets."""
     image, sshd, lines, loads = pgbench_image.build(), unpack_sshd(), [], [os.getloadavg()[0]]
     missed = []
     with (
@@ -204,7 +196,7 @@ def main(argv):
             loads.append(os.getloadavg()[0])
             print(lines[-1], end="", flush=True)
     if size != MEGABYTES:
-        return
+        return []
     text = f"""## Volumes
 
 `./run bench volumes`: three hosts that share one disk and {os.cpu_count()} cores, at nice {os.nice(0)} and a
@@ -215,5 +207,24 @@ A pause is the time between two acknowledged writes of a client on the database'
 |---|---|
 {"".join(lines)}"""
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
+    return missed
+
+
+def main(argv):
+    parser = argparse.ArgumentParser(prog="./run bench volumes", allow_abbrev=False)
+    parser.add_argument("--runs", type=int, default=3, choices=range(2, 10), help="repetitions (default 3)")
+    parser.add_argument(
+        "--megabytes", type=int, default=MEGABYTES, choices=(200, MEGABYTES), help="200 only prints results"
+    )
+    parser.add_argument("--only", choices=("volumes", "servers"), help="measure one of the two sections")
+    parser.add_argument(
+        "--recorded", action="store_true", help="take the servers' figures from the last test-all servers"
+    )
+    arguments = parser.parse_args(argv)
+    if os.geteuid():
+        sys.exit("./run bench volumes needs root: it starts engines and mounts pools")
+    missed = measure_volumes(arguments.runs, arguments.megabytes) if arguments.only != "servers" else []
+    if arguments.only == "servers" or (not arguments.only and arguments.megabytes == MEGABYTES):
+        missed += servers.measure(arguments.recorded)
     if missed:
         sys.exit("\n".join(["targets were missed:", *missed]))

@@ -30,13 +30,13 @@ def require(suite, package):
 
 
 @contextlib.contextmanager
-def serve_repositories(directory, address, *options):
-    """Serve a new directory to USER, and yield its location for restic."""
+def serve_repositories(directory, address, *options, port=0):
+    """Serve a directory to USER, and yield its location for restic."""
     program = require("trixie", "restic-rest-server") / "restic-rest-server"
-    directory.mkdir()
+    directory.mkdir(exist_ok=True)
     digest = base64.b64encode(hashlib.sha1(PASSWORD.encode()).digest()).decode()
     (directory / ".htpasswd").write_text(f"{USER}:{{SHA}}{digest}\n")
-    argv = [program, "--path", directory, "--listen", f"{address}:0", *options]
+    argv = [program, "--path", directory, "--listen", f"{address}:{port}", *options]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as server:
         try:
             bound = next(filter(None, (re.search(r"start server on (\S+)", line) for line in server.stdout)))

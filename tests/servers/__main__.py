@@ -1,0 +1,18 @@
+"""Downloads what the part ``servers`` needs, or works on the hosts that ``SWARM_SERVERS_KEEP=1`` has left."""
+
+import argparse
+
+from tests.servers.lab import ServerLab, build_images
+
+parser = argparse.ArgumentParser(prog="python -m tests.servers", allow_abbrev=False, description=__doc__)
+parser.add_argument(
+    "action", choices=("prepare", "update", "remove"), help="update: install the present code"
+)
+action = parser.parse_args().action
+if action == "prepare":
+    build_images()
+elif action == "update":
+    with ServerLab().open(keep=True) as lab:
+        lab.play()
+else:
+    ServerLab().hosts.down()

@@ -239,6 +239,24 @@ def test_spread_data_is_gathered_with_one_stop(shop, move, more, capsys):
     shop.check_rows()
 
 
+@slow
+def test_gathered_data_with_standbys_needs_no_node(shop, move):
+    services = {"db": service("data:/d"), "web": service("uploads:/u")}
+    shop.deploy(services, SPREAD)
+    labels = {"labels": {"swarm-agent.standby-group": "shop"}}
+    shop.deploy({name: one | {"deploy": one["deploy"] | labels} for name, one in services.items()})
+    shop.sleep(30)
+    assert "complete" in move()
+    shop.sleep(40)
+    (home,), data = shop.find_hosts(*services), shop.api("GET", STACK)["Data"]
+    assert (data["Nodes"], data["Text"]) == ([], f"stack shop has data with automatic failover on {home}")
+    shop.check_rows()
+    shop.sim.run(shop.cluster[home].power_cut())
+    shop.sleep(150)
+    shop.wait_for(services)
+    assert len(shop.find_hosts(*services) - {home}) == 1
+
+
 def test_move_leaves_peers_and_respects_constraints(shop, move):
     peers = {"etcd1": service("e1:/etcd"), "etcd2": service("e2:/etcd")}
     services = peers | {"db": service("data:/d", on="m1"), "web": service("uploads:/u", on="m2")}

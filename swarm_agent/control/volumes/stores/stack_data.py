@@ -18,10 +18,11 @@ from swarm_agent.control.scheduler.homes import PlacedData
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.control.volumes.planning import VolumePlanner
-from swarm_agent.control.volumes.stores import fit
+from swarm_agent.control.volumes.stores import fit, groups
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.data_peers import find_peers
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Node, Service
@@ -130,8 +131,13 @@ def describe_data(view: View, stack: str, placements: Mapping[str, Json] = {}) -
 
 
 def _fails_over(view: View, data: PlacedData) -> bool:
-    policy = options_of(data.service).volume or (managed.find_policy(view, data.name) if data.name else None)
-    return policy is not None and policy.failover == "auto" and not data.is_path
+    """The group decides, because a volume that has opted out does not prevent the failover of the others."""
+    if data.is_path or not groups.is_in_use(view):
+        return False
+    policies: Iterable[VolumePolicy | None] = [options_of(data.service).volume]
+    if data.name:
+        policies = (managed.find_policy(view, name) for name in managed.list_group(view, data.name))
+    return any(policy is not None and policy.failover == "auto" for policy in policies)
 
 
 def _should_gather(view: View, common: Sequence[PlacedData]) -> bool:

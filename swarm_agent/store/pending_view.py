@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -32,6 +32,7 @@ if TYPE_CHECKING:  # the store itself uses this module
     from swarm_agent.store.store import Store
 
 R = TypeVar("R", bound=Record)
+T = TypeVar("T")
 
 _STAMPED = ("version", "created_at", "updated_at")
 _BUT_STATUS = attrgetter(*(f for f in Task.__struct_fields__ if f != "status" and f not in _STAMPED))
@@ -117,6 +118,15 @@ class PendingView:
         self._rows: dict[type[Record], _Rows[Any]] = {cls: _Rows(cls, base.tables[cls]) for cls in INDEXES}
         self._key = ""
         self._owner: dict[tuple[type[Record], str], str] = {}
+        self._derived: dict[Hashable, Any] = {}
+
+    def derive(self, key: Hashable, compute: Callable[[], T]) -> T:
+        """Compute a value once until the next write. It must not depend on the records of volumes."""
+        key = (self.base.index, key)
+        if key not in self._derived:
+            self._derived[key] = compute()
+        found: T = self._derived[key]
+        return found
 
     def group(self, key: str) -> None:
         """Add the writes that follow to group ``key``."""
@@ -128,6 +138,8 @@ class PendingView:
         return self._key
 
     def put(self, row: Record) -> None:
+        if self._derived and type(row) is not ManagedVolume:
+            self._derived.clear()
         self._rows[type(row)].put(row)
         self._owner.setdefault((type(row), row.id), self._key)
 
@@ -135,6 +147,7 @@ class PendingView:
         self.remove(type(row), row.id)
 
     def remove(self, cls: type[Record], id_: str) -> None:
+        self._derived.clear()
         rows = self._rows[cls]
         rows.drop(id_)
         rows.gone.add(id_)

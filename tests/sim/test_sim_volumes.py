@@ -116,6 +116,10 @@ class GroupWorld(World):
     together = ("data", "uploads")
     services = (("web", 2, "uploads"), ("worker", 1, "uploads"), ("proxy", 1, "uploads:ro"))
 
+    async def deploy(self, labels=None, managers=3, workers=2, names=("data",)):
+        """The label ``standby-group`` needs three managers."""
+        return await super().deploy(labels, managers, workers, names)
+
     async def create(self, labels, names=("data",)):
         """Create the services that are missing."""
         await super().create(labels, names)
@@ -416,7 +420,7 @@ GROUP_FAULTS = [("kill", 1), ("power_cut", 25), ("partition", 25)]
 @pytest.mark.parametrize(("fault", "seconds"), GROUP_FAULTS)
 def test_group_move_survives_a_fault_at_each_step(victim, fault, seconds):
     async def scenario(world):
-        await world.deploy(GROUPED, managers=3 if victim == "leader" else 1)
+        await world.deploy(GROUPED)
         world.max_loss_s = 0 if victim == "leader" or fault == "kill" else 30  # it may fail over
         for step in (*operations.STEPS["move"], "start"):
             await world.await_standby()

@@ -68,7 +68,7 @@ def _check_restricted_members(view: View, service: Service, slots: list[managed.
     for name in names:
         stacks = {user.service.spec.labels.get(STACK_LABEL, "") for user in users if name in user.mounts}
         writing = {user.service.spec.labels.get(STACK_LABEL, "") for user in users if name in user.written}
-        if len(stacks) > 1 and any(other_stacks._is_limited(view, stack, name) for stack in writing):
+        if len(stacks) > 1 and any(other_stacks.is_limited(view, stack, name) for stack in writing):
             shared = f"the shared volume {name}" if name in written else "a shared volume"
             raise PermissionDenied(
                 f"refused by a stack policy: {shared} would make a restricted stack move and fail over "

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable
-from typing import Literal, NamedTuple
+from collections.abc import Callable, Hashable, Iterable
+from functools import partial
+from typing import Literal, NamedTuple, TypeVar
 
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import at_work, lost_node, runs_under_lease, stopped
@@ -31,7 +32,10 @@ from swarm_agent.objects.volumes import (
     resolve_mounts,
     resolve_path_mounts,
 )
-from swarm_agent.store import View, slot_index_key
+from swarm_agent.store import PendingView, View, slot_index_key
+from swarm_agent.store.volume_index import make_group_key
+
+_T = TypeVar("_T")
 
 
 class VolumeUser(NamedTuple):
@@ -70,8 +74,15 @@ def list_users(view: View, name: str) -> list[VolumeUser]:
     return [user for user in users if name in user.mounts]
 
 
+def _remember(view: View, key: Hashable, compute: Callable[[], list[_T]]) -> list[_T]:
+    """A pass reconciles each volume of a group, and each of those reads all the others several times."""
+    return list(view.derive(key, compute)) if isinstance(view, PendingView) else compute()
+
+
 def list_writers(view: View, name: str) -> list[VolumeUser]:
-    return [user for user in list_users(view, name) if name in user.written]
+    return _remember(
+        view, ("writers", name), lambda: [u for u in list_users(view, name) if name in u.written]
+    )
 
 
 def is_first_writer(view: View, service: Service, name: str) -> bool:
@@ -124,8 +135,18 @@ def _binds_readers(view: View, name: str) -> bool:
 
 def list_labelled(view: View, name: str) -> list[str]:
     """The volumes that ``standby-group`` joins, wherever they are. If any, they include this one."""
-    services = groups.list_services(view, name, list_writers(view, name)) if groups.is_in_use(view) else ()
-    return sorted({n for one in services for user in list_slots(view, one) for n in groups.list_joined(user)})
+    writers = list_writers(view, name) if groups.is_in_use(view) else []
+    labelled = {user.service.id: user.service for user in writers if name in groups.list_joined(user)}
+    found: set[str] = set()
+    for key in set(filter(None, map(make_group_key, labelled.values()))):
+        joined = _remember(view, ("labelled", key), partial(_list_joined, view, key))
+        found.update(joined if name in joined else ())
+    return sorted(found)
+
+
+def _list_joined(view: View, key: str) -> list[str]:
+    users = (user for service in groups.list_services(view, key) for user in list_slots(view, service))
+    return [name for user in users for name in groups.list_joined(user)]
 
 
 def _locate(view: View, name: str) -> str:

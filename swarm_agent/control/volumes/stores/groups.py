@@ -20,7 +20,7 @@ from swarm_agent.objects.spec.data_peers import find_peers
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import View
-from swarm_agent.store.volume_index import MOVING, make_group_key
+from swarm_agent.store.volume_index import MOVING
 
 if TYPE_CHECKING:
     from swarm_agent.control.volumes.managed import VolumeUser
@@ -63,16 +63,11 @@ def list_joined(user: VolumeUser) -> list[str]:
     return [n for n in user.written if not is_per_replica(user, n) and not _declines(user, n)]
 
 
-def list_services(view: View, name: str, writers: Iterable[VolumeUser]) -> list[Service]:
-    """Return the services whose volumes the labels of these writers join with this one."""
-    keys = {user.service.id: make_group_key(user.service) for user in writers if name in list_joined(user)}
-    found = []
-    for key in sorted(set(filter(None, keys.values()))):
-        services = list(view.services.by("volume-group", key))
-        peers = find_peers([service.spec for service in services])
-        joined = [service for service in services if not peers.get(service.spec.name or "")]
-        found += joined if any(keys.get(service.id) == key for service in joined) else []
-    return found
+def list_services(view: View, key: str) -> list[Service]:
+    """Return the services with one stack and label that remain after exception 3."""
+    services = list(view.services.by("volume-group", key))
+    peers = find_peers(service.spec for service in services)
+    return [service for service in services if service.spec.name not in peers]
 
 
 def combine_policies(services: Iterable[Service]) -> VolumePolicy | None:

@@ -102,7 +102,7 @@ def list_violations(before: View, after: View, stack: str) -> list[str]:
 def may_back_up(view: View, service: Service, name: str) -> bool:
     """Return whether a service may start a backup of a volume."""
     stack = _get_stack(service)
-    if not _is_limited(view, stack, name):
+    if not is_limited(view, stack, name):
         return True
     found = managed.find_backup_writer(view, name)
     effects = _list_effects(view, name, managed.list_users(view, name))
@@ -114,7 +114,7 @@ def _get_stack(service: Service) -> str:
     return service.spec.labels.get(STACK_LABEL, "")
 
 
-def _is_limited(view: View, stack: str, name: str) -> bool:
+def is_limited(view: View, stack: str, name: str) -> bool:
     policy = get_policy(view, stack)
     return policy is not None and SHARED_VOLUMES not in policy.spec.allow and not name.startswith(f"{stack}_")
 
@@ -123,7 +123,7 @@ def _list_effects(view: View, name: str, users: Sequence[VolumeUser]) -> Iterato
     stacks: dict[str, list[VolumeUser]] = {}
     for user in {user.service.id: user for user in users}.values():  # its slots have the same labels
         stacks.setdefault(_get_stack(user.service), []).append(user)
-    for stack in (stack for stack in stacks if _is_limited(view, stack, name)):
+    for stack in (stack for stack in stacks if is_limited(view, stack, name)):
         for other in sorted(stacks.keys() - {stack}):
             is_written = any(name in user.written for user in stacks[other])
             for user in stacks[stack]:

@@ -21,7 +21,7 @@ GROUPS = {
 ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 DEPRECATED = {"story": "history"}
 # A guess must not lead to these commands, which can replace or delete data.
-LOSSY_COMMANDS = frozenset(("restore", "rm", "prune", "failover", "volume use", "volume accept"))
+LOSSY_COMMANDS = frozenset(("restore", "rm", "remove", "prune", "failover", "volume use", "volume accept"))
 _HINTS = {"restart": "To restart a service, run 'docker service update --force STACK_SERVICE' on a manager. "}
 EXAMPLES = {
     "": ("stack deploy -c compose.yaml shop", "why shop_web", "--context production doctor"),

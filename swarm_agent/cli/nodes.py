@@ -27,13 +27,11 @@ def remove(path: str, arguments: argparse.Namespace) -> None:
     plan = call(path, "POST", f"{ROUTE}?plan=1", body)
     _print_plan(plan)
     _print_losses(plan, {*arguments.nodes, *(node["ID"] for node in plan["Nodes"])}, is_plan=True)
+    _check_obstacles(plan, "no node was removed", is_lost=arguments.lost)
     if arguments.dry_run or not plan["Nodes"]:
-        _check_obstacles(plan, "the nodes cannot be removed")
         return
     hosts = ", ".join(node["Hostname"] for node in plan["Nodes"])
-    asks = (
-        plan["Changed"] and not plan["Obstacles"] and not arguments.yes and sys.stdin and sys.stdin.isatty()
-    )
+    asks = plan["Changed"] and not arguments.yes and sys.stdin and sys.stdin.isatty()
     if asks and not confirm(plain(f"remove {hosts} from the swarm? [y/N] ")):
         raise Failed("no node was removed")
     own = call(path, "GET", "/info")["Swarm"]["NodeID"]
@@ -41,7 +39,7 @@ def remove(path: str, arguments: argparse.Namespace) -> None:
     if arguments.detach:
         print(_GOES_ON)
     else:
-        _follow(path, started, own, arguments.timeout)
+        _follow(path, started, own, arguments.timeout, is_lost=arguments.lost)
 
 
 def _print_plan(plan: Json) -> None:
@@ -60,14 +58,18 @@ def _print_losses(progress: Json, node_ids: Container[str], *, is_plan: bool = F
             print(plain(loss["Text"]))
 
 
-def _check_obstacles(plan: Json, what: str) -> None:
-    if plan["Obstacles"]:
-        raise Failed("\n".join([f"{what}:", *(plain(one["Text"]) for one in plan["Obstacles"])]))
+def _check_obstacles(plan: Json, what: str, *, is_lost: bool) -> None:
+    """The obstacles of absent nodes do not delay a lost one."""
+    ignored = {node["Hostname"] for node in plan["Nodes"] if is_lost and node["Mode"] != "lost"}
+    if texts := [plain(one["Text"]) for one in plan["Obstacles"] if one["Node"] not in ignored]:
+        raise Failed("\n".join([f"{what}:", *texts]))
 
 
-def _follow(path: str, started: Json, own: str, timeout: float) -> None:
+def _follow(path: str, started: Json, own: str, timeout: float, *, is_lost: bool) -> None:
     """``own``: the id of the node that answers. If it leaves too, it can report only until its demotion."""
-    hosts = {node["ID"]: node["Hostname"] for node in started["Nodes"]}
+    hosts = {
+        node["ID"]: node["Hostname"] for node in started["Nodes"] if not is_lost or node["Mode"] == "lost"
+    }
     last = started
 
     def look(_elapsed: float) -> Sight:
@@ -75,14 +77,15 @@ def _follow(path: str, started: Json, own: str, timeout: float) -> None:
         try:
             last = call(path, "GET", ROUTE)
         except Failed:
-            is_emptied = not last["Transfers"] and not last["Obstacles"]
-            if own in hosts and is_emptied and not call(path, "GET", "/info")["Swarm"]["ControlAvailable"]:
+            if own in hosts and _is_demoted(call(path, "GET", "/info")["Swarm"]):
                 ended = (
                     f"{hosts[own]} is no longer a manager: check the rest with docker node ls on another one"
                 )
                 return Sight((), {}, ended=plain(ended))
             raise
-        _check_obstacles(last, "the removal is paused, and continues once these are resolved")
+        _check_obstacles(
+            last, "the removal is paused, and continues once these are resolved", is_lost=is_lost
+        )
         steps = _list_steps(last)
         if not hosts.keys().isdisjoint(node["ID"] for node in last["Nodes"]):
             return Sight([ProgressRow(text) for text in steps.values()], steps, hint=_GOES_ON)
@@ -92,6 +95,10 @@ def _follow(path: str, started: Json, own: str, timeout: float) -> None:
 
     watch(look, timeout=timeout, goal="removed", goes_on=_GOES_ON)
     _print_losses(last, hosts)
+
+
+def _is_demoted(swarm: Json) -> bool:
+    return not swarm["ControlAvailable"] and swarm["LocalNodeState"] in ("active", "inactive")
 
 
 def _list_steps(progress: Json) -> dict[str, str]:
@@ -123,7 +130,7 @@ def cancel(path: str, arguments: argparse.Namespace) -> None:
 
 
 def register(commands: Any) -> None:
-    group = add_command(commands, "node", "remove nodes from the swarm, after their data has left")
+    group = add_command(commands, "node", "take nodes out of the swarm, after their data")
     verbs = group.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
     text = "move the data of nodes to the others, then drain, demote and remove them"
     command = add_command(verbs, "remove", text, remove, alias="rm")

@@ -454,6 +454,7 @@ class User:
         self.workers = list(WORKERS)
         self.repairs = []
         self.archive = b""
+        self.leaving = ""  # a host's name
 
     def pick(self):
         return self.rng.choice(self.workers)
@@ -578,6 +579,48 @@ class User:
         self.workers.remove(host.name)
         await destroy(self.world, host)
 
+    async def replace_host(self):
+        """Add a host, and let another one leave. The commands that follow run during its departure."""
+        cluster, old = self.cluster, self.rng.choice((self.world.owner or self.pick(), self.pick()))
+        if self.leaving or self.archive or old not in self.workers:
+            return
+        new = cluster.add_host(f"w{len(cluster.hosts)}")
+        await cluster.join(new, "Worker")
+        self.workers.append(new.name)
+        await asyncio.sleep(2)
+        self.leaving = old
+        self.workers.remove(old)
+        await self.depart()
+
+    async def depart(self):
+        if node_id := self.leaving and self.cluster[self.leaving].node_id:
+            await self.cluster.api("POST", "/swarm-agent/departures", {"Absent": [node_id]})
+
+    async def cancel_departure(self):
+        await self.cluster.api("DELETE", "/swarm-agent/departures")
+
+    async def disturb_departure(self):
+        if self.leaving:
+            await getattr(self.cluster[self.leaving], self.rng.choice(("kill", "power_cut")))()
+            await asyncio.sleep(self.rng.choice((1, 22)))
+            self.cluster[self.leaving].start()
+
+    async def complete_departure(self):
+        """Once the service runs and no step fails, nothing keeps the node."""
+        world, cluster = self.world, self.cluster
+        if not self.leaving:
+            return
+        await self.depart()
+
+        def find_problem():
+            assert not world.violations, world.violations[0]
+            leaving = [node.departure for node in cluster.store.nodes.all() if node.departure]
+            return f"{leaving} {world.record}" if leaving else ""
+
+        await cluster.until("the node is removed", find_problem, 5000)
+        await world.settle()
+        assert world.owner != self.leaving
+
     async def recover(self):
         """Bring the service back with the remedies of the manual."""
         await self.repair_steps()
@@ -620,6 +663,12 @@ def test_random_commands_lose_no_data(seed, monkeypatch):
             monkeypatch.setattr(Decisions, "_placed", lambda *_: None)  # it does not know of removed volumes
             choices += [{}, {}]
             commands += (user.use, user.use, user.remove, user.relabel)
+        if seed % 8 < 2:
+            commands += (user.replace_host,) * 4 + (
+                user.depart,
+                user.cancel_departure,
+                user.disturb_departure,
+            )
         if seed % 8 > 5:
             user.archive = await back_up_swarm(world)
             commands += (user.restore_swarm,) * 3
@@ -631,6 +680,7 @@ def test_random_commands_lose_no_data(seed, monkeypatch):
             await asyncio.sleep(user.rng.uniform(0, 5))
             world.check()
         await user.recover()
+        await user.complete_departure()
 
     simulate(scenario, seed=seed)
 
@@ -688,6 +738,12 @@ def test_random_commands_on_a_group_lose_no_data(seed):
             *(user.scale, user.scale_web, user.update_web, user.replace_worker, user.run_job, user.relabel),
             *(user.restore,) * 2 * (seed % 2),
         )
+        if seed % 3 == 0:
+            commands += (user.replace_host,) * 3 + (
+                user.depart,
+                user.cancel_departure,
+                user.disturb_departure,
+            )
         for _ in range(30):
             command = user.rng.choice(commands)
             world.cluster.note("user", command.__name__)
@@ -696,5 +752,6 @@ def test_random_commands_on_a_group_lose_no_data(seed):
             await asyncio.sleep(user.rng.uniform(0, 5))
             world.check()
         await user.recover()
+        await user.complete_departure()
 
     simulate(scenario, seed=seed, kind=GroupWorld)

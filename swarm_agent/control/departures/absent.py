@@ -4,7 +4,8 @@
 2. If no node accepts them all, each group of volumes moves on its own.
 3. The target is the first candidate that has room. Those with another replica's data come later, and the
    target of a move that has failed comes last.
-4. A volume that no node accepts is an obstacle, as is a host path that a task writes to.
+4. A volume that no node accepts is an obstacle, as is a host path that a task writes to. An unchanged
+   project file is made again instead.
 5. A global service's data stays on its node, unless that would leave the swarm without any copy.
 """
 
@@ -17,7 +18,8 @@ from msgspec.structs import replace
 from swarm_agent.control.departures import data
 from swarm_agent.control.departures.data import NeededVolume, join_names
 from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
-from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.restore import project_files
+from swarm_agent.control.tasks import invalid_node, lost_node
 from swarm_agent.control.volumes import arrival, managed, operations
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects.errors import FailedPrecondition, UserError
@@ -149,6 +151,8 @@ class _AbsentNode:
         for volume in needed:
             if volume.name in self._departure.abandoned and not volume.is_awaited:
                 self._note_abandoned(volume.name)
+            elif lost_node(self._node) and self._is_made_again(volume):
+                continue
             elif lost_node(self._node):
                 text = f"{self._host} is down, and has the only current copy of volume {volume.name}"
                 remedy = (
@@ -163,7 +167,8 @@ class _AbsentNode:
                     self._add_alone(volume)
 
     def _add_alone(self, volume: NeededVolume) -> None:
-        if errors := self._add_move([volume]):
+        errors = self._add_move([volume])
+        if errors and not self._is_made_again(volume):
             services = join_names([service.spec.name or "" for service in volume.services])
             path = managed.find_host_path(self._view, volume.name)
             subject = f"host path {path}" if path else f"volume {volume.name}"
@@ -174,6 +179,14 @@ class _AbsentNode:
                 self._advise(volume),
                 is_awaited=volume.is_awaited,
             )
+
+    def _is_made_again(self, volume: NeededVolume) -> bool:
+        """Whether it is an unchanged project file. That leaves by itself once the node is drained or down."""
+        if not project_files.is_unchanged(self._view, volume.name, self._node):
+            return False
+        if invalid_node(self._node):
+            self._waiting.append(f"no staying node has taken the project's files in {volume.name} yet")
+        return True
 
     def _advise(self, volume: NeededVolume) -> str:
         nodes = {claim.current.node_id for claim in self._view.volume_claims.by("volume", volume.name)}

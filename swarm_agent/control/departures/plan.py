@@ -78,13 +78,20 @@ def _plan(scope: DepartureScope, *, is_request: bool) -> DeparturePlan:
     nodes.sort(key=lambda node: (scope.leaving[node.id] == ABSENT, node.description.hostname, node.id))
     common = tuple(swarm_needs.list_obstacles(scope)) if nodes else ()
     needed = {one.name for node in nodes if is_request for one in data.list_needed(scope.view, node)}
-    replacements = {node.id: standbys.list_replacements(scope, node) for node in nodes}
+    replacements = {node.id: standbys.plan_node(scope, node) for node in nodes}
     plans = {node.id: _plan_node(scope, node) for node in nodes}
     for node in nodes:
-        plan = plans[node.id]
+        plan, replaced = plans[node.id], replacements[node.id]
         unplaceable = swarm_needs.list_unplaceable(scope, node, needed) if is_request else ()
         plans[node.id] = plan._replace(
-            transfers=(*plan.transfers, *replacements[node.id]), obstacles=(*plan.obstacles, *unplaceable)
+            transfers=(*plan.transfers, *replaced.transfers),
+            obstacles=(
+                *plan.obstacles,
+                *replaced.obstacles,
+                *swarm_needs.list_shortfalls(scope, node),
+                *unplaceable,
+            ),
+            notes=(*plan.notes, *replaced.notes, *swarm_needs.list_notes(scope, node)),
         )
     return DeparturePlan(tuple(nodes), plans, common)
 

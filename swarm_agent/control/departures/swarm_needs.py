@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator
 
+from swarm_agent.control.departures.data import join_names
 from swarm_agent.control.departures.model import DepartureObstacle, DepartureScope
 from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import at_work, draining, lost_node
 from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes.stores import standby_needs
+from swarm_agent.objects.labels.http_routes import HOSTS_LABEL, is_proxy
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.departure_records import ABSENT
 from swarm_agent.objects.stored.records import Node, Service
 
 
 def list_obstacles(scope: DepartureScope) -> Iterator[DepartureObstacle]:
-    """Yield what would be missing afterwards: a quorum, or the hosts for standbys."""
+    """Yield why the staying managers could not lead the swarm."""
     staying = scope.list_staying()
     managers = [node for node in staying if node.spec.role == "manager"]
     down = [node.description.hostname for node in managers if lost_node(node)]
@@ -23,6 +26,36 @@ def list_obstacles(scope: DepartureScope) -> Iterator[DepartureObstacle]:
     elif 2 * len(down) >= len(managers):
         text = f"the staying managers would have no quorum: start or remove {', '.join(down)}"
         yield DepartureObstacle("", "managers", text)
+
+
+def list_shortfalls(scope: DepartureScope, node: Node) -> Iterator[DepartureObstacle]:
+    """Yield what stacks with standbys would lack, for the first leaving node that is up.
+
+    The removal of a node that is down takes nothing from them.
+    """
+    working = (id_ for id_, mode in scope.leaving.items() if mode == ABSENT and not _is_down(scope, id_))
+    if node.id == min(working, default=""):
+        for text in standby_needs.list_shortfalls(scope.view, {one.id for one in scope.list_staying()}):
+            yield DepartureObstacle(node.id, "standbys", text)
+
+
+def _is_down(scope: DepartureScope, node_id: str) -> bool:
+    return bool(lost_node(scope.view.nodes.get(node_id)))
+
+
+def list_notes(scope: DepartureScope, node: Node) -> Iterator[str]:
+    """Yield what else the swarm loses with the node."""
+    view, host, staying = scope.view, node.description.hostname, scope.list_staying()
+    is_last_proxy = is_proxy(node.spec.labels) and not any(is_proxy(one.spec.labels) for one in staying)
+    if is_last_proxy and any(HOSTS_LABEL in service.spec.labels for service in view.services.all()):
+        yield f"{host} is a proxy host, and no staying node is one, so nothing will serve the routes"
+    owned = (volume for volume in view.volumes.all() if volume.owner == node.id and volume.repository)
+    if local := sorted(v.id for v in owned if v.repository and v.repository.location.startswith("/")):
+        yield f"the backups of {join_names(local)} stay on {host}, unless their directory is shared"
+    managers = [one for one in staying if one.spec.role == "manager"]
+    for other in (one for one in staying if lost_node(one)) if node.spec.role == "manager" else ():
+        if managers and all(manager.created_at > other.status.since for manager in managers):
+            yield f"{other.description.hostname} is down and knows no staying manager, so it must join again"
 
 
 def list_unplaceable(

@@ -131,9 +131,9 @@ class ReplicationPass:
     def _is_suitable(self, unit: list[ManagedVolume], node_id: str) -> bool:
         view = self._tx.view
         node = view.nodes.get(node_id)
-        if node is None or managed.is_evacuating(node) or "btrfs" not in node.description.volume_tools:
+        if node is None or node.departure or managed.is_evacuating(node):
             return False
-        if self._is_failing(unit, node_id):
+        if "btrfs" not in node.description.volume_tools or self._is_failing(unit, node_id):
             return False
         if lost_node(node):
             if not managed.has_whole_set(unit, node_id):

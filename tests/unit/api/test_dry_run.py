@@ -109,6 +109,7 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/plan",
         "/swarm-agent/services/plan",
         "/swarm-agent/rebalance",
+        "/swarm-agent/departures",  # takes plan=1
         "/swarm-agent/state-backup",
         "/swarm-agent/restored-data/give-up",
         "/swarm-agent/services/x/rollback",

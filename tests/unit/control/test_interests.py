@@ -30,6 +30,7 @@ from swarm_agent.objects.spec.specs import (
     ServiceMode,
 )
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
+from swarm_agent.objects.stored.departure_records import Departure
 from swarm_agent.objects.stored.deployment_records import ContentRef
 from swarm_agent.objects.stored.host_name_records import SlotHostName
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
@@ -274,6 +275,11 @@ ROWS: dict[str, tuple[Callable[[World], object] | None, Callable[[World], object
         None,
         lambda w: w.cluster.set_node("n1", availability="drain"),
         lambda w: {"node:n1", "slot:agents:n1", "drain:n1"} | on(w, "n1"),
+    ),
+    "a node begins to leave": (
+        None,
+        lambda w: w.set_node("n1", departure=Departure(mode="absent")),
+        lambda w: {"node:n1", "slot:agents:n1", "departure:"} | on(w, "n1"),
     ),
     "a node has another address for overlays": (
         None,

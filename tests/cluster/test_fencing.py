@@ -97,13 +97,13 @@ def test_all_writers_of_a_volume_end_before_its_failover(tmp_path: Path) -> None
     """The writers get their lease while they run. This comes first, so that only one lab exists at a time."""
     with swarm_lab(tmp_path, pool_size="1G") as lab:
         lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address)
-        token = lab[1].swarm("swarm", "join-token", "-q", "worker").strip()
+        token = lab[1].swarm("swarm", "join-token", "-q", "manager").strip()
         for number in (2, 3):
             lab[number].swarm("swarm", "join", "--token", token, f"{lab[1].address}:2377")
         until(lambda: lab[1].get("/info")["Swarm"].get("FeatureLevel", 0) >= 12, "feature level 12")
         prefix = "swarm-agent.volume."
         lab[1].swarm(
-            *CREATE, "--name", "db", "--replicas=2", "--constraint=node.role==worker", "--mount=src=data,dst=/data",
+            *CREATE, "--name", "db", "--replicas=2", f"--constraint=node.id!={lab.node_id(1)}", "--mount=src=data,dst=/data",
             "--label=swarm-agent.standby-group=shop", f"--label={prefix}failover=manual",
             f"--label={prefix}replication-interval=2s",
             SHELL, "/bin/sh", "-c", "while true; do echo row >>/data/log; /bin/sleep 1; done",

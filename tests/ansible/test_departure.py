@@ -7,10 +7,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.modules import swarm_departure
 from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_run import changes_standbys
 
-from tests.ansible import test_removal
+from tests.ansible import test_removal, test_stack_standbys
+from tests.ansible.test_credentials import Modules
 from tests.ansible.test_removal import DB
+from tests.ansible.test_stack_standbys import declare, equip
 
-site = test_removal.site
+site, run = test_removal.site, test_stack_standbys.run
 HOST_PATH = {"db": DB, "logs": {"image": "web:1", "volumes": ["/srv/logs:/logs"]}}
 
 
@@ -20,10 +22,10 @@ def depart(site, monkeypatch):
         swarm_departure, "time", SimpleNamespace(sleep=site.sleep, monotonic=site.sim.loop.time)
     )
 
-    def run(step, mode="absent", **options):
+    def run_step(step, mode="absent", **options):
         return site.run("swarm_departure", step=step, **{mode: [site.node_id]}, **options)
 
-    return run
+    return run_step
 
 
 def list_hosts(site):
@@ -89,3 +91,18 @@ def test_older_swarm_is_refused_with_the_advice_to_upgrade(depart, monkeypatch):
 )
 def test_only_a_change_of_standby_labels_can_resolve_their_obstacle(before, after, expected):
     assert changes_standbys(before, after) == expected
+
+
+@pytest.mark.parametrize("keeps_line", [True, False])
+def test_prediction_of_the_workloads_shows_whether_standbys_remain(run, capsys, keeps_line):
+    async def story(shop):
+        equip(shop)
+        modules, stack = Modules(shop.home, capsys), declare(shop)
+        await modules.run("swarm_stack", detach=True, **stack)
+        text = (shop.folder / "compose.yaml").read_text().replace("db:1", "db:2")
+        shop.write("compose.yaml", text if keeps_line else text.partition("\n")[2])
+        lists = {"owner": "inventory", "stacks": [stack | {"adopt": True}]}
+        (diff,) = (await modules.run("swarm_workloads", check=True, **lists))["diff"]
+        assert changes_standbys(diff["before"], diff["after"]) != keeps_line
+
+    run(story)

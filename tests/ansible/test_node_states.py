@@ -139,7 +139,7 @@ def test_plays_have_no_host_without_the_variable():
         ("lost", "standbys", ["m1"], NO_HOST, []),
         ("absent", "", NO_HOST, NO_HOST, []),
         ("absent", "standbys", NO_HOST, ["m1", "new"], []),
-        ("absent", "no-tool", NO_HOST, ["m1", "new"], ["old"]),
+        ("absent", "no-tool", NO_HOST, NO_HOST, ["old"]),
     ],
 )
 def test_order_follows_the_mode_and_the_obstacles(mode, code, postponed, deploying, installed):

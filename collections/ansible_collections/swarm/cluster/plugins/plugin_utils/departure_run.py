@@ -44,9 +44,12 @@ class DepartureRun:
         self._playbook = templar.template(variables.get("cluster_playbook", "site"))
         self._named = set(filter(None, named)) if self._playbook == "scale" else set()
 
+    @cached_property
+    def _names(self) -> inventory_groups.GroupNames | None:
+        return inventory_groups.resolve_names(self._templar, self._variables)
+
     def _list_group(self, kind: str) -> list[str]:
-        names = inventory_groups.resolve_names(self._templar, self._variables)
-        return list(self._variables["groups"].get(getattr(names, kind), ())) if names else []
+        return list(self._variables["groups"].get(getattr(self._names, kind), ())) if self._names else []
 
     @cached_property
     def _members(self) -> list[str]:
@@ -95,7 +98,7 @@ class DepartureRun:
 
     @property
     def deploying_hosts(self) -> list[str]:
-        is_needed = self._get_result("cluster_departure").get("obstacles") and not self._lost_nodes
+        is_needed = self._obstacle_codes - {"no-tool"} and not self._lost_nodes
         managers = self._list_group("managers") if is_needed else []
         return [host for host in managers if host not in self._leaving] or NO_HOST
 
@@ -222,9 +225,12 @@ class DepartureRun:
         return list(self._get_result("cluster_leaving").get(LOST, ()))
 
     @property
+    def _obstacle_codes(self) -> set[str]:
+        return {obstacle["Code"] for obstacle in self._get_result("cluster_departure").get("obstacles", ())}
+
+    @property
     def _lacks_tools(self) -> bool:
-        obstacles = self._get_result("cluster_departure").get("obstacles", ())
-        return any(obstacle["Code"] == "no-tool" for obstacle in obstacles)
+        return "no-tool" in self._obstacle_codes
 
     @property
     def _is_postponing(self) -> bool:

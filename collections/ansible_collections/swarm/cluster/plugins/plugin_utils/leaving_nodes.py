@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from ansible_collections.swarm.cluster.plugins.plugin_utils.node_states import ABSENT, LOST, PRESENT
 
 Json = dict[str, Any]
+_ALREADY_REMOVED = "If its node was already removed, delete the host from the inventory"
 
 
 class InventoryHost(NamedTuple):
@@ -69,12 +70,12 @@ def list_problems(
             found.append(
                 f"{host.name} is absent, but its data cannot move because it does not respond "
                 f"({host.error}). Start it or, if it is off for good, set its swarm_node_state to lost"
+                + ("" if own else f". {_ALREADY_REMOVED}")
             )
         elif host.state == LOST and not own and unowned:
             found.append(
                 f"no node has the name or address of {host.name}, but these are down and not in the "
-                f"inventory: {_describe(unowned)}. {_advise_address(host)}. If its node was already removed, "
-                "delete the host from the inventory"
+                f"inventory: {_describe(unowned)}. {_advise_address(host)}. {_ALREADY_REMOVED}"
             )
     return found
 

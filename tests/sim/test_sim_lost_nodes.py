@@ -8,7 +8,16 @@ from tests.lib.sim_host import ApiError
 from tests.sim import test_sim_project_files as project_files
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 from tests.sim.test_sim_stack_backups import EXPORTS, FILES, play, service  # noqa: F401
-from tests.sim.test_sim_volumes import AUTOMATIC, BACKED_UP, PREFIX, REPLICATED, simulate, slow
+from tests.sim.test_sim_volumes import (
+    AUTOMATIC,
+    BACKED_UP,
+    GROUPED,
+    PREFIX,
+    REPLICATED,
+    GroupWorld,
+    simulate,
+    slow,
+)
 
 # ruff: noqa: F811
 
@@ -83,6 +92,46 @@ async def recover(world, labels, method):
 )
 def test_data_is_recovered_with_the_predicted_loss(labels, method):
     simulate(recover, labels, method)
+
+
+@slow
+@pytest.mark.parametrize(("backups", "method"), [(BACKUPS, "restore"), ({}, "empty")])
+def test_volume_without_standbys_follows_its_group(backups, method):
+    async def scenario(world):
+        labels = REPLICATED | backups | {"swarm-agent.no-standby": "wal"}
+        c, source = world.cluster, await deploy(world, labels)
+        standby = c.host_of(world.record.standbys[0].node_id).name
+        world.is_pinned = False  # the two volumes continue from different times
+        first = world.history["wal"][0]
+        node_id = await switch_off(c, source)
+        await declare(c, source)
+        result = await until_removed(c, node_id)
+        assert [(one["Method"], one["Target"]) for one in result.values()] == [
+            ("failover", standby),
+            (method, standby),
+        ]
+        await world.settle()
+        assert (first in world.history["wal"]) == bool(backups)
+
+    simulate(scenario)
+
+
+@slow
+def test_group_fails_over_without_its_grace_period():
+    async def scenario(world):
+        c, world.max_loss_s = world.cluster, 7
+        source, _ = await world.deploy(
+            GROUPED | {f"{PREFIX}failover.grace-period": "1h"}, managers=3, workers=3
+        )
+        await asyncio.sleep(6)  # the first snapshots are empty
+        standby, node_id = await world.await_standby(), await switch_off(c, source)
+        await declare(c, source)
+        result = await until_removed(c, node_id)
+        assert result["data"]["SavedAt"] == result["uploads"]["SavedAt"]
+        await world.settle()
+        assert {host for name in ("db", "web", "worker", "proxy") for host in world.locate(name)} == {standby}
+
+    simulate(scenario, kind=GroupWorld)
 
 
 @slow

@@ -157,6 +157,15 @@ def test_new_host_directories_start_with_the_volumes(shop):
     assert shop.api("GET", STACK)["Data"]["Nodes"] == list(shop.find_hosts(*services))
 
 
+def test_separate_services_share_one_copy_of_a_new_volume(shop):
+    container = {"Mounts": [{"Type": "volume", "Source": "uploads", "Target": "/u"}]}
+    labels = {"swarm-agent.defaults": "recommended"}
+    for name in ("shop_web", "shop_worker"):
+        shop.sim.run(shop.cluster.create(name, Container=container, Labels=labels))
+    shop.sim.run(shop.cluster.until_running("shop_worker", 1))
+    assert len(shop.find_hosts("web", "worker")) == 1
+
+
 async def start(host):
     host.start()
 

@@ -3,6 +3,7 @@
 Once a node reports the volume, claims and the preference for that node take over. Until then:
 
 1. A volume joins the services of a ``swarmctl`` stack that mount it, if one of them has a single task.
+   Services without a stack are joined if they have the recommended defaults.
    A project's data folder always joins them, and their replicas. So does a volume with backups, in any stack.
    Services that are joined directly or through others form a group.
 2. The task goes to a node where a task has its new data folder, else to one that has a volume of the group,
@@ -134,7 +135,9 @@ def _list_group(view: View, stack: str, own: Revision) -> list[Revision]:
             continue
         seen.add(name)
         is_backed_up = _is_backed_up(view, name)
-        users = [one for one in view.services.by("volume", name) if is_backed_up or _may_join(one, stack)]
+        users = [
+            one for one in view.services.by("volume", name) if is_backed_up or _may_join(view, one, stack)
+        ]
         is_joining = (
             is_backed_up or name.startswith(stack + DATA_INFIX) or any(map(claims.has_one_slot, users))
         )
@@ -148,5 +151,7 @@ def _list_group(view: View, stack: str, own: Revision) -> list[Revision]:
     return list(group.values())
 
 
-def _may_join(service: Service, stack: str) -> bool:
-    return service.spec.labels.get(STACK_LABEL) == stack and claims.is_tracked(service)
+def _may_join(view: View, service: Service, stack: str) -> bool:
+    if service.spec.labels.get(STACK_LABEL, "") != stack or not claims.is_tracked(service):
+        return False
+    return bool(stack) or homes.is_member(view, service)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
+import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -66,7 +67,7 @@ class Shop:
         return await self.run(*words, *files)
 
     async def run(self, *words: str) -> str:
-        """What ``swarmctl stack`` prints, errors included. The line about the files goes to ``files``."""
+        """What ``swarmctl stack`` prints, errors included. Two lines go to ``files`` and ``needs``."""
         self._capsys.readouterr()
         code = 0
         try:
@@ -78,6 +79,9 @@ class Shop:
         self.files, errors = "", told.err
         if errors.startswith("files read: "):
             self.files, _, errors = errors.replace(f"{self.folder}/", "").partition("\n")
+        found = re.search(r"^stack \S+ (needs|has data|has separate data) .*\n", errors, re.MULTILINE)
+        self.needs = found[0] if found else ""
+        errors = errors.replace(self.needs, "")
         return f"{told.out}{errors}{f'exit {code}' if code else ''}".replace(f"{self.folder}/", "")
 
     async def deploy(self, *words: str) -> list[str]:

@@ -339,6 +339,7 @@ def test_kept_volumes_are_stable_in_plans_exports_and_outages(shop):
         assert await s.ctl("diff", "shop") == "shop is as it was deployed\n"
         s.write("export.yaml", await s.ctl("export", "shop"))
         assert await s.ctl("plan", "shop", file="export.yaml") == "nothing would change\n"
+        assert s.needs.startswith("stack shop needs host")
         registry["registry.test/db:1"] = None
         assert await s.deploy("--strict") == ["nothing has changed"]
 

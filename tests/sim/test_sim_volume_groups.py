@@ -250,8 +250,8 @@ async def fail_over_by_hand_without_a_cache(world):
     [
         move_and_fail_over,
         adopt_with_one_stop,
-        opt_out,
         refuse_writers_that_cannot_follow,
+        pytest.param(opt_out, marks=slow),
         pytest.param(label_data_on_two_nodes, marks=slow),
         pytest.param(fail_to_adopt_one_volume, marks=slow),
         pytest.param(add_and_remove_members, marks=slow),

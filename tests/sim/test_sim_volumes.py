@@ -117,8 +117,10 @@ class GroupWorld(World):
     services = (("web", 2, "uploads"), ("worker", 1, "uploads"), ("proxy", 1, "uploads:ro"))
 
     async def deploy(self, labels=None, managers=3, workers=2, names=("data",)):
-        """The label ``standby-group`` needs three managers."""
-        return await super().deploy(labels, managers, workers, names)
+        """``standby-group`` needs three managers. The first snapshot may be from before any write."""
+        hosts = await super().deploy(labels, managers, workers, names)
+        await asyncio.sleep(5 if "swarm-agent.standby-group" in (labels or ()) else 0)
+        return hosts
 
     async def create(self, labels, names=("data",)):
         """Create the services that are missing."""

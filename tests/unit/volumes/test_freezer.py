@@ -73,6 +73,17 @@ def test_container_that_is_about_to_become_unhealthy_is_not_frozen(monkeypatch, 
         asyncio.run(freeze())
 
 
+def test_containers_whose_health_checks_alternate_are_frozen(monkeypatch):
+    class Engine:
+        async def call(self, _, path):
+            return inspect(time.time() - (27 if "first" in path else 1))
+
+    monkeypatch.setattr(freezer, "COMMON_GAP_TIMEOUT_S", 0)
+    monkeypatch.setattr(freezer, "GAP_TIMEOUT_S", math.inf)
+    waiting = freezer._wait_for_gap(Engine(), ["first", "second"])
+    assert asyncio.run(asyncio.wait_for(waiting, 30))[1] == freezer.LIMIT_S
+
+
 def test_dump_that_meets_a_freeze_is_repeated(tmp_path, monkeypatch):
     outputs = [b"OCI runtime exec failed: exec failed: cannot exec in a paused container", b"rows"]
 

@@ -455,6 +455,7 @@ class User:
         self.repairs = []
         self.archive = b""
         self.leaving = ""  # a host's name
+        self.lost = self.lost_id = ""  # a host's name, and the id of its node
 
     def pick(self):
         return self.rng.choice(self.workers)
@@ -621,12 +622,57 @@ class User:
         await world.settle()
         assert world.owner != self.leaving
 
+    def list_losses(self):
+        return (*(self.lose_host, self.declare_lost) * 4, self.boot_lost_host, self.cancel_departure)
+
+    async def lose_host(self):
+        """Replace a host that has failed. The commands that follow run during its recovery."""
+        cluster, old = self.cluster, self.rng.choice((self.world.owner or self.pick(), self.world.owner))
+        if self.lost or self.archive or old not in self.workers or not cluster[old].node_id:
+            return
+        new = cluster.add_host(f"w{len(cluster.hosts)}")
+        await cluster.join(new, "Worker")
+        self.workers[self.workers.index(old)] = new.name
+        self.lost, self.lost_id = old, cluster[old].node_id
+        await cluster[old].power_cut()
+        await asyncio.sleep(self.rng.choice((2, 8, 20)))
+        await self.declare_lost()
+
+    async def declare_lost(self):
+        if self.lost:
+            started = await self.cluster.api("POST", "/swarm-agent/departures", {"Lost": [self.lost_id]})
+            self.world.rewinds |= {one["Volume"] for one in started["Losses"] if not one["Done"]}
+            self.world.together = ()  # a group's backups are from different times
+
+    async def boot_lost_host(self):
+        """Once its data is being replaced, the host runs nothing."""
+        host = self.cluster[self.lost] if self.lost else None
+        if host is None or host.process:
+            return
+        node = (await self.cluster.any_leader()).manager.replica.store.nodes.get(self.lost_id)
+        host.start()
+        for _ in range(50 if node is None or (node.departure and node.departure.is_final) else 0):
+            await asyncio.sleep(0.1)
+            assert not host.engine.running()
+
+    async def complete_loss(self):
+        """Once no step fails, the node is removed or the user learns why not, and then keeps the host."""
+        for _ in range(500 if self.lost else 0):
+            progress = await self.cluster.api("GET", "/swarm-agent/departures")
+            if self.lost_id not in [node["ID"] for node in progress["Nodes"]] or progress["Obstacles"]:
+                await self.cancel_departure()
+                await self.boot_lost_host()
+                return
+            await asyncio.sleep(2)
+        assert not self.lost, progress
+
     async def recover(self):
         """Bring the service back with the remedies of the manual."""
         await self.repair_steps()
         for name in self.workers:
             await self.cluster.set_node(name, Availability="active")
         await self.cluster.scale("db", 1)
+        await self.complete_loss()
         remedies = [self.fail_over, self.restore, lambda: self.restore(Force=True)]
         for remedy in remedies + ([] if self.world.is_pinned else [self.use_each]):
             await asyncio.sleep(20)
@@ -669,6 +715,8 @@ def test_random_commands_lose_no_data(seed, monkeypatch):
                 user.cancel_departure,
                 user.disturb_departure,
             )
+        if seed % 8 in (3, 4, 5):
+            commands += user.list_losses()
         if seed % 8 > 5:
             user.archive = await back_up_swarm(world)
             commands += (user.restore_swarm,) * 3
@@ -744,6 +792,8 @@ def test_random_commands_on_a_group_lose_no_data(seed):
                 user.cancel_departure,
                 user.disturb_departure,
             )
+        if seed % 3 == 1:
+            commands += user.list_losses()
         for _ in range(30):
             command = user.rng.choice(commands)
             world.cluster.note("user", command.__name__)

@@ -154,7 +154,8 @@ def test_site_needs_the_one_node_of_its_plan(shop, more, capsys):
 def test_new_host_directories_start_with_the_volumes(shop):
     services = {"a": service("/srv/a:/a"), "b": service("/srv/b:/b"), "db": service("data:/d")}
     shop.deploy(services)
-    assert shop.api("GET", STACK)["Data"]["Nodes"] == list(shop.find_hosts(*services))
+    (home,) = shop.find_hosts(*services)
+    assert shop.api("GET", STACK)["Data"]["Nodes"] == [home]
 
 
 def test_separate_services_share_one_copy_of_a_new_volume(shop):

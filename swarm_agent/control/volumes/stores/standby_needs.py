@@ -39,7 +39,8 @@ class ProtectedGroup(NamedTuple):
 
 def list_groups(view: View, services: Iterable[Service]) -> list[ProtectedGroup]:
     """Return the groups with standbys to which these services write."""
-    found, seen = [], set()
+    found = []
+    seen: set[str] = set()
     written = (name for one in services for user in managed.list_slots(view, one) for name in user.written)
     for name in sorted(set(written)):
         policy = None if name in seen else managed.find_policy(view, name)

@@ -60,6 +60,15 @@ def test_all_managers_are_replaced_and_then_shrink_to_one():
     simulate(scenario)
 
 
+def test_swarm_shrinks_to_its_founder():
+    async def scenario(site):
+        await site.start(2)
+        await site.depart("m2")
+        await site.until_only("m1", patience_s=20)
+
+    simulate(scenario)
+
+
 def test_data_without_a_running_task_moves_too():
     async def scenario(site):
         cluster = site.cluster

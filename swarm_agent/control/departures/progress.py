@@ -81,13 +81,14 @@ def _find_demotion_obstacle(view: View, node: Node) -> str:
         return "it is leaving Raft"
     if any((other.role, other.spec.role) == ("manager", "worker") for other in others):
         return "another manager is being demoted"
-    voters = [other for other in others if other.role == "manager" and other.raft_id]
+    # The founder's record has no Raft id. Raft itself refuses a change that would cost the quorum.
+    voters = [other for other in others if other.role == "manager" and other.manager_addr]
     if 2 * sum(managed.is_ready(voter) and voter.is_working_manager for voter in voters) <= len(voters):
         return "the other managers would have no quorum"
     if lost_node(node):
         return ""
     staying = [one for one in others if one.spec.role == "manager" and not (one.departure or lost_node(one))]
-    if joining := [one.description.hostname for one in staying if not one.raft_id]:
+    if joining := [one.description.hostname for one in staying if not one.manager_addr]:
         return f"manager {min(joining)} has not joined Raft yet"
     return _find_sole_image(view, node, {one.id for one in staying})
 

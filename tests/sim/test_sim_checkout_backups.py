@@ -147,7 +147,9 @@ def test_stack_restore_takes_read_only_paths_only_if_they_are_lost(monkeypatch, 
         | {"Excluded": False}
         for name, method, problem in (("data", LIVE, ""), ("templates", LIVE, ""), ("site.conf", "", "none"))
     ]
-    volumes = {one["Name"]: {"Epoch": 1, "OwnerAvailable": is_available} for one in stores[:2]}
+    volumes = {
+        one["Name"]: {"Epoch": 1, "OwnerID": "a", "OwnerAvailable": is_available} for one in stores[:2]
+    }
     started = []
 
     def plan_restores(_path, _arguments, _present, names):
@@ -157,5 +159,7 @@ def test_stack_restore_takes_read_only_paths_only_if_they_are_lost(monkeypatch, 
     monkeypatch.setattr(backups, "call", lambda *_: {"Backups": stores})
     monkeypatch.setattr(backups, "_read_present", lambda _path: backups.PresentData(volumes, set()))
     monkeypatch.setattr(backups, "_plan_restores", plan_restores)
-    backups.restore("", Namespace(stack="shop", force=False, partial=False, lost=False, dry_run=True))
+    backups.restore(
+        "", Namespace(stack="shop", force=False, partial=False, all=False, lost=False, dry_run=True)
+    )
     assert started == restored

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -46,3 +47,25 @@ def test_new_manager_joins_despite_outdated_cached_facts(swarm, inventory, name)
     joined = play(inventory, "--limit", name)
     assert joined.code == 0, joined.said
     assert swarm.get(NEW, "/swarm")["ID"] == swarm.get(1, "/swarm")["ID"]
+
+
+def test_absent_worker_leaves_within_a_limit_and_joins_anew(swarm, inventory, name):
+    def run(state, *words):
+        path = swarm.hosts.write_inventory([1, 2, 3], [4, NEW])
+        hosts = json.loads(path.read_text())
+        hosts["all"]["children"]["swarm"]["children"]["workers"]["hosts"][name]["swarm_node_state"] = state
+        path.write_text(json.dumps(hosts))
+        done = play(inventory, f"--limit={name}", *words)
+        assert done.code == 0, done.said
+        return done
+
+    run("present")
+    try:
+        assert f"remove the node {name}" in run("absent", "--check").said
+        assert name in swarm.nodes(1)
+        run("absent")
+        assert name not in swarm.nodes(1)
+        assert not run("absent").changed
+    finally:
+        run("present")
+    assert name in swarm.nodes(1)

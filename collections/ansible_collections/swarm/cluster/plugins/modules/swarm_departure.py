@@ -98,6 +98,7 @@ obstacles:
 """
 
 import time
+from collections.abc import Collection
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -188,7 +189,8 @@ class DepartureModule:
             self.module.warn(note)
         ids = [*self.absent, *self.lost]
         changes = [transfer["Text"] for transfer in view["Transfers"]]
-        changes += [text for text in list_losses(view, ids) if text not in changes]
+        described = {name for transfer in view["Transfers"] for name in transfer["Volumes"]}
+        changes += list_losses(view, ids, described)
         changes += [f"remove the node {node['Hostname']}" for node in view["Nodes"] if node["ID"] in ids]
         return {"changed": True, "changes": changes, "removed": ids}
 
@@ -219,8 +221,9 @@ def classify(obstacle: Json) -> Json:
     return {**obstacle, "Code": "no-tool"} if lacks_tool else obstacle
 
 
-def list_losses(view: Json, ids: list[str]) -> list[str]:
-    return [loss["Text"] for loss in view["Losses"] if loss["NodeID"] in ids]
+def list_losses(view: Json, ids: list[str], omitted: Collection[str] = ()) -> list[str]:
+    """``omitted``: the volumes whose transfer already states their loss."""
+    return [one["Text"] for one in view["Losses"] if one["NodeID"] in ids and one["Volume"] not in omitted]
 
 
 def refuse(obstacles: list[Json]) -> None:

@@ -14,8 +14,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 
 import msgspec
 
-from swarm_agent.control.departures import finality
 from swarm_agent.control.loop import Propose
+from swarm_agent.control.restore import finality
 from swarm_agent.dispatcher import assignments, claims
 from swarm_agent.dispatcher.data_survey import DataSurveyor
 from swarm_agent.dispatcher.fencing import Fence

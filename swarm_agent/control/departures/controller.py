@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
 from swarm_agent.control.controller import Controller, Wanted
-from swarm_agent.control.departures import finality
 from swarm_agent.control.departures.model import DataTransfer, LeavingPlan
 from swarm_agent.control.departures.plan import DeparturePlan, find_reconnecting, plan_departures
 from swarm_agent.control.departures.progress import DepartureStep, decide_steps
 from swarm_agent.control.departures.removal import list_removal
 from swarm_agent.control.memory import Memory
+from swarm_agent.control.restore import finality
 from swarm_agent.control.tasks import draining, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.base import Record

@@ -10,7 +10,7 @@ The first rule that applies to a volume of the node decides. No volume of anothe
 5. It is an obstacle, as is a host path that a task writes to.
 
 Nothing begins before the node's leases have ended. No data is replaced before the departure is final
-(``finality``).
+(``restore.finality``).
 """
 
 from __future__ import annotations

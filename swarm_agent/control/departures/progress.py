@@ -29,7 +29,7 @@ class DepartureStep(NamedTuple):
 def decide_steps(view: View, plan: DeparturePlan) -> dict[str, DepartureStep]:
     """Return the steps by node id."""
     absent = [node for node in plan.nodes if node.departure and node.departure.mode == ABSENT]
-    steps = {}
+    steps: dict[str, DepartureStep] = {}
     for nodes in (absent, *([node] for node in plan.nodes if node not in absent)):
         steps |= _decide_transfer(view, plan, nodes) or _decide_drain(view, nodes)
     for node in sorted(plan.nodes, key=lambda one: not lost_node(one)):

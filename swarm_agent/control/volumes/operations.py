@@ -11,8 +11,8 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
-from swarm_agent.control.departures import finality
 from swarm_agent.control.host_names import slots
+from swarm_agent.control.restore import finality
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
     arrival,

@@ -25,6 +25,7 @@ from swarm_agent.objects.stored.records import (
     VolumeClaim,
 )
 from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.store.derived import DerivedValues, is_relevant
 from swarm_agent.store.tables import INDEXES, Table
 from swarm_agent.store.writes import Delete, Group, Put, SetStatus, Write
 
@@ -118,15 +119,13 @@ class PendingView:
         self._rows: dict[type[Record], _Rows[Any]] = {cls: _Rows(cls, base.tables[cls]) for cls in INDEXES}
         self._key = ""
         self._owner: dict[tuple[type[Record], str], str] = {}
-        self._derived: dict[Hashable, Any] = {}
+        self._derived = DerivedValues()
+        self._differs = False  # from the base, in anything that derived values depend on
 
     def derive(self, key: Hashable, compute: Callable[[], T]) -> T:
-        """Compute a value once until the next write. It must not depend on the records of volumes."""
-        key = (self.base.index, key)
-        if key not in self._derived:
-            self._derived[key] = compute()
-        found: T = self._derived[key]
-        return found
+        if self._differs:
+            return self._derived.derive((self.base.index, key), compute)
+        return self.base.derive(key, compute)
 
     def group(self, key: str) -> None:
         """Add the writes that follow to group ``key``."""
@@ -138,7 +137,8 @@ class PendingView:
         return self._key
 
     def put(self, row: Record) -> None:
-        if self._derived and type(row) is not ManagedVolume:
+        if type(row) is not ManagedVolume or is_relevant(self.volumes.get(row.id), row):
+            self._differs = True
             self._derived.clear()
         self._rows[type(row)].put(row)
         self._owner.setdefault((type(row), row.id), self._key)
@@ -147,6 +147,7 @@ class PendingView:
         self.remove(type(row), row.id)
 
     def remove(self, cls: type[Record], id_: str) -> None:
+        self._differs = True
         self._derived.clear()
         rows = self._rows[cls]
         rows.drop(id_)

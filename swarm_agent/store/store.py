@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from msgspec.structs import force_setattr
@@ -35,6 +35,7 @@ from swarm_agent.objects.stored.records import (
 from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.store import staging
+from swarm_agent.store.derived import DerivedValues
 from swarm_agent.store.integrity import REFERENCED, keeps_references
 from swarm_agent.store.pending_view import PendingView
 from swarm_agent.store.sharing import Sharing
@@ -54,6 +55,8 @@ from swarm_agent.store.writes import (
 )
 
 log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 
 class Change(msgspec.Struct, frozen=True, gc=False):
@@ -103,7 +106,8 @@ class Store:
         self.skipped = ""  # digest of that entry, if this manager does without it
         self._skipped = skipped
         self.jumped = False  # true while watchers are called for a restored state, not for an entry
-        self.tables: dict[type[Record], Table[Any]] = {cls: Table(cls) for cls in INDEXES}
+        self._derived = derived = DerivedValues()
+        self.tables: dict[type[Record], Table[Any]] = {cls: Table(cls, derived) for cls in INDEXES}
         self._sharing = Sharing(self.tables)
         self._watchers: tuple[tuple[Watcher, frozenset[type[Record]]], ...] = ()
 
@@ -179,6 +183,9 @@ class Store:
     @property
     def notifications(self) -> Notifications | None:
         return self.tables[Notifications].get(NOTIFICATIONS_ID)
+
+    def derive(self, key: Hashable, compute: Callable[[], T]) -> T:
+        return self._derived.derive(key, compute)
 
     @property
     def feature_level(self) -> int:

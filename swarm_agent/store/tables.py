@@ -36,9 +36,11 @@ from swarm_agent.objects.stored.records import (
 from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.store import volume_index
+from swarm_agent.store.derived import DerivedValues, is_relevant
 
 _RUNNING, _COMPLETE = TaskState.RUNNING, TaskState.COMPLETE
 R = TypeVar("R", bound=Record)
+T = TypeVar("T")
 R_co = TypeVar("R_co", bound=Record, covariant=True)
 KeyOf = Callable[[Any], Hashable]
 KeysOf = Callable[[Any], Collection[Hashable]]
@@ -133,9 +135,10 @@ class Table(Generic[R]):
     An index bucket with a single row is just its id, one with more a dict of ids. This saves memory, as nearly every slot has one task.
     """
 
-    __slots__ = ("_index_list", "_indexes", "_multi_list", "_tallies", "rows", "tallies")
+    __slots__ = ("_derived", "_index_list", "_indexes", "_multi_list", "_tallies", "rows", "tallies")
 
-    def __init__(self, kind: type[R]) -> None:
+    def __init__(self, kind: type[R], derived: DerivedValues | None = None) -> None:
+        self._derived = derived
         keys, multi, tallies = INDEXES[kind], MULTI_INDEXES.get(kind, {}), TALLIES.get(kind, {})
         self.rows: dict[str, R] = {}
         self._indexes: dict[str, dict[Hashable, str | dict[str, None]]] = {
@@ -186,6 +189,8 @@ class Table(Generic[R]):
         id_ = row.id
         old = self.rows.get(id_)
         self.rows[id_] = row
+        if self._derived and is_relevant(old, row):
+            self._derived.clear()
         if old is None:
             for key_of, index in self._index_list:
                 _enter(index, key_of(row), id_)
@@ -220,10 +225,14 @@ class Table(Generic[R]):
     def swap(self, row: R, old: R) -> None:
         """Replace ``old`` by a row with the same keys in all indexes."""
         self.rows[old.id] = row
+        if self._derived:
+            self._derived.clear()
         self._tally(row, old)
 
     def delete(self, id_: str) -> R | None:
         old = self.rows.pop(id_, None)
+        if self._derived:
+            self._derived.clear()
         if old is not None:
             for key_of, index in self._index_list:
                 _leave(index, key_of(old), id_)
@@ -312,3 +321,6 @@ class View(Protocol):
     def volume_claims(self) -> Rows[VolumeClaim]: ...
     @property
     def cluster(self) -> Cluster | None: ...
+
+    def derive(self, key: Hashable, compute: Callable[[], T]) -> T:
+        """Compute a value once until the next write. See ``DerivedValues`` for what it may depend on."""

@@ -107,6 +107,20 @@ def test_no_host_is_maintained_while_the_standby_fails(site):
     assert site.owner == "m1"
 
 
+@pytest.mark.parametrize("is_interrupted", [True, False])
+def test_only_an_interrupted_runs_standby_is_activated(site, is_interrupted):
+    site.start()
+    (standby,) = site.cluster.store.volumes.get("data").standbys
+    host = site.cluster.host_of(standby.node_id).name
+    site.sim.run(site.cluster.set_node(host, Labels={MAINTENANCE_LABEL: "true"}))
+    if is_interrupted:
+        site.run("swarm_maintenance", node=standby.node_id, step="start")
+    site.sim.run(site.cluster.set_node(host, Availability="drain"))
+    result = site.switch("m1", wait_timeout=10)
+    assert site.owner == (host if is_interrupted else "m1")
+    assert is_interrupted or f"standby {host} is drained" in result["msg"]
+
+
 def test_failed_switch_stops_the_run_with_its_cause(site):
     site.start()
     assert site.switch("m1", _ansible_check_mode=True)["switched"] == ["data"]

@@ -115,6 +115,24 @@ def test_all_writers_end_before_the_failover():
     simulate(lose_all_kinds_of_writers)
 
 
+def test_scheduled_job_ends_before_the_failover_and_continues_on_the_new_owner():
+    async def story(site, cluster):
+        def find_host():
+            running = ((h.name, one.name) for h in cluster.hosts.values() for one in h.engine.running())
+            return next((host for host, name in running if name.startswith("job.")), "")
+
+        old = await site.start()
+        await site.create("job", Mode={"ReplicatedJob": {}}, Labels={"swarm-agent.schedule": "* * * * *"})
+        await site.until("the job runs", find_host, 70)
+        await site.until("it is reported", lambda: site.is_leased("job"), 2)
+        await site.fail_over(old)
+        await site.until("the job runs again", find_host, 70)
+        assert find_host() == site.record.hostname != old.name
+        await site.until("it is leased", lambda: site.is_leased("job"))
+
+    simulate(story)
+
+
 def test_writer_that_only_the_leader_believes_leased_is_detected(monkeypatch):
     async def story(site, _cluster):
         await site.fail_over(await site.start())
@@ -250,6 +268,23 @@ def test_lease_outlasts_a_restart_of_the_agent_and_the_loss_of_the_leader():
         await asyncio.sleep(FENCE_S)
         assert old.engine.running() == containers
         assert site.is_leased()
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("managers", [1, pytest.param(3, marks=pytest.mark.slow)])
+def test_lease_outlasts_orderly_restarts_of_all_agents_in_turn(managers):
+    async def story(site, cluster):
+        old = await site.start(managers=managers)
+        containers = old.engine.running()
+        for host in cluster.hosts.values():
+            await host.stop()
+            await asyncio.sleep(5)
+            host.start()
+            await asyncio.sleep(2)
+            await site.until("it is back", lambda: not cluster.nodes_trouble())
+        await asyncio.sleep(FENCE_S)
+        assert old.engine.running() == containers
 
     simulate(story)
 

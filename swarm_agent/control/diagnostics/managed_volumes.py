@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import leasing, rehearsal
 from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.scheduler.feasibility import state_of
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
     advice,
@@ -29,7 +30,7 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
-from swarm_agent.objects.stored.records import Service
+from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy, uses_volumes
 from swarm_agent.store import View
@@ -266,6 +267,13 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
         yield "VOLUME_BACKUP_OVERDUE", f'a backup of volume "{volume.id}" is overdue: {state}'
 
 
+def _describe_absence(node: Node | None, policy: VolumePolicy) -> str:
+    if node is None or lost_node(node):
+        return "down"
+    is_inactive = policy.group and node.spec.availability != "active"
+    return f"{state_of(node)}, so it cannot take over" if is_inactive else ""
+
+
 def _list_replication_gaps(
     view: View, volume: ManagedVolume, policy: VolumePolicy, now: int
 ) -> Iterator[ReplicationGap]:
@@ -279,8 +287,8 @@ def _list_replication_gaps(
     limit = min(2 * policy.interval + MINUTE, policy.max_loss or now)
     for standby in volume.standbys:
         host = managed.get_hostname(view, standby.node_id)
-        if lost_node(view.nodes.get(standby.node_id)):
-            yield ReplicationGap(f"standby {host} is down")
+        if state := _describe_absence(view.nodes.get(standby.node_id), policy):
+            yield ReplicationGap(f"standby {host} is {state}")
         elif standby.error:
             yield ReplicationGap(standby.error)
         elif standby.epoch != volume.epoch:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Callable, Hashable, Iterable
-from functools import partial
-from typing import Literal, NamedTuple, TypeVar
+from collections.abc import Iterable
+from typing import Literal, NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import at_work, lost_node, runs_under_lease, stopped
@@ -32,10 +31,9 @@ from swarm_agent.objects.volumes import (
     resolve_mounts,
     resolve_path_mounts,
 )
-from swarm_agent.store import PendingView, View, slot_index_key
+from swarm_agent.store import View, slot_index_key
+from swarm_agent.store.derived import remember
 from swarm_agent.store.volume_index import make_group_key
-
-_T = TypeVar("_T")
 
 
 class VolumeUser(NamedTuple):
@@ -69,20 +67,15 @@ def _resolve_slot(service: Service, slot: int) -> VolumeUser:
     return VolumeUser(service, slot, local | paths)
 
 
+@remember
 def list_users(view: View, name: str) -> list[VolumeUser]:
     users = (_resolve_slot(service, slot) for service, slot in list_candidates(view, name))
     return [user for user in users if name in user.mounts]
 
 
-def _remember(view: View, key: Hashable, compute: Callable[[], list[_T]]) -> list[_T]:
-    """A pass reconciles each volume of a group, and each of those reads all the others several times."""
-    return list(view.derive(key, compute)) if isinstance(view, PendingView) else compute()
-
-
+@remember
 def list_writers(view: View, name: str) -> list[VolumeUser]:
-    return _remember(
-        view, ("writers", name), lambda: [u for u in list_users(view, name) if name in u.written]
-    )
+    return [user for user in list_users(view, name) if name in user.written]
 
 
 def is_first_writer(view: View, service: Service, name: str) -> bool:
@@ -91,11 +84,13 @@ def is_first_writer(view: View, service: Service, name: str) -> bool:
     return not writers or writers[0].service.id == service.id
 
 
+@remember
 def list_siblings(view: View, name: str) -> list[str]:
     """The other volumes that this one's writers write to: the scope of backups and restores."""
     return sorted({other for user in list_writers(view, name) for other in user.written} - {name})
 
 
+@remember
 def list_group(view: View, name: str, reach: Literal["writers", "label", "readers"] = "label") -> list[str]:
     """The volumes whose writers all run on one node. This one comes first, and then the nearest.
 
@@ -114,10 +109,16 @@ def list_group(view: View, name: str, reach: Literal["writers", "label", "reader
             labelled.update(joined)
             places = (_locate(view, one) for one in (*found, *others, *joined))
             home = next(filter(None, places), "") if joined else ""
-            others += [n for n in joined if n not in (*seen, *others) and _locate(view, n) in ("", home)]
+            seen.update(others)
+            others += [n for n in joined if n not in seen and _locate(view, n) in ("", home)]
         seen.update(others)
-        found += [other for other in others if not sharing.find_split(view, other, list_writers(view, other))]
+        found += [other for other in others if not _find_split(view, other)]
     return found
+
+
+@remember
+def _find_split(view: View, name: str) -> str:
+    return sharing.find_split(view, name, list_writers(view, name))
 
 
 def _list_tied(view: View, name: str, reach: str) -> set[str]:
@@ -133,22 +134,24 @@ def _binds_readers(view: View, name: str) -> bool:
     return is_pinned(view, volume) if volume else wants_standbys(view, name)
 
 
+@remember
 def list_labelled(view: View, name: str) -> list[str]:
     """The volumes that ``standby-group`` joins, wherever they are. If any, they include this one."""
     writers = list_writers(view, name) if groups.is_in_use(view) else []
-    labelled = {user.service.id: user.service for user in writers if name in groups.list_joined(user)}
     found: set[str] = set()
-    for key in set(filter(None, map(make_group_key, labelled.values()))):
-        joined = _remember(view, ("labelled", key), partial(_list_joined, view, key))
+    for key in {make_group_key(user.service) for user in writers} - {""}:
+        joined = _list_joined(view, key)
         found.update(joined if name in joined else ())
     return sorted(found)
 
 
+@remember
 def _list_joined(view: View, key: str) -> list[str]:
-    users = (user for service in groups.list_services(view, key) for user in list_slots(view, service))
-    return [name for user in users for name in groups.list_joined(user)]
+    services = view.services.by("volume-group", key)
+    return groups.list_joined([user for service in services for user in list_slots(view, service)])
 
 
+@remember
 def _locate(view: View, name: str) -> str:
     """The id of the node with a volume's data; "" for a new volume."""
     if (volume := view.volumes.get(name)) and volume.epoch:
@@ -170,6 +173,7 @@ def list_unit(view: View, volume: ManagedVolume) -> list[ManagedVolume]:
     return sorted((volume, *others), key=lambda member: member.id)
 
 
+@remember
 def is_opted_out(view: View, name: str) -> bool:
     return groups.is_opted_out(name, list_writers(view, name))
 
@@ -210,6 +214,7 @@ def list_misplaced(view: View, volume: ManagedVolume) -> list[Task]:
     return [task for task in elsewhere if volume.id in claims.get_mounts(view, task)]
 
 
+@remember
 def find_policy(view: View, name: str) -> VolumePolicy | None:
     """The policy of the volume's group if that moves, or else that of its writers.
 
@@ -217,13 +222,18 @@ def find_policy(view: View, name: str) -> VolumePolicy | None:
     """
     writers = list_writers(view, name)
     policy = next(filter(None, (options_of(user.service).volume for user in writers)), None)
-    if writers and groups.is_in_use(view) and not backup_scope.is_path_volume(name):
-        others = (user for one in list_group(view, name)[1:] for user in list_writers(view, one))
-        if common := groups.combine_policies({u.service.id: u.service for u in (*writers, *others)}.values()):
-            if sharing.find_split(view, name, writers) and has_level_12(view):
-                return None
-            policy = VolumePolicy(on_drain=common.on_drain) if groups.is_opted_out(name, writers) else common
+    may_move = bool(writers) and groups.is_in_use(view) and not backup_scope.is_path_volume(name)
+    if may_move and (common := _combine_policies(view, frozenset(list_group(view, name)))):
+        if _find_split(view, name) and has_level_12(view):
+            return None
+        policy = VolumePolicy(on_drain=common.on_drain) if groups.is_opted_out(name, writers) else common
     return None if policy is None or _is_split(view, name, writers) else policy
+
+
+@remember
+def _combine_policies(view: View, names: frozenset[str]) -> VolumePolicy | None:
+    writers = (user for name in sorted(names) for user in list_writers(view, name))
+    return groups.combine_policies({user.service.id: user.service for user in writers}.values())
 
 
 def _is_split(view: View, name: str, writers: list[VolumeUser]) -> bool:

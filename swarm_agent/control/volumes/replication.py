@@ -5,6 +5,7 @@
 3. The standby is confirmed for all of them in one write, or for none. It keeps the previous set until then.
 4. Nothing is replicated while one of them is lost, because the standby's set may be its last copy.
 5. A standby that is drained, down or keeps failing is replaced. It stays until its successor has a snapshot.
+   With ``standby-group``, so is one that is paused or has no room for the tasks.
 """
 
 from __future__ import annotations
@@ -14,14 +15,17 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
+from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import managed, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
+from swarm_agent.control.volumes.stores import fit
 from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.conditions import VOLUME_POOL
+from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 
 STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer
@@ -141,7 +145,16 @@ class ReplicationPass:
             attempted_at = max(s.attempted_at for v in unit for s in v.standbys if s.node_id == node_id)
             if self._is_due(attempted_at + self._policy.interval + STANDBY_TIMEOUT):
                 return False
-        writers = (user for volume in unit for user in managed.list_writers(view, volume.id))
+        names = tuple(volume.id for volume in unit)
+        key = ("standby fits", names, node_id, self._policy.group)
+        return view.derive(key, lambda: self._can_take_over(names, node))
+
+    def _can_take_over(self, names: tuple[str, ...], node: Node) -> bool:
+        """A standby group also needs room. A node that is down or in maintenance is expected back."""
+        view, usage = self._tx.view, self._tx.usage
+        writers = [user for user in managed.list_group_users(view, names) if set(user.written) & set(names)]
+        if self._policy.group and (takes_tasks(node) or node.spec.availability == "pause"):
+            return not fit.find_misfit(view, usage, writers, node)
         revisions = (view.revisions.get(user.service.revision_id) for user in writers)
         return not any(static_refusal(demand_of(revision, view), node) for revision in revisions if revision)
 

@@ -5,11 +5,14 @@
 1. A volume that has opted out with ``no-standby``.
 2. The volumes of which each of several replicas has its own, such as ``data-{{.Task.Slot}}``.
 3. The volumes of peers, such as etcd's members, which replicate by themselves and have to stay apart.
+
+No exception applies if a task mounts such a volume beside a joined one, even read-only. That task could not
+start once the two were on different nodes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from swarm_agent.control.scheduler.feasibility import options_of
@@ -58,16 +61,20 @@ def _declines(user: VolumeUser, name: str) -> bool:
     return backups.has_no_standby(user.service, name, user.mounts[name])
 
 
-def list_joined(user: VolumeUser) -> list[str]:
-    """Return the volumes of a slot that remain after exceptions 1 and 2."""
-    return [n for n in user.written if not is_per_replica(user, n) and not _declines(user, n)]
+def list_joined(users: Sequence[VolumeUser]) -> list[str]:
+    """Return the volumes that the label joins. ``users``: the slots with one stack and label."""
+    peers = find_peers({user.service.id: user.service.spec for user in users}.values())
+    members = (user for user in users if user.service.spec.name not in peers)
+    joined = {n for u in members for n in u.written if not is_per_replica(u, n) and not _declines(u, n)}
+    written = {name for user in users for name in user.written}
+    return sorted(add_bound(joined, [written.intersection(user.mounts) for user in users]))
 
 
-def list_services(view: View, key: str) -> list[Service]:
-    """Return the services with one stack and label that remain after exception 3."""
-    services = list(view.services.by("volume-group", key))
-    peers = find_peers(service.spec for service in services)
-    return [service for service in services if service.spec.name not in peers]
+def add_bound(names: set[str], mounted: Sequence[set[str]]) -> set[str]:
+    """Return these volumes with all that must be on their node. ``mounted``: the volumes of each task."""
+    while more := {name for own in mounted if own & names for name in own - names}:
+        names = names | more
+    return names
 
 
 def combine_policies(services: Iterable[Service]) -> VolumePolicy | None:

@@ -1,7 +1,8 @@
 """Turns a stack's ``x-swarm-standbys`` into ordinary labels of its services. Pure.
 
 A service's own labels win. It joins the stack's group if it writes to a local volume that has not opted out,
-unless it is a job, or ``find_obstacle`` names a reason for it or for another writer of its volumes.
+or that a task mounts beside such a volume. A job never joins, nor does a service if ``find_obstacle`` names a
+reason for it or for another writer of its volumes.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.control.volumes import backups
-from swarm_agent.control.volumes.stores import stack_labels
+from swarm_agent.control.volumes.stores import groups, stack_labels
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.kept_volumes import AFFINITY, list_local_data
 from swarm_agent.objects.labels.options import options
@@ -21,7 +22,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import Mount, ServiceSpec, StackSpec
 from swarm_agent.objects.spec.stack_errors import name_errors
 from swarm_agent.objects.stored.records import Service
-from swarm_agent.objects.volumes import classify_mount, needs_several_nodes
+from swarm_agent.objects.volumes import classify_mount, list_mounts, needs_several_nodes
 
 KEY = "x-swarm-standbys"
 
@@ -41,13 +42,22 @@ def fill_labels(name: str, stack: StackSpec) -> StackSpec:
         spec if defaults.is_job(spec) else stack_labels.add_opt_outs(spec, NO_STANDBY, excluded)
         for spec in stack.services
     ]
-    obstacles, services = list_obstacles(prepared), []
+    members, services = _list_members(prepared), []
     for spec in prepared:
-        is_member = _list_wanted(spec) and not defaults.is_job(spec) and spec.name not in obstacles
-        services.append(replace(spec, labels=supplied | spec.labels) if is_member else spec)
+        services.append(replace(spec, labels=supplied | spec.labels) if spec.name in members else spec)
         with name_errors("service", spec):
             options(services[-1].labels)
     return replace(stack, services=tuple(services))
+
+
+def _list_members(specs: Sequence[ServiceSpec]) -> set[str | None]:
+    obstacles = list_obstacles(specs)
+    able = [spec for spec in specs if not defaults.is_job(spec) and spec.name not in obstacles]
+    writers = [spec for spec in able if list_local_data(spec)]
+    written = {one.source or "" for spec in writers for one in list_local_data(spec)}
+    mounted = [written & {one.source or "" for one in list_mounts(spec.task_template)} for spec in writers]
+    bound = groups.add_bound({one.source or "" for spec in writers for one in _list_wanted(spec)}, mounted)
+    return {spec.name for spec, own in zip(writers, mounted, strict=True) if own & bound}
 
 
 def list_unused(stack: StackSpec) -> list[str]:

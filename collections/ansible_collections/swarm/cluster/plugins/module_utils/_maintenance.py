@@ -15,6 +15,7 @@ PIN_LABEL = "swarm-agent-maintenance-pin"
 VOLUME_TRACKING_LEVEL = 4
 MANAGED_VOLUME_LEVEL = 5
 MAINTENANCE_LABEL = "swarm-agent.maintenance"
+AVAILABILITY_LABEL = "swarm-agent.before-maintenance"  # so that an interrupted run can continue
 AFFINITY_LABEL = "swarm-agent.volume-affinity"
 _SHARED_TYPES = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs")
 

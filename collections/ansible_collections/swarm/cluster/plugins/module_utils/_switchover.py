@@ -8,13 +8,16 @@ interrupted continues, and a second one changes nothing.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import AVAILABILITY_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils._volumes import Json
 
 LEVEL = 12
+ABANDONED_S = 60  # a run that is still active takes its drained host down sooner
 ADVICE = (
     "See swarmctl doctor. To stop the tasks during maintenance instead, "
     "label their services swarm-agent.volume.on-drain=wait"
@@ -22,8 +25,11 @@ ADVICE = (
 
 
 class StandbySwitcher:
-    def __init__(self, module: AnsibleModule, node: Json) -> None:
+    """``activate`` gets the id of a standby that an interrupted run has left drained."""
+
+    def __init__(self, module: AnsibleModule, node: Json, activate: Callable[[str], None]) -> None:
         self._module = module
+        self._activate = activate
         self._node_id = node["ID"]
         self._hostname = node["Description"]["Hostname"]
         self._volumes = _volumes.VolumeClient(module)
@@ -51,15 +57,32 @@ class StandbySwitcher:
         return [volume for volume in volumes if volume["OwnerID"] == self._node_id]
 
     def _wait_for_standbys(self) -> list[Json]:
-        deadline = time.monotonic() + self._module.params["wait_timeout"]
+        began, timeout_s = time.monotonic(), self._module.params["wait_timeout"]
+        drained_since: dict[str, float] = {}
         while True:
             volumes = self._list_volumes()
             obstacles = list(filter(None, map(self._find_obstacle, volumes)))
             if not obstacles:
                 return volumes
-            if time.monotonic() > deadline:
+            now = time.monotonic()
+            if now > began + timeout_s:
                 raise self._refuse("; ".join(obstacles))
+            drained_since = {id_: drained_since.get(id_, now) for id_ in self._list_drained(volumes)}
+            for node_id, since in drained_since.items():
+                if now > since + min(ABANDONED_S, timeout_s / 2):
+                    self._activate(node_id)
             time.sleep(_volumes.POLL_S)
+
+    def _list_drained(self, volumes: list[Json]) -> list[str]:
+        """Return the awaited standbys that are up, but that another run has drained."""
+        awaited = {one["NodeID"] for v in volumes if self._find_obstacle(v) for one in v["Standbys"]}
+        return [
+            node["ID"]
+            for node in self._volumes.client.get("/nodes")
+            if node["ID"] in awaited - {self._node_id}
+            and (node["Status"]["State"], node["Spec"]["Availability"]) == ("ready", "drain")
+            and (node["Spec"].get("Labels") or {}).get(AVAILABILITY_LABEL) == "active"
+        ]
 
     def _find_obstacle(self, volume: Json) -> str:
         kind = (volume["Operation"] or {}).get("Kind")

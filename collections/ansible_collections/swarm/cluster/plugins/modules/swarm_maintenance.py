@@ -56,7 +56,7 @@ options:
     description:
       - V(report) warns about the data that services have on the node.
       - V(switch) moves the node's standby groups to their standbys, and waits until each group has a
-        current standby.
+        current standby. It activates a standby that an interrupted run has left drained.
       - V(start) records the node's availability, and makes tasks with a volume there wait for the node.
       - V(finish) restores the availability, waits for O(replicas) and rebalances stateless services.
       - V(rebalance) spreads the stateless services that have too many tasks on the node.
@@ -134,10 +134,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _switchover,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import MAINTENANCE_LABEL, Json
+from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import (
+    AVAILABILITY_LABEL,
+    MAINTENANCE_LABEL,
+    Json,
+)
 
-# Node labels, so that an interrupted run can continue.
-AVAILABILITY_LABEL = "swarm-agent.before-maintenance"
 NOTIFICATIONS_LEVEL = 7
 NODE_STEPS = ("report", "switch", "start", "finish", "rebalance", "check_movable", "check_moved")
 SILENCE_STEPS = ("silence", "unsilence")
@@ -253,8 +255,12 @@ class MaintenanceModule:
         raise ApiError("\n".join(lines))
 
     def switch(self) -> None:
-        moved = _switchover.StandbySwitcher(self.module, self.node).run()
-        self.result.update(changed=bool(moved), switched=moved)
+        moved = _switchover.StandbySwitcher(self.module, self.node, self.activate).run()
+        self.result.update(changed=self.result["changed"] or bool(moved), switched=moved)
+
+    def activate(self, node_id: str) -> None:
+        """The labels stay, so that the node's own turn still completes its maintenance."""
+        self.update(f"/nodes/{node_id}", lambda now: {**now, "Availability": "active"})
 
     def start(self) -> None:
         spec = self.node["Spec"]

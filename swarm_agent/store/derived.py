@@ -1,0 +1,48 @@
+"""Keeps values that are computed from a view's records, until a write may have changed them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable
+from functools import wraps
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
+
+from swarm_agent.objects.base import Record
+from swarm_agent.objects.stored.volume_records import ManagedVolume
+
+if TYPE_CHECKING:
+    from swarm_agent.store.tables import View
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def _get_placement(volume: ManagedVolume) -> tuple[object, ...]:
+    return volume.owner, volume.epoch, volume.replicated, volume.copies, volume.operation is None
+
+
+def is_relevant(old: Record | None, new: Record) -> bool:
+    """Return whether a write can change a derived value. A group's frequent replications cannot."""
+    if isinstance(new, ManagedVolume) and isinstance(old, ManagedVolume):
+        return _get_placement(old) != _get_placement(new)
+    return True
+
+
+class DerivedValues(dict[Hashable, Any]):
+    """A value may depend on any record, but on no more of a managed volume than ``_get_placement`` reads."""
+
+    def derive(self, key: Hashable, compute: Callable[[], T]) -> T:
+        if key not in self:
+            self[key] = compute()
+        found: T = self[key]
+        return found
+
+
+def remember(query: Callable[Concatenate[View, P], T]) -> Callable[Concatenate[View, P], T]:
+    """Decorate a pure query of a view. Each caller gets its own copy of a list."""
+
+    @wraps(query)
+    def recall(view: View, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        found = view.derive((query, args, *kwargs.items()), lambda: query(view, *args, **kwargs))
+        return cast("T", found.copy()) if isinstance(found, list) else found
+
+    return recall

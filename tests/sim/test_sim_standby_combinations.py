@@ -7,6 +7,7 @@ import pytest
 
 from swarm_agent.control.volumes.stores import groups
 from swarm_agent.objects.labels.volume_options import PREFIX
+from tests.lib.sim_host import ApiError
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 from tests.sim.test_sim_stack_standbys import RECOMMENDED, STACK, play, service  # noqa: F401
 from tests.sim.test_sim_volume_safety import back_up_swarm, restore_swarm
@@ -82,6 +83,27 @@ def test_drained_standby_is_reported_and_replications_reuse_the_group(play, monk
         await asyncio.sleep(16)
         assert site.steps[steps:]
         assert len(calls) <= 1
+
+    play(story)
+
+
+def test_two_database_servers_on_one_volume_are_refused(play):  # noqa: F811
+    async def story(site, _c):
+        def describe(volume="data", **deploy):
+            return service(f"{volume}:/var/lib/postgresql/data", **deploy) | {"image": "postgres:17"}
+
+        await site.start()
+        labels = {f"{PREFIX}standbys": "1"}
+        for services, standbys in (
+            ({"db": describe(replicas=2)}, 1),
+            ({"db": describe(replicas=2, labels=labels)}, 0),
+            ({"db": describe(update_config={"order": "start-first"})}, 1),
+            ({"db": describe(), "other": describe()}, 1),
+        ):
+            with pytest.raises(ApiError, match="two database servers"):
+                await site.deploy(services, standbys, "plan")
+        helper = service("data:/var/lib/postgresql/data")
+        await site.deploy({"db": describe(), "helper": helper, "other": describe("cache")}, 1, "plan")
 
     play(story)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from swarm_agent.backup_methods.server_data import ServerData, list_server_data
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, claims, managed, state_backups
 from swarm_agent.control.volumes.stores import groups, other_stacks, sharing
@@ -88,6 +89,7 @@ def _check_writers(view: View, service: Service, slots: list[managed.VolumeUser]
         was_moving and all(user.service.id != service.id for user in stored)
     ):
         return
+    _check_one_server(view, service, name, writers)
     if groups.is_per_replica(writers[-1], name) and len(services) == 1:
         return
     problem = _find_straggler(services) or sharing.find_conflict(view, services)
@@ -100,6 +102,43 @@ def _check_writers(view: View, service: Service, slots: list[managed.VolumeUser]
     raise InvalidSpec(
         f"volume {name} moves or has standbys, so all its writers must run on its node, but {problem}"
     )
+
+
+def _list_database_data(service: Service) -> set[ServerData]:
+    spec = service.spec
+    return set() if defaults.is_job(spec) else list_server_data(defaults.container(spec.task_template))
+
+
+def _check_one_server(view: View, service: Service, name: str, writers: list[managed.VolumeUser]) -> None:
+    """An unknown image may be a database's helper, so only recognized servers count."""
+    found = {
+        user.service.id: {
+            (data.product, data.path)
+            for data in _list_database_data(user.service)
+            if data.product and data.source == user.mounts[name].source
+        }
+        for user in writers
+    }
+    own = found.pop(service.id)
+    for other in (user.service for user in writers if own & found.get(user.service.id, set())):
+        writer = describe_outsider(view, service.spec.labels, other) or other.spec.name
+        raise InvalidSpec(
+            f"{writer} and {service.spec.name} would run two database servers on volume {name}, which "
+            "corrupts it: give each its own volume"
+        )
+
+
+def _find_second_server(service: Service, written: Mapping[str, Mount]) -> str:
+    """All writers run on one node, so two tasks of a database would open the same files."""
+    sources = {data.source for data in _list_database_data(service)}
+    has_replicas = defaults.replicas(service.spec) > 1 or options_of(service).autoscaling is not None
+    for name, mount in written.items():
+        text = f"two database servers would corrupt volume {name}"
+        if mount.source in sources and sharing.starts_first(service.spec):
+            return f"{text}: use the order stop-first"
+        if mount.source in sources and has_replicas and ".Task.Slot" not in (mount.source or ""):
+            return f"{text}: use one replica, or put {{{{.Task.Slot}}}} in its name"
+    return ""
 
 
 def _find_straggler(services: list[Service]) -> str:
@@ -175,6 +214,9 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: mana
     ):
         return problem
     if groups.is_moving(policy) and (problem := _find_immovable(user, written)):
+        return problem
+    is_placed = groups.is_moving(policy) or f"{PREFIX}on-drain" in spec.labels
+    if is_placed and (problem := _find_second_server(service, written)):
         return problem
     if not written:
         return "the service has no writable mount of a named local volume"

@@ -65,7 +65,7 @@ def test_opt_out_reaches_every_writer(key):
     found = fill(
         {"db": service("data:/d", "cache:/c"), "web": service("cache:/x")}, {"volumes": {key: False}}
     )
-    assert found == {"db": MEMBER | {NO_STANDBY: "shop_cache"}, "web": {NO_STANDBY: "shop_cache"}}
+    assert found == dict.fromkeys(("db", "web"), MEMBER | {NO_STANDBY: "shop_cache"})
 
 
 @pytest.mark.parametrize(

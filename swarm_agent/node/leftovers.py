@@ -49,9 +49,11 @@ class Leftovers:
 
     async def _remove(self, path: Path) -> None:
         _, cluster_id, node_id = path.name.split(".", 2)
+        containers = self._environment.containers(self._engine)
+        containers.keeps_volumes = True  # the host may have been declared lost
         # By node id too: the host may join the same swarm again meanwhile.
         strays = Strays(
-            self._environment.containers(self._engine),
+            containers,
             cluster_id,
             node_id,
             lambda _, task: self._environment.files.wipe(task),

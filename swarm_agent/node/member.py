@@ -276,7 +276,11 @@ class LocalMember:
         await self.stop()
 
     async def end(self) -> None:
-        """Leave as by force, but without telling any manager: the cluster has removed this node and runs its tasks elsewhere."""
+        """Leave as by force, but without telling any manager: the cluster has removed this node and runs its tasks elsewhere.
+
+        Anonymous volumes stay, because a host that was declared lost may have the only copy of their data.
+        """
+        self.workload.containers.keeps_volumes = True
         await self.workload.worker.remove_all(FORCED_S)
         await self._leave_network()
         await self.stop()

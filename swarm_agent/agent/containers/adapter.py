@@ -165,12 +165,16 @@ class ContainerAdapter:
         return not await self._containers.send_signal(self._state.id, signal.SIGKILL) and is_missing
 
     async def remove(self) -> None:
-        """Kill the container, and delete it with its anonymous volumes. Does nothing if there is none."""
+        """Kill the container, and delete it with its anonymous volumes, unless the host keeps those.
+
+        Does nothing if there is no container.
+        """
+        query = {"v": "0" if self._containers.keeps_volumes else "1", "force": "1"}
         try:
             with missing_is_fine():
-                await self._engine.call(
-                    "DELETE", self._path, query={"v": "1", "force": "1"}, timeout_s=REMOVE_S
-                )
+                if self._containers.keeps_volumes:
+                    await self._log_volumes()
+                await self._engine.call("DELETE", self._path, query=query, timeout_s=REMOVE_S)
         except SwarmError:  # the engine may have given up on the process before it failed
             await self._kill_remaining()
             raise
@@ -178,6 +182,14 @@ class ContainerAdapter:
             self._containers.records.remove(container_id)
         if self._watch is not None:
             self._watch.close()
+
+    async def _log_volumes(self) -> None:
+        """Without its container, nothing shows whose data an anonymous volume has."""
+        with contextlib.suppress(SwarmError):
+            found = await self._engine.call("GET", f"{self._path}/json", timeout_s=KILL_S)
+            for mount in (one for one in found.get("Mounts") or () if one.get("Type") == "volume"):
+                place = f"{found.get('Name', '').lstrip('/')}:{mount.get('Destination')}"
+                log.info("keeping volume %s, which has the data of %s", mount.get("Name"), place)
 
     async def _kill_remaining(self) -> str:
         """Returns the container's id, or "" if there is no trace of it."""

@@ -45,6 +45,7 @@ class HostContainers:
         self.processes = KernelProcesses() if processes is None else processes
         self.records = RecordFolder() if records is None else records
         self.missed_exits: dict[tuple[str, int], ProcessExit] = {}  # by id and pid; see ``exit_watch``
+        self.keeps_volumes = False  # the anonymous ones of removed containers
 
     async def read(
         self, reference: str, previous: ContainerState = _UNKNOWN, timeout_s: float = 60.0

@@ -9,7 +9,7 @@ from collections.abc import Container
 from typing import Any
 from urllib.parse import urlencode
 
-from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.client import EXIT_TIMED_OUT, Failed, add_command, call
 from swarm_agent.cli.terminal import ProgressRow, confirm, plain
 from swarm_agent.cli.watching import Sight, watch
 
@@ -66,7 +66,7 @@ def _check_obstacles(plan: Json, what: str, *, is_lost: bool) -> None:
 
 
 def _follow(path: str, started: Json, own: str, timeout: float, *, is_lost: bool) -> None:
-    """``own``: the id of the node that answers. If it leaves too, it can report only until its demotion."""
+    """``own``: the id of the node that answers. If it leaves too, it sees the others until its demotion."""
     hosts = {
         node["ID"]: node["Hostname"] for node in started["Nodes"] if not is_lost or node["Mode"] == "lost"
     }
@@ -76,25 +76,40 @@ def _follow(path: str, started: Json, own: str, timeout: float, *, is_lost: bool
         nonlocal last
         try:
             last = call(path, "GET", ROUTE)
+            ended = hosts.keys() - {node["ID"] for node in last["Nodes"]}
+            listed = call(path, "GET", "/nodes") if ended else ()
         except Failed:
-            if own in hosts and _is_demoted(call(path, "GET", "/info")["Swarm"]):
-                ended = (
-                    f"{hosts[own]} is no longer a manager: check the rest with docker node ls on another one"
-                )
-                return Sight((), {}, ended=plain(ended))
+            if own in hosts and _is_demoted(swarm := call(path, "GET", "/info")["Swarm"]):
+                return _see_own_removal(swarm, last, own, hosts)
             raise
         _check_obstacles(
             last, "the removal is paused, and continues once these are resolved", is_lost=is_lost
         )
         steps = _list_steps(last)
-        if not hosts.keys().isdisjoint(node["ID"] for node in last["Nodes"]):
-            return Sight([ProgressRow(text) for text in steps.values()], steps, hint=_GOES_ON)
-        if staying := [hosts[node["ID"]] for node in call(path, "GET", "/nodes") if node["ID"] in hosts]:
+        if staying := [hosts[node["ID"]] for node in listed if node["ID"] in ended]:
             raise Failed(plain(f"the removal of {', '.join(staying)} was cancelled"))
+        if len(ended) < len(hosts):
+            return Sight([ProgressRow(text) for text in steps.values()], steps, hint=_GOES_ON)
         return Sight((), {}, ended=plain(f"removed {', '.join(hosts.values())}"))
 
     watch(look, timeout=timeout, goal="removed", goes_on=_GOES_ON)
     _print_losses(last, hosts)
+
+
+def _see_own_removal(swarm: Json, last: Json, own: str, hosts: dict[str, str]) -> Sight:
+    """``last``: the progress before the demotion. The host leaves the swarm once its node is removed."""
+    if swarm["LocalNodeState"] != "inactive":
+        text = f"removing {hosts[own]}"
+        return Sight([ProgressRow(text)], {own: text}, hint=f"{_GOES_ON} on a manager")
+    is_last = any(node["ID"] == own and node["Last"] for node in last["Nodes"])
+    unseen = {
+        one["ID"] for one in last["Nodes"] if one["ID"] != own and not (is_last and one["Mode"] == "absent")
+    }
+    removed = f"removed {', '.join(host for id_, host in hosts.items() if id_ not in unseen)}"
+    if others := [host for id_, host in hosts.items() if id_ in unseen]:
+        text = f"{removed}, so this host cannot follow {', '.join(others)}: {_GOES_ON} on a manager"
+        return Sight((), {}, ended=plain(text), code=EXIT_TIMED_OUT)
+    return Sight((), {}, ended=plain(removed))
 
 
 def _is_demoted(swarm: Json) -> bool:

@@ -52,6 +52,7 @@ async def parse_start(backend: Reader, request: Request) -> ChangeDepartures:
         DepartureRequest(
             action="plan" if is_plan else "start",
             modes=dict.fromkeys(absent, ABSENT) | dict.fromkeys(lost, LOST),
+            origin=backend.node_id,
             leaves_data=bool(body.leave_data),
             assumed=tuple(map(_parse_host, body.assume or ())),
         )

@@ -3,27 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_spec, write_until
 from swarm_agent.api.resolve import resolve, the_cluster
+from swarm_agent.api.service_images.facts import read_image_facts
 from swarm_agent.control import http_admission, rehearsal
-from swarm_agent.control.departures import requests
+from swarm_agent.control.departures import data, requests
 from swarm_agent.control.departures.plan import DeparturePlan, find_reconnecting, plan_departures
 from swarm_agent.control.departures.removal import list_removal
-from swarm_agent.control.tasks import runs_under_lease
+from swarm_agent.control.tasks import lost_node, runs_under_lease
 from swarm_agent.control.volumes import managed
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.images import catalog
 from swarm_agent.objects.commands import ChangeDepartures, RemoveNode, UpdateNode
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotLeading
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec import validate
-from swarm_agent.objects.stored.departure_records import DepartureRequest
+from swarm_agent.objects.stored.departure_records import ABSENT, DepartureRequest
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.store import Delete, Group, Put
 
@@ -142,8 +144,9 @@ async def change_departures(backend: Leader, command: ChangeDepartures) -> Respo
     if request.action == "cancel":
         return await _cancel_departures(backend, request)
     await _wait_for_nodes(backend)
+    images = await _read_images(backend, request)
     while True:
-        changed, plan = _plan_request(backend, request)
+        changed, plan = _plan_request(backend, request, images)
         if request.action == "plan":
             return _show(backend, plan, changed, is_stored=False)
         if changed and (obstacles := requests.list_refusals(plan, changed)):
@@ -161,19 +164,30 @@ async def _wait_for_nodes(backend: Leader) -> None:
         await asyncio.sleep(_POLL_S)
 
 
-def _plan_request(backend: Leader, request: DepartureRequest) -> tuple[list[Node], DeparturePlan]:
+async def _read_images(backend: Leader, request: DepartureRequest) -> dict[str, ImageFacts]:
+    """Only an image shows its anonymous volumes. The nodes have those of their tasks."""
+    absent = (node for node, mode in _resolve_all(backend, request) if mode == ABSENT and not lost_node(node))
+    specs = [service.spec for node in absent for service in data.list_replicated(backend.store, node)]
+    return await read_image_facts(backend, specs, asks_registries=False)
+
+
+def _plan_request(
+    backend: Leader, request: DepartureRequest, images: Mapping[str, ImageFacts]
+) -> tuple[list[Node], DeparturePlan]:
     """Return the nodes that the request changes or assumes, and the plan with them."""
     store, now = backend.store, backend.manager.replica.now()
     rehearsal.refuse(store, "remove nodes with their data")
     marked: dict[str, Node] = {}
+    has_last = any(node.departure and node.departure.is_last for node in store.nodes.all())
     for node, mode in _resolve_all(backend, request):
-        if marked.setdefault(node.id, wanted := requests.mark(node, mode, now)) != wanted:
+        wanted = requests.mark(node, mode, now, is_last=node.id == request.origin and not has_last)
+        if marked.setdefault(node.id, wanted) != wanted:
             raise InvalidSpec(f"node {node.description.hostname} cannot be both absent and lost")
     assumed = list(requests.sketch_nodes(store, request.assumed))
-    plan = _plan(backend, [*marked.values(), *assumed])
+    plan = _plan(backend, [*marked.values(), *assumed], images)
     if request.leaves_data:
         marked = {id_: requests.abandon(node, plan) for id_, node in marked.items()}
-        plan = _plan(backend, [*marked.values(), *assumed])
+        plan = _plan(backend, [*marked.values(), *assumed], images)
     return [*(node for node in marked.values() if node != store.nodes.get(node.id)), *assumed], plan
 
 
@@ -197,9 +211,13 @@ async def _put_nodes(backend: Leader, nodes: list[Node]) -> bool:
     return (await backend.propose((Group(f"node/{nodes[0].id}", writes),))).accepted[0]
 
 
-def _plan(backend: Leader, changed: list[Node]) -> DeparturePlan:
+def _plan(
+    backend: Leader, changed: list[Node], images: Mapping[str, ImageFacts] | None = None
+) -> DeparturePlan:
     usage, now = backend.controllers.usage, backend.manager.replica.now()
-    return plan_departures(backend.store, usage, now, backend.new_id, changed, is_request=bool(changed))
+    return plan_departures(
+        backend.store, usage, now, backend.new_id, changed, is_request=bool(changed), images=images
+    )
 
 
 def _show(backend: Leader, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_stored: bool) -> Response:

@@ -4,9 +4,10 @@
 2. If no node accepts them all, each group of volumes moves on its own.
 3. The target is the first candidate that has room. Those with another replica's data come later, and the
    target of a move that has failed comes last.
-4. A volume that no node accepts is an obstacle, as is a host path that a task writes to. An unchanged
-   project file is made again instead.
+4. A volume that no node accepts is an obstacle, as are anonymous volumes and the host paths that a task
+   writes to. An unchanged project file is made again instead.
 5. A global service's data stays on its node, unless that would leave the swarm without any copy.
+6. The node stays while a volume is lost elsewhere, and its copy may be the one to continue from.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from swarm_agent.objects.spec.data_peers import find_peers
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.conditions import VOLUME_POOL
+from swarm_agent.objects.stored.departure_records import LOST
 from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import TEMPLATED, has_copy
@@ -70,6 +72,8 @@ class _AbsentNode:
             self._add_global_volume(name, service)
         for path, service in data.list_written_paths(view, node):
             self._add_path(path, service)
+        self._add_anonymous()
+        self._add_last_copies()
         self._notes += data.list_left_behind(view, node, known | self._planned)
         self._add_moves([volume for volume in needed if volume.name not in self._planned])
         waiting = next(iter(self._waiting), "")
@@ -131,6 +135,42 @@ class _AbsentNode:
             f"service {service.spec.name} writes to host path {path} on {self._host}, which cannot move",
             "Put its files into a named volume, or copy them to a staying node and run the service there",
         )
+
+    def _add_anonymous(self) -> None:
+        if self._scope.images is None or lost_node(self._node):
+            return
+        for service, path in data.list_anonymous(self._view, self._node, self._scope.images):
+            self._refuse(
+                "anonymous-volume",
+                f"{service}:{path}",
+                f"service {service} has an anonymous volume at {path} on {self._host}, which cannot move",
+                "Switch the service to the recommended defaults, which keep that data. If it is of no value, "
+                "list the path in the label swarm-agent.ephemeral-volumes",
+            )
+
+    def _add_last_copies(self) -> None:
+        view = self._view
+        for volume in sorted(view.volumes.all(), key=lambda one: one.id):
+            owner = view.nodes.get(volume.owner)
+            if owner is None or owner.id == self._node.id or not lost_node(owner):
+                continue
+            if not self._has_last_copy(volume) or not managed.list_users(view, volume.id):
+                continue
+            host = owner.description.hostname
+            text = f"{host} is down, and {self._host} has the last other copy of volume {volume.id}"
+            if self._scope.leaving.get(owner.id) == LOST:
+                self._waiting.append(text)
+            else:
+                remedy = f"Start {host}, or recover the volume: see swarmctl volume ls"
+                self._obstacles.append(DepartureObstacle(self._node.id, "last-copy", f"{text}. {remedy}"))
+
+    def _has_last_copy(self, volume: ManagedVolume) -> bool:
+        """Whether no staying node has a standby, and this one has, or has just handed the volume over."""
+        view, id_ = self._view, self._node.id
+        if any(one.node_id not in self._scope.leaving for one in managed.list_promotable(view, volume)):
+            return False
+        is_source = any(c.node_id == id_ and c.name and c.at >= self._departure.since for c in volume.copies)
+        return is_source or any(one.node_id == id_ for one in managed.list_current_standbys(view, volume))
 
     def _refuse(self, code: str, name: str, text: str, remedy: str, *, is_awaited: bool = False) -> None:
         if is_awaited:

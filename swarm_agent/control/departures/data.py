@@ -12,13 +12,15 @@ A global service follows no volume: each of its tasks has the copy of its own no
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.tasks import at_work, group_by_slot, live
 from swarm_agent.control.volumes import claims, location, managed
+from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.labels import backup_scope
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
@@ -137,11 +139,27 @@ def _has_used(view: View, service: Service, node: Node, path: str) -> bool:
     return record is not None and node.id in record.present
 
 
+def list_replicated(view: View, node: Node) -> list[Service]:
+    """Return the replicated services that have a task at work on the node."""
+    ids = {task.service_id for task in view.tasks.by("node", node.id) if at_work(task)}
+    found = (one for one in map(view.services.get, ids) if one and defaults.is_replicated(one.spec))
+    return sorted(found, key=lambda one: one.spec.name or "")
+
+
+def list_anonymous(view: View, node: Node, images: Mapping[str, ImageFacts]) -> Iterator[tuple[str, str]]:
+    """Yield the service and the path of each anonymous volume whose data a drain would discard."""
+    for spec in (service.spec for service in list_replicated(view, node)):
+        facts = images.get(defaults.container(spec.task_template).image or "")
+        for path in kept_volumes.list_unkept(spec.labels, spec.task_template, facts.volumes if facts else ()):
+            yield spec.name or "", path
+
+
 def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[str]:
     """Yield a sentence for each kind of data that stays on the host although no task needs it."""
     host = node.description.hostname
     kept = [(v, copy) for v in view.volumes.all() for copy in v.copies if copy.node_id == node.id and copy.id]
     copies = {copy.name for _, copy in kept}
+    kept = [(v, copy) for v, copy in kept if copy.name != v.id or not _is_unchanged(view, node, v.id)]
     names = (name for name in node.description.volumes if name not in known and name not in copies)
     if unused := [name for name in names if not is_shared(node, name) and not _is_standby(view, node, name)]:
         yield f"{host} keeps volumes that no task needs there: {join_names(unused)}"
@@ -152,6 +170,11 @@ def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[
         )
     if earlier := [c.name or f"a snapshot of {v.id}" for v, c in kept if c.reason != "diverged"]:
         yield f"{host} keeps earlier copies of volumes: {join_names(earlier)}"
+
+
+def _is_unchanged(view: View, node: Node, name: str) -> bool:
+    """Whether the node's former copy has only the project's files."""
+    return any(c.node_id == node.id for one in view.volume_claims.by("volume", name) for c in one.unchanged)
 
 
 def _is_standby(view: View, node: Node, name: str) -> bool:

@@ -28,6 +28,7 @@ from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.control.volumes.stores import fit
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.errors import FailedPrecondition, UserError
+from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.spec.specs import STACK_LABEL
@@ -96,12 +97,18 @@ class _LostNode:
             else:
                 remedy = "To go on without its data, create the directory on a staying node"
                 self._refuse("host-path", path, f"{text}. {remedy}", may_leave=True)
+        held = (one for one in view.images.all() if is_uploaded(one.id) and node.id in one.holders)
+        if images := sorted(one.id for one in held if not any(map(self._is_spared, one.holders))):
+            self._notes.append(f"only lost hosts have {join_names(images)}: build or upload them again")
         known = {*self._planned, *(volume.name for volume in needed)}
         self._notes += data.list_left_behind(view, node, known)
         waiting, planned = next(iter(self._waiting), ""), tuple(self._losses)
         return LeavingPlan(
             tuple(self._transfers), tuple(self._obstacles), tuple(self._notes), waiting, losses=planned
         )
+
+    def _is_spared(self, node_id: str) -> bool:
+        return self._view.nodes.get(node_id) is not None and self._scope.leaving.get(node_id) != LOST
 
     def _review_operations(self) -> None:
         running: dict[str, list[ManagedVolume]] = {}

@@ -9,6 +9,7 @@ from swarm_agent.control.departures.bookings import PlannedUsage
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects.base import Record
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.stored.loss_records import VolumeLoss
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.store import PendingView
@@ -23,6 +24,7 @@ class DepartureScope(NamedTuple):
     leaving: Mapping[str, str]  # the modes, by node id
     new_id: Callable[[], str]
     bookings: PlannedUsage
+    images: Mapping[str, ImageFacts] | None = None  # only a request reads them
 
     def planner(self) -> VolumePlanner:
         """Return a planner for one new operation."""

@@ -15,6 +15,7 @@ from swarm_agent.control.departures.bookings import PlannedUsage
 from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.stored.departure_records import ABSENT, LOST
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node
@@ -48,10 +49,12 @@ def plan_departures(
     changed: Iterable[Node] = (),
     *,
     is_request: bool = False,
+    images: Mapping[str, ImageFacts] | None = None,
 ) -> DeparturePlan:
     """``changed``: the nodes as a request would store them, and those that it assumes.
 
     Only a request checks the room for tasks without data. Later, the drain shows what does not fit.
+    Anonymous volumes are only checked with ``images``, the facts of the leaving tasks' images.
     """
     view = PendingView(store)
     bookings = PlannedUsage(view, usage)
@@ -59,7 +62,8 @@ def plan_departures(
         for node in changed:
             _assume(view, usage, bookings, node)
         leaving = {node.id: node.departure.mode for node in view.nodes.all() if node.departure}
-        return _plan(DepartureScope(view, usage, now, leaving, new_id, bookings), is_request=is_request)
+        scope = DepartureScope(view, usage, now, leaving, new_id, bookings, images)
+        return _plan(scope, is_request=is_request)
     finally:
         bookings.revert()
 

@@ -4,6 +4,7 @@
    keeps them all. A lost node waits for no other.
 2. ``drain``: the remaining tasks move. A node that is down has to be fenced instead.
 3. ``demote``: one manager at a time, those that are down first, and only if the others keep a quorum.
+   The manager that took the request comes last, so that its client sees the others go.
 4. ``remove``.
 """
 
@@ -28,7 +29,7 @@ class DepartureStep(NamedTuple):
 
 def decide_steps(view: View, plan: DeparturePlan) -> dict[str, DepartureStep]:
     """Return the steps by node id."""
-    absent = [node for node in plan.nodes if node.departure and node.departure.mode == ABSENT]
+    absent = list(filter(_is_absent, plan.nodes))
     steps: dict[str, DepartureStep] = {}
     for nodes in (absent, *([node] for node in plan.nodes if node not in absent)):
         steps |= _decide_transfer(view, plan, nodes) or _decide_drain(view, nodes)
@@ -38,6 +39,10 @@ def decide_steps(view: View, plan: DeparturePlan) -> dict[str, DepartureStep]:
             waiting = "another manager is being demoted" if is_taken else _find_demotion_obstacle(view, node)
             steps[node.id] = DepartureStep("demote", waiting)
     return {node.id: steps.get(node.id, DepartureStep("remove")) for node in plan.nodes}
+
+
+def _is_absent(node: Node) -> bool:
+    return node.departure is not None and node.departure.mode == ABSENT
 
 
 def _decide_transfer(view: View, plan: DeparturePlan, nodes: list[Node]) -> dict[str, DepartureStep]:
@@ -85,10 +90,13 @@ def _find_demotion_obstacle(view: View, node: Node) -> str:
     voters = [other for other in others if other.role == "manager" and other.manager_addr]
     if 2 * sum(managed.is_ready(voter) and voter.is_working_manager for voter in voters) <= len(voters):
         return "the other managers would have no quorum"
-    if lost_node(node):
+    if not _is_absent(node):
         return ""
+    if node.departure and node.departure.is_last and any(map(_is_absent, others)):
+        return "the other nodes leave first"
     staying = [one for one in others if one.spec.role == "manager" and not (one.departure or lost_node(one))]
-    if joining := [one.description.hostname for one in staying if not one.manager_addr]:
+    joining = [one.description.hostname for one in staying if not one.manager_addr]
+    if joining and not lost_node(node):
         return f"manager {min(joining)} has not joined Raft yet"
     return _find_sole_image(view, node, {one.id for one in staying})
 

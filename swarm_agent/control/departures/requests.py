@@ -22,13 +22,17 @@ from swarm_agent.store import View
 
 
 class LeavingNodeView(msgspec.Struct, rename="pascal"):
-    """``Step``: planned, transfer, drain, demote or remove."""
+    """``Step``: planned, transfer, drain, demote or remove.
+
+    ``Last``: this manager took the request, and is demoted after all other absent nodes were removed.
+    """
 
     id: str = msgspec.field(name="ID")
     hostname: str
     mode: str
     step: str
     waiting: str
+    last: bool
 
 
 class TransferView(msgspec.Struct, rename="pascal"):
@@ -86,10 +90,10 @@ class DeparturesView(msgspec.Struct, rename="pascal"):
     losses: list[LossView]
 
 
-def mark(node: Node, mode: str, now: int) -> Node:
+def mark(node: Node, mode: str, now: int, *, is_last: bool = False) -> Node:
     """Return the node with the intent. A repeated request changes nothing, unless a lost host was back."""
     if node.departure is None:
-        return replace(node, departure=Departure(mode=mode, since=now))
+        return replace(node, departure=Departure(mode=mode, since=now, is_last=is_last and mode == ABSENT))
     if node.departure.mode == mode and not node.departure.has_returned:
         return node
     return replace(node, departure=Departure(mode=mode, since=now, availability=node.departure.availability))
@@ -153,7 +157,8 @@ def show(view: View, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_st
     for node in plan.nodes:
         assert node.departure is not None
         step = steps.get(node.id) or DepartureStep("planned", plan.plans[node.id].waiting)
-        nodes.append(LeavingNodeView(node.id, hosts[node.id], node.departure.mode, step.name, step.waiting))
+        mode, is_last = node.departure.mode, node.departure.is_last
+        nodes.append(LeavingNodeView(node.id, hosts[node.id], mode, step.name, step.waiting, is_last))
     obstacles = [ObstacleView(hosts.get(one.node_id, ""), one.code, one.text) for one in plan.obstacles]
     return DeparturesView(
         changed=any(view.nodes.get(node.id) for node in changed),

@@ -5,6 +5,8 @@ Both are writes of the node's record, so only one can come first:
 - The host opens a session. Its departure pauses, and the restores that this has begun are abandoned.
 - An operation is ready to replace a volume. The departure becomes *final*, and the operation continues.
   From then on the host is refused as if it had been removed, so it stops its tasks and keeps its volumes.
+
+A cancellation abandons those restores too, because the user no longer asserts that the host is off.
 """
 
 from __future__ import annotations
@@ -41,6 +43,13 @@ def is_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) ->
 def is_due(view: View, node: Node) -> bool:
     owned = (volume for volume in view.volumes.all() if volume.owner == node.id)
     return any(volume.operation and is_awaited(view, volume, volume.operation) for volume in owned)
+
+
+def is_cancelled(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
+    """Return whether a departure has begun this restore, and the owner is no longer declared lost."""
+    owner = view.nodes.get(volume.owner)
+    is_own = operation.kind == "restore" and operation.source == volume.owner
+    return is_own and owner is not None and (owner.departure is None or owner.departure.mode != LOST)
 
 
 def is_outdated(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:

@@ -235,6 +235,8 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         and not any(managed.is_lost(view, v) for v, _ in list_group(view, volume))
     ):
         return f"node {volume.hostname} is back with the current data"
+    if finality.is_cancelled(view, volume, operation):
+        return CANCELLED
     if operation.kind == "prune" and not operation.done and managed.is_lost(view, volume):
         return managed.format_location(view, volume)  # a kept copy may be the only one now
     if operation.kind == "prune" and not operation.done:

@@ -18,6 +18,7 @@ class Departure(Part, frozen=True, kw_only=True):
     abandoned: tuple[str, ...] = ()  # the volumes and host paths that the user has agreed to leave behind
     availability: str = ""  # what the node had before the departure drained it; "": it has not done so
     problem: str = ""  # why it does not advance
+    is_last: bool = False  # absent: it took the request, so the other absent nodes are removed first
     is_final: bool = False  # lost: its data is being replaced, so the host is refused
     has_returned: bool = False  # lost: the host came back earlier, so nothing happens until a new request
 
@@ -35,5 +36,6 @@ class DepartureRequest(Part, frozen=True, kw_only=True):
 
     action: str  # "plan", "start", "show" or "cancel"
     modes: dict[str, str] = {}  # by node
+    origin: str = ""  # the id of the manager that the client talks to
     leaves_data: bool = False
     assumed: tuple[AssumedNode, ...] = ()

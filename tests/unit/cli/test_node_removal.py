@@ -8,7 +8,7 @@ from swarm_agent.cli import arguments_parser, client, nodes, watching
 from swarm_agent.cli.client import Failed
 from tests.unit.cli.test_lost_polls import replay
 
-NODE = {"ID": "n2", "Hostname": "two", "Mode": "absent", "Step": "transfer", "Waiting": ""}
+NODE = {"ID": "n2", "Hostname": "two", "Mode": "absent", "Step": "transfer", "Waiting": "", "Last": False}
 MOVE = {"Method": "move", "SourceID": "n2", "Volumes": ["data"], "State": "due", "Text": "move data"}
 NONE = {"Changed": False, "Nodes": [], "Transfers": [], "Obstacles": [], "Notes": [], "Losses": []}
 PLAN = NONE | {"Changed": True, "Nodes": [NODE], "Transfers": [MOVE], "Notes": ["two keeps old"]}
@@ -20,14 +20,15 @@ NO_LEADER = client.LeaderMissing("no leader")
 @pytest.fixture
 def run(monkeypatch):
     def run(options, *progress, plan=PLAN, own="n1", listed=("n1",), answer=None):
-        poll = replay(*progress)
+        poll, states = replay(*progress), iter(["active"] * 3)
 
         def call(_path, method, target, body=None):
             if method == "POST":
                 run.started = run.started or "plan" not in target
                 return plan
             if target == "/info":
-                return {"Swarm": {"NodeID": own, "ControlAvailable": own == "n1", "LocalNodeState": "active"}}
+                state = next(states, run.final_state)
+                return {"Swarm": {"NodeID": own, "ControlAvailable": own == "n1", "LocalNodeState": state}}
             return [{"ID": id_} for id_ in listed] if target == "/nodes" else poll()
 
         monkeypatch.setattr(nodes, "call", call)
@@ -36,7 +37,7 @@ def run(monkeypatch):
         arguments = arguments_parser().parse_args(["node", "remove", "two", *options])
         arguments.run("", arguments)
 
-    run.started = False
+    run.started, run.final_state = False, "inactive"
     monkeypatch.setattr(watching, "EVERY_S", 0)
     return run
 
@@ -71,6 +72,16 @@ def test_node_that_stays_is_no_success(run, progress, error):
         run([], progress, listed=("n1", "n2"))
 
 
-def test_manager_that_removes_itself_reports_until_its_demotion(run, capsys):
-    run([], DEMOTING, client.AgentUnavailable("not a manager"), own="n2")
-    assert "two is no longer a manager" in capsys.readouterr().out
+def remove_own(run, *options, is_last):
+    both = PLAN | {"Nodes": [NODE | {"Last": is_last}, NODE | {"ID": "n3", "Hostname": "three"}]}
+    run(["three", *options], both, *[client.AgentUnavailable("not a manager")] * 3, plan=both, own="n2")
+
+
+def test_manager_that_removes_itself_waits_until_its_host_has_left(run, capsys):
+    remove_own(run, is_last=True)
+    assert capsys.readouterr().out.endswith("removing two\nremoved two, three\n")
+
+
+def test_removal_that_a_demoted_manager_cannot_see_is_no_success(run):
+    with pytest.raises(Failed, match="removed two, so this host cannot follow three"):
+        remove_own(run, is_last=False)

@@ -1,8 +1,11 @@
 """``swarm_departure`` in a simulated swarm."""
 
+import functools
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.action import swarm_departure as action
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.modules import swarm_departure
 from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_run import changes_standbys
@@ -71,6 +74,20 @@ def test_timeout_names_the_move_and_a_cancellation_keeps_the_node(site, depart, 
     assert "the removal of w1 ends" in depart("remove", resume=nodes, wait_timeout=0)["awaited"]
     assert [depart("cancel")["changed"] for _ in range(2)] == [True, False]
     assert "cancelled the removal of w1" in depart("remove", resume=nodes)["msg"]
+
+
+def test_rescue_that_keeps_failing_leaves_a_reset_to_its_own_checks(site, depart, tmp_path, monkeypatch):
+    site.start({"db": DB}, tmp_path)
+    site.volumes.storages["w2"].errors["pull"] = "no space left on device"
+    monkeypatch.setattr(action, "time", SimpleNamespace(monotonic=site.sim.loop.time))
+    monkeypatch.setattr(action, "_RESCUE_PATIENCE_S", 20)
+    plugin = mock.Mock(_task=SimpleNamespace(args={"step": "rescue", "wait_timeout": 60}))
+    plugin._call = lambda step="rescue", absent=(), **more: depart(step, **more)
+    plugin._give_up = functools.partial(action.ActionModule._give_up, plugin)
+    assert action.ActionModule._wait(plugin, depart("rescue")["removed"])["removed"] == []
+    assert "no space left" in plugin._display.warning.call_args.args[0]
+    assert not depart("cancel")["changed"]
+    site.refuse()
 
 
 def test_older_swarm_is_refused_with_the_advice_to_upgrade(depart, monkeypatch):

@@ -3,6 +3,8 @@
 
 from __future__ import annotations
 
+import re
+import time
 from typing import Any
 
 from ansible.plugins.action import ActionBase
@@ -10,6 +12,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import in_s
 
 Json = dict[str, Any]
 _WAIT_S = 3600
+_RESCUE_PATIENCE_S = 180  # several retries of a failed move
 
 
 class ActionModule(ActionBase):
@@ -38,8 +41,16 @@ class ActionModule(ActionBase):
         return result
 
     def _wait(self, nodes: list[str]) -> Json:
+        failed_at: dict[str, float] = {}  # when each cause was first seen
+
         def poll(seconds: int, before: Json | None) -> Json:
             result = self._call(resume=nodes, wait_timeout=seconds)
+            if self._task.args["step"] == "rescue":
+                now, causes = time.monotonic(), [*result.get("paused_by", ()), *result.get("errors", ())]
+                # The numbers in an error, such as the free space, change with each attempt.
+                ages = {one: now - failed_at.setdefault(re.sub(r"\d", "", one), now) for one in causes}
+                lasting = [cause for cause, age in ages.items() if age >= _RESCUE_PATIENCE_S]
+                return self._give_up(nodes, lasting[0]) if lasting else result
             # A node that reconnects after a change of leader is an obstacle only for a moment.
             if result.get("paused_by") and before and before.get("paused_by"):
                 advice = "It continues once that is corrected. Then run the playbook again."
@@ -53,6 +64,12 @@ class ActionModule(ActionBase):
         result: Json = in_steps(poll, timeout, lambda awaited: self._show("waiting", f"until {awaited}"))
         result.pop("warnings", None)
         return result
+
+    def _give_up(self, nodes: list[str], cause: str) -> Json:
+        """The playbook's own checks then decide whether the nodes may leave without their data."""
+        self._display.warning(f"The data cannot move, so its move is cancelled: {cause}")
+        result = self._call(step="cancel", absent=nodes)
+        return result if result.get("failed") else {"removed": result["removed"]}
 
     def _show(self, topic: str, text: str) -> None:
         host = self._task.delegate_to or self._variables["inventory_hostname"]

@@ -29,7 +29,7 @@ options:
       - V(inspect) returns the obstacles. It fails only for those that the rest of the run cannot remove.
       - V(remove) starts the removal, and waits for its end.
       - V(rescue) does the same for the O(absent) nodes that are up, if they have data and all of it can move.
-        Otherwise, and below feature level 12, it changes nothing.
+        Otherwise, and below feature level 12, it changes nothing. It is cancelled if it keeps failing.
       - V(report) returns the losses of the last lost nodes that were removed.
       - V(cancel) keeps the O(absent) nodes in the swarm.
     type: str
@@ -87,7 +87,7 @@ losses:
   elements: str
 removed:
   description: The IDs of the nodes that were removed, or would be.
-  returned: when O(step=remove) or O(step=rescue)
+  returned: when O(step=remove), O(step=rescue) or O(step=cancel)
   type: list
   elements: str
 obstacles:
@@ -167,8 +167,9 @@ class DepartureModule:
         ready = {node["ID"] for node in self.client.get("/nodes") if node["Status"]["State"] == "ready"}
         self.absent = [node for node in self.absent if node in ready]
         view = self.plan(assume=self.module.check_mode) if self.absent else {"Transfers": [], "Obstacles": []}
-        if view["Transfers"] and not view["Obstacles"]:
-            return self.start(view)
+        # A drain would discard anonymous volumes too.
+        if view["Transfers"] and all(one["Code"] == "anonymous-volume" for one in view["Obstacles"]):
+            return self.start(view, leaves_data=bool(view["Obstacles"]))
         return {"changed": False, "removed": []}
 
     def report(self) -> Json:
@@ -179,12 +180,14 @@ class DepartureModule:
         leaving = [node["ID"] for node in self.client.get(PATH)["Nodes"] if node["ID"] in self.absent]
         for node in () if self.module.check_mode else leaving:
             self.client.call("DELETE", PATH, {"node": node})
-        return {"changed": bool(leaving)}
+        listed = {node["ID"] for node in self.client.get("/nodes")}
+        return {"changed": bool(leaving), "removed": [node for node in self.absent if node not in listed]}
 
-    def start(self, view: Json) -> Json:
+    def start(self, view: Json, *, leaves_data: bool = False) -> Json:
         """The action plugin prints the changes, and then waits with ``resume``."""
         if not self.module.check_mode:
-            view = self.client.call("POST", PATH, body={"Absent": self.absent, "Lost": self.lost})
+            body = {"Absent": self.absent, "Lost": self.lost, "LeaveData": leaves_data}
+            view = self.client.call("POST", PATH, body=body)
         for note in view["Notes"]:
             self.module.warn(note)
         ids = [*self.absent, *self.lost]
@@ -206,7 +209,9 @@ class DepartureModule:
                 awaited = describe_progress(view, nodes)
                 message = f"timed out waiting until {awaited}. {CONTINUES}"
                 obstacles = [obstacle["Text"] for obstacle in self.list_obstacles(view)]
-                return {"failed": True, "msg": message, "awaited": awaited, "paused_by": obstacles}
+                errors = [one["Error"] for one in view["Transfers"] if one["State"] == "failed"]
+                causes = {"paused_by": obstacles, "errors": errors}
+                return {"failed": True, "msg": message, "awaited": awaited, **causes}
             time.sleep(POLL_S)
 
     def confirm(self, ids: list[str]) -> None:

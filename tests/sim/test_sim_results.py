@@ -122,6 +122,17 @@ def test_release_that_was_replaced_before_it_had_worked_is_skipped(monkeypatch):
     play(story)
 
 
+def test_release_without_replicas_is_good_although_it_was_changed_at_once():
+    async def story(c):
+        await start(c, service("web", "web:1"))
+        await deploy(c, service("web", "web:2") | {"Mode": {"Replicated": {"Replicas": 0}}})
+        await c.update("shop_web", lambda spec: spec["TaskTemplate"]["ContainerSpec"].update(Image="web:1"))
+        await asyncio.sleep(10)
+        assert read_stored(c, 2)["web"] == ("succeeded", "")
+
+    play(story)
+
+
 def test_service_that_has_long_been_broken_does_not_take_the_others_back(monkeypatch):
     monkeypatch.setattr("swarm_agent.control.deployments.targets.MAX_UNDONE", 1)
 

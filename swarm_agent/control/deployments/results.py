@@ -4,7 +4,8 @@ Only the latest deployment is reviewed. A service that it did not change inherit
 still watched when the next deployment has begun. For each service, the first rule decides:
 
 1. It has returned to its earlier release, by itself or on request: failed.
-2. A client has changed or removed it: a decided result stays, and a pending one becomes unproven.
+2. A client has changed or removed it: a decided result stays. A pending one becomes unproven, or a success if
+   the release has no replicas.
 3. It is pending: the verdict. A failure after a rotation leaves a release unproven if it had run before.
 4. It has succeeded: that is final, unless a task exits early or the verdict fails within ``PROBATION``.
 5. It has failed: that stays until its tasks work. After a rotation they must have run for ``PROBATION``,
@@ -35,6 +36,7 @@ from swarm_agent.control.deployments.verdict import (
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator.restart import STABLE, ended_at, ran_long
 from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.deployment_records import (
     FAILED,
@@ -128,7 +130,7 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
             elif result.state == SUCCEEDED and result.route:
                 yield name, _note_route(result, service)
         else:
-            yield name, _judge_replaced(view, stack, service, result, now)
+            yield name, _judge_replaced(view, stack, name, service, now)
     # A service that runs its release has not undone it, so any rollback of its own concerned a later change.
     verdicts = {one.service: one for one in judge_each(view, judged, awaited, now, now + 1)}
     for service, _ in judged:
@@ -137,10 +139,11 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
         yield name, _decide(stored[name], service, last.services[name].revision_id, verdict, now)
 
 
-def _judge_replaced(
-    view: View, stack: Stack, service: Service | None, result: ServiceResult, now: int
-) -> ServiceResult:
+def _judge_replaced(view: View, stack: Stack, name: str, service: Service | None, now: int) -> ServiceResult:
     """Apply rules 1 and 2 to a release that the service no longer runs."""
+    deployed = stack.deployments[-1].services[name]
+    result = deployed.result
+    assert result is not None
     is_pending = result.state == PENDING
     is_own = is_pending or result.deployment == stack.deployments[-1].number
     if service is not None and is_pending and was_undone(service, result.since):
@@ -152,7 +155,10 @@ def _judge_replaced(
         and (verdict := explain_return(view, stack, service, result.since, now))
     ):
         return _fail(result, verdict, now)
-    return replace(result, state=UNPROVEN, judged_at=now) if is_pending else result
+    if not is_pending:
+        return result
+    has_no_tasks = defaults.is_replicated(deployed.spec) and not defaults.replicas(deployed.spec)
+    return replace(result, state=SUCCEEDED if has_no_tasks else UNPROVEN, judged_at=now)
 
 
 def _decide(

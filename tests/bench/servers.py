@@ -31,8 +31,8 @@ empty database, so moves and restores of real data take longer.
   minutes**. The owner fails at least {age} s after a snapshot.
 - A host that loses power first loses its link, so it resets no connection. Its disk keeps unsynced writes.
   A host that loses its network still gets orders.
-- The restore's outage begins with the host's death. It includes a run with `--check`, and the installation
-  of a new third host.
+- The restore's outage begins with the host's death. It includes the installation of a new third host, which
+  comes first, but not the test's run with `--check`.
 - The *load* is the machine's load average in the event's last minute.
 
 | event | edits, commands | outage | target | pauses | acknowledged writes lost | load |

@@ -40,6 +40,7 @@ class Event:
     had_two_writers: bool = False
     problems: list[str] = field(default_factory=list)
     duration_s: float = 0
+    preview_s: float = 0  # the part of it that ``--check`` took
     load: float = 0
 
 
@@ -196,7 +197,9 @@ class Site:
         leaving = [lab.hosts.name(number) for number in leaving if number in lab.managers]
         before = self.describe_swarm(via)
         lab.edit(**changes)
+        began = time.time()
         predicted = lab.play("site", "--check")
+        event.preview_s = time.time() - began
         lab.commands -= 1  # a preview is optional
         if self.describe_swarm(via) != before:
             event.problems.append("--check has changed the swarm")
@@ -351,6 +354,7 @@ def lose_first_manager(site):
         lab.power_off(dead)
         site.wait("the node to be down", lambda: lab.read_nodes(others[0])[dead]["Status"]["State"] == "down")
         output = site.apply_edit(event, others[0], managers=lab.managers | {dead: "lost", new: "present"})
+    event.outage_s -= event.preview_s  # the site was down all that time
     if not re.search(r"(?m)^change: .*backup", output):
         event.problems.append("the run has not printed the loss")
     site.check_second_run(event)

@@ -4,13 +4,13 @@ import contextlib
 import http.client
 import itertools
 import json
+import os
 import socket
 import ssl
 import threading
 import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from tests.servers.verdicts import Response, Write
 
@@ -84,6 +84,15 @@ class Customers:
             yield
 
 
+def _read_proc(pid, name):
+    """With pathlib, the samples would take a tenth of a core from the hosts."""
+    descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
+    try:
+        return os.read(descriptor, 8192).decode(errors="replace")
+    finally:
+        os.close(descriptor)
+
+
 class WriterWatch:
     """Samples the machine's process table, so it relies on no agent or engine."""
 
@@ -93,11 +102,11 @@ class WriterWatch:
 
     def find_writers(self):
         found = defaultdict(set)
-        for process in Path("/proc").glob("[0-9]*"):
+        for pid in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208
             with contextlib.suppress(OSError):
-                name, _, rest = (process / "stat").read_text().partition("(")[2].rpartition(") ")
+                name, _, rest = _read_proc(pid, "stat").partition("(")[2].rpartition(") ")
                 if name in VOLUMES and not rest.startswith("Z"):
-                    groups, containers = (process / "cgroup").read_text(), self._lab.containers
+                    groups, containers = _read_proc(pid, "cgroup"), self._lab.containers
                     found[VOLUMES[name]] |= {n for n, container in containers.items() if container in groups}
         return {volume: hosts for volume, hosts in found.items() if hosts}
 

@@ -164,3 +164,13 @@ def test_only_hosts_outside_any_swarm_are_stopped(removed, expected):
     hosts = {"m1": {}, "off": ABSENT, **{host: ABSENT | build_facts(id_) for host, id_ in nodes.items()}}
     results = {"cluster_leaving": {"hosts": ["old"]}, "cluster_removal": {"removed": removed}}
     assert build_run(hosts, results).stopping_hosts == expected
+
+
+def test_prediction_counts_joining_proxy_hosts():
+    swarm = {"node_id": ""}
+    facts = {"run_id": run_facts.get_run_id(), "hostname": "new", "swarm": swarm, "stored": swarm}
+    new = {"ansible_facts": {"cluster_host": facts}, "swarm_node_labels": {"zone": 1}}
+    hosts = {"old": ABSENT, "proxy": new, "plain": new}
+    groups = {"all": list(hosts), "managers": list(hosts), "swarm_proxies": ["old", "proxy"]}
+    labels = [host["Labels"] for host in build_run(hosts, {}, groups=groups).joining]
+    assert labels == [{"zone": "1", "swarm-agent.proxy": "true"}, {"zone": "1"}]

@@ -204,12 +204,14 @@ class DepartureRun:
         for host in self._select(PRESENT):
             facts = run_facts.get_facts(self._get_own(host))
             if facts and not _get_node_id(facts):
-                labels = self._read(host, "swarm_node_labels", {})
+                labels = dict(self._read(host, "swarm_node_labels", {}) or {})
+                if host in self._list_group("proxies"):
+                    labels["swarm-agent.proxy"] = "true"
                 found.append(
                     {
                         "Hostname": facts["hostname"],
                         "Role": "manager" if host in managers else "worker",
-                        "Labels": {key: str(value) for key, value in dict(labels or {}).items()},
+                        "Labels": {key: str(value) for key, value in labels.items()},
                     }
                 )
         return found

@@ -132,5 +132,6 @@ class ClusterModel:
             container=ContainerStatus(container_id=task.id),
             started_at=self.now if state == TaskState.RUNNING else task.status.started_at,
             finished_at=self.now if state.terminal else 0,
+            lease=task.status.lease,
         )
         return msgspec.structs.replace(task, status=status)

@@ -175,7 +175,8 @@ def test_copy_from_before_the_backup_does_not_prevent_the_advice_for_a_lost_node
     code, output = story.follow(str(refusal.value).replace("STACK", "shop"), "stack restore")
     assert (code, output.endswith("then pass --lost --force\n")) == (2, True)
     (down,) = story.list_findings("NODE_DOWN")
-    assert story.follow(down["Do"].replace("STACK", "shop"), "stack restore")[0] == 0
+    assert down["Do"].endswith("swarmctl node remove --lost w2")
+    assert story.follow(story.read_advice(FILES), "stack restore")[0] == 0
     assert story.has_later_writes(FILES)
     volumes = story.run(story.cluster.api("GET", "/swarm-agent/volumes"))
     assert not list_held_volumes(volumes, node.removeprefix("/nodes/"))

@@ -9,7 +9,7 @@ import msgspec
 from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics.managed_volumes import list_group_gaps
 from swarm_agent.control.scheduler.feasibility import options_of
-from swarm_agent.control.volumes import backups, managed
+from swarm_agent.control.volumes import advice, backups, managed
 from swarm_agent.control.volumes.stores import stack_standbys, standby_needs
 from swarm_agent.control.volumes.stores.standby_needs import ProtectedGroup, join_hosts, join_names
 from swarm_agent.objects.commands import ApplyStack
@@ -138,8 +138,10 @@ def _describe_group(view: View, group: ProtectedGroup, now: int) -> StandbyGroup
     current = managed.list_current_standbys(view, records[0]) if records else []
     hosts = [managed.get_hostname(view, standby.node_id) for standby in current]
     gaps = list_group_gaps(view, records, group.policy, now)
-    if any(volume.lost_at for volume in records):
-        state, text = "unprotected", "the data is unavailable: see swarmctl doctor"
+    if lost := [volume for volume in records if volume.lost_at]:
+        due = advice.describe_due_failover(view, lost[0], now)
+        remedy = f"wait, because {due}" if due else "see swarmctl doctor"
+        state, text = "unprotected", f"the data is unavailable: {remedy}"
     elif lasting := [gap.text for gap in gaps if not gap.is_first]:
         state, text = "unprotected", f"NOT protected: {'; '.join(lasting)}"
     elif sum(volume.replicated for volume in records) < len(group.volumes):

@@ -9,7 +9,7 @@ import ipaddress
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 
-from swarm_agent.control import allocator, subnets
+from swarm_agent.control import allocator, rehearsal, subnets
 from swarm_agent.control.admission import ingress_holders
 from swarm_agent.control.diagnostics import (
     autoscaling,
@@ -28,6 +28,7 @@ from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node
+from swarm_agent.control.volumes import managed
 from swarm_agent.objects import ports
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.examination import Examination
@@ -37,6 +38,7 @@ from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored import conditions
+from swarm_agent.objects.stored.departure_records import LOST
 from swarm_agent.objects.stored.records import Network, Node, Service
 from swarm_agent.objects.underlay import VXLAN_PORT, WIREGUARD_PORT
 from swarm_agent.objects.units import format_bytes
@@ -199,15 +201,14 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
     if node.departure is not None and node.departure.problem:
         yield finding("DEPARTURE_STUCK", host, "departure", node.departure.problem, reference=reference)
     if node.status.state == NodeState.DOWN:
-        demote = f"docker node demote {reference}, then " if node.role == "manager" else ""
+        due = managed_volumes.describe_due_failovers(view, node.id, now)
+        wait, removal = f"wait: {due}. Meanwhile, " if due else "", _format_removal(view, node, reference)
         cause = (
             "its host was shut down" if node.get_condition(conditions.SHUTTING_DOWN) else node.status.message
         )
         which = "the node" if reference == host else f"the node {node.id}, one of several with this name,"
         what = ": ".join(filter(None, (f"{which} is down", cause)))
-        yield finding(
-            "NODE_DOWN", host, "node", what, since=node.status.since, demote=demote, reference=reference
-        )
+        yield finding("NODE_DOWN", host, "node", what, since=node.status.since, wait=wait, removal=removal)
         if copy := node.get_condition(conditions.DUPLICATE_IDENTITY):  # the refused host may be the only one
             yield finding("NODE_DUPLICATED", host, "identity", copy.message, since=copy.since)
         if node.role == "manager" and view.cluster is not None and view.cluster.next_root is not None:
@@ -224,6 +225,22 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
     if node.description.other_swarm:
         what = f"the engine's built-in swarm mode is {node.description.other_swarm}"
         yield finding("ENGINE_SHARED", host, "engine", what)
+
+
+def _format_removal(view: View, node: Node, reference: str) -> str:
+    """Return how to recover the data of a host that is off for good, and remove its node."""
+    if managed.has_level_12(view) and not rehearsal.is_active(view):
+        if node.departure and node.departure.mode == LOST and not node.departure.has_returned:
+            return "and follow its removal with swarmctl node status"
+        return (
+            "and set its swarm_node_state to lost and run site.yml, which recovers its volumes from standbys "
+            f"or backups and removes the node. Without Ansible: swarmctl node remove --lost {reference}"
+        )
+    demote = f"docker node demote {reference}, then " if node.role == "manager" else ""
+    return (
+        "recover its volumes (from backups: swarmctl stack restore STACK --lost --force), and then: "
+        f"{demote}docker node rm {reference}"
+    )
 
 
 def _certificate(view: View, node: Node, now: int) -> Iterator[Finding]:

@@ -167,7 +167,7 @@ CODES: Final[dict[str, Code]] = {
         CRITICAL,
         "The owner of a managed volume is down or has lost it",
         "its task waits instead of starting without the data",
-        "bring {node} back, or run the command that swarmctl why {service} shows",
+        "bring {node} back, or run one of the commands in this finding",
     ),
     "VOLUME_OPERATION_STUCK": Code(
         CRITICAL,

@@ -69,8 +69,19 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 name=volume.id,
             )
             if code == "VOLUME_UNAVAILABLE" and rehearsal.is_production_node(view, volume.owner):
-                found = replace(found, do=f"run the command that swarmctl why {found.service} shows")
+                found = replace(found, do="run one of the commands in this finding")
+            elif code == "VOLUME_UNAVAILABLE" and (due := advice.describe_due_failover(view, volume, now)):
+                found = replace(found, do=f"wait: {due}")
             yield found
+
+
+def describe_due_failovers(view: View, node_id: str, now: int) -> str:
+    """Return which volumes of a lost node fail over automatically, and when; "" if none does."""
+    names: dict[str, list[str]] = {}
+    for volume in sorted(managed.list_owned_by(view, [node_id]), key=lambda one: one.id):
+        if due := advice.describe_due_failover(view, volume, now):
+            names.setdefault(due, []).append(volume.id)
+    return "; ".join(f"for {standby_needs.join_names(ids)}, {due}" for due, ids in names.items())
 
 
 def _is_first_replication(view: View, volume: ManagedVolume, code: str, now: int) -> bool:

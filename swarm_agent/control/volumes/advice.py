@@ -23,7 +23,8 @@ from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.control.volumes.stores import followers
 from swarm_agent.objects.durations import duration_text
-from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.labels.volume_options import VolumePolicy
+from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
 from swarm_agent.objects.volumes import has_copy
@@ -31,6 +32,7 @@ from swarm_agent.store import View
 
 UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
 MAX_UNRECORDED = 3  # copies that one message offers
+FAILOVER_MARGIN = MINUTE  # a failover that has not begun so long after its time is not worth waiting for
 
 
 def format_recovery(view: View, volume: ManagedVolume) -> str:
@@ -42,6 +44,40 @@ def format_recovery(view: View, volume: ManagedVolume) -> str:
     is_replaceable = standbys and volume.lost_at
     remedy = _format_standbys(view, volume, standbys) if is_replaceable else _format_restores(view, volume)
     return "".join(errors) + remedy
+
+
+def describe_due_failover(view: View, volume: ManagedVolume, now: int) -> str:
+    """Return when a lost volume fails over automatically; "" if it needs an operator."""
+    volume = _find_leading(view, volume) or volume
+    standbys, policy = managed.rank_standbys(view, volume), _find_automatic_policy(view, volume)
+    if policy is None or not standbys or _find_failover_obstacle(view, volume, policy, standbys):
+        return ""
+    if volume.operation and volume.operation.kind == "failover":
+        return "the automatic failover is in progress"
+    due = volume.lost_at + policy.grace_period
+    return f"the automatic failover begins at {_format_time(due)}" if now < due + FAILOVER_MARGIN else ""
+
+
+def _find_automatic_policy(view: View, volume: ManagedVolume) -> VolumePolicy | None:
+    """Return the volume's policy if that asks for a failover now."""
+    policy = managed.find_policy(view, volume.id)
+    is_lost = volume.lost_at and lost_node(view.nodes.get(volume.owner))
+    return policy if is_lost and policy is not None and policy.failover == "auto" else None
+
+
+def _find_failover_obstacle(
+    view: View, volume: ManagedVolume, policy: VolumePolicy, standbys: list[VolumeStandby]
+) -> str:
+    if unleased := _describe_unleased(view, volume):
+        return f"it does not fail over automatically: {unleased}"
+    if managed.estimate_loss(volume, standbys[0]) > policy.max_loss:
+        return f"a failover would exceed max-loss ({duration_text(policy.max_loss)})"
+    if any(managed.has_failed(volume, standby) for standby in standbys):
+        return "it is retried"
+    last = volume.results.get("failover")
+    if last and last.error and not last.steps and last.finished_at >= volume.lost_at and not volume.operation:
+        return f"its automatic failover was refused: {last.error}"
+    return ""
 
 
 def _find_leading(view: View, volume: ManagedVolume) -> ManagedVolume | None:
@@ -150,16 +186,15 @@ def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby) 
 
 
 def _format_standbys(view: View, volume: ManagedVolume, standbys: list[VolumeStandby]) -> str:
-    policy, text = managed.find_policy(view, volume.id), _format_failover(view, volume, standbys[0])
-    if policy is None or policy.failover != "auto" or not lost_node(view.nodes.get(volume.owner)):
+    policy, text = _find_automatic_policy(view, volume), _format_failover(view, volume, standbys[0])
+    if policy is None:
         return text
-    if unleased := _describe_unleased(view, volume):
-        return f"it does not fail over automatically: {unleased}; {text}"
-    if managed.estimate_loss(volume, standbys[0]) > policy.max_loss:
-        return f"a failover would exceed max-loss ({duration_text(policy.max_loss)}); {text}"
-    if any(managed.has_failed(volume, standby) for standby in standbys):
-        return f"it is retried; {text}"
-    return f"it fails over after the grace period ({duration_text(policy.grace_period)}); {text}"
+    if obstacle := _find_failover_obstacle(view, volume, policy, standbys):
+        return f"{obstacle}; {text}"
+    due, grace = _format_time(volume.lost_at + policy.grace_period), duration_text(policy.grace_period)
+    return (
+        f"it fails over automatically at {due}, after the grace period ({grace}). Wait for that, or, {text}"
+    )
 
 
 def _format_restores(view: View, volume: ManagedVolume) -> str:

@@ -1,11 +1,16 @@
 """What is predicted for a volume with automatic failover, and what is advised while its node is down."""
 
+from datetime import UTC, datetime
+
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.objects.enums import TaskState
+from swarm_agent.control.deployments import standbys
+from swarm_agent.control.diagnostics import doctor, managed_volumes
+from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels.volume_options import GROUP_LABEL
-from tests.unit.control.test_managed_volumes import ManagedSwarm
+from swarm_agent.objects.spec.defaults import SECOND
+from tests.unit.control.test_managed_volumes import REPLICATED, ManagedSwarm
 
 
 @pytest.fixture
@@ -22,3 +27,62 @@ def test_what_if_tolerates_the_loss_of_a_writer_that_is_starting(swarm):
     swarm.settle()
     outcome = swarm.suppose(lose=("n1",))
     assert (outcome.harm, outcome.stranded, outcome.interrupted[0].seconds > 120) == (False, (), True)
+
+
+def lose_owner(swarm):
+    swarm.set_node("n1", state=NodeState.DOWN)
+    node = swarm.node("n1")
+    swarm.write(replace(node, status=replace(node.status, fenced=True)))
+    swarm.settle()
+
+
+def read_advice(swarm):
+    """Return the findings about the node and about the volume."""
+    store, now = swarm.store, swarm.now
+    found = (
+        *doctor.find_in_nodes(store, {}, set(), now),
+        *managed_volumes.find_problems(store, swarm.find(), now),
+    )
+    by_code = {one.code: one for one in found if one}
+    return by_code["NODE_DOWN"], by_code["VOLUME_UNAVAILABLE"]
+
+
+def read_state(swarm):
+    return standbys.build_report(swarm.store, [swarm.find()], swarm.now).groups[0].text
+
+
+def test_advice_is_to_wait_until_the_failover_begins(swarm):
+    lose_owner(swarm)
+    time = datetime.fromtimestamp(swarm.now // SECOND + 120, UTC).strftime("%FT%TZ")
+    swarm.advance(119)
+    node, volume = read_advice(swarm)
+    assert node.do.startswith(f"wait: for data, the automatic failover begins at {time}. ")
+    assert volume.do == f"wait: the automatic failover begins at {time}"
+    assert f"it fails over automatically at {time}" in volume.what
+    assert read_state(swarm).endswith(f"wait, because the automatic failover begins at {time}")
+    swarm.advance(1)
+    assert read_advice(swarm)[1].do == "wait: the automatic failover is in progress"
+
+
+@pytest.mark.parametrize("cause", ["max-loss", "refused: node n2 has no btrfs pool"])
+def test_failover_that_will_not_happen_is_not_awaited(swarm, cause):
+    swarm.advance(200 if cause == "max-loss" else 0)
+    lose_owner(swarm)
+    swarm.report("n2", volume_tools=())
+    swarm.advance(61)
+    node, volume = read_advice(swarm)
+    assert cause in volume.what
+    assert "wait" not in f"{node.do} {volume.do} {volume.what} {read_state(swarm)}".lower()
+    assert "swarmctl why" not in volume.do
+
+
+@pytest.mark.parametrize(
+    ("level", "command"), [(12, "swarmctl node remove --lost n1"), (11, "docker node rm n1")]
+)
+def test_advice_for_a_lost_host_suits_the_feature_level(level, command):
+    swarm = ManagedSwarm(level=level)
+    swarm.start(REPLICATED)
+    lose_owner(swarm)
+    advice = read_advice(swarm)[0].do
+    assert (advice.startswith("on n1: "), advice.endswith(command)) == (True, True)
+    assert ("swarm_node_state" in advice, "stack restore" in advice) == (level == 12, level < 12)

@@ -85,10 +85,19 @@ class RoleManager:
         if member is not None:
             if member.raft_id == self._raft.status().raft_id:
                 log.info("transferring leadership: this manager is being demoted")
-                await self._raft.transfer()
+                await self._raft.transfer(self._choose_successor())
                 return  # the next leader does the rest
             await self._raft.remove_member(member.raft_id)
         await self._set_role(node, "worker")
+
+    def _choose_successor(self) -> int | None:
+        """Prefer a manager that stays: elections in quick succession can outlast the nodes' leases."""
+        status, nodes = self._raft.status(), self._store.nodes.all()
+        staying = {node.id for node in nodes if node.spec.role == "manager" and node.departure is None}
+        voters = {one.raft_id for one in status.members if one.node_id in staying and not one.learner}
+        peers = (peer for peer in status.peers if peer.active and peer.raft_id in voters)
+        best = max(peers, key=lambda peer: (peer.match, -peer.raft_id), default=None)
+        return best.raft_id if best else None
 
     async def _set_role(self, node: Node, role: str) -> None:
         while True:

@@ -33,7 +33,8 @@ empty database, so moves and restores of real data take longer.
   A host that loses its network still gets orders.
 - The restore's outage begins with the host's death. It includes the installation of a new third host, which
   comes first, but not the test's run with `--check`.
-- The *load* is the machine's load average in the event's last minute.
+- The *load* is the machine's load average in the event's last minute. **A load far above the number of
+  cores lengthens an outage,** most of which is then the engine starting the containers.
 
 | event | edits, commands | outage | target | pauses | acknowledged writes lost | load |
 |---|---|---|---|---|---|---|

@@ -1,9 +1,10 @@
 """Hosts that are absent or lost are left out of the playbooks, and ``site.yml`` finds their nodes."""
 
 import pytest
+from ansible.errors import AnsibleError
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar
-from ansible_collections.swarm.cluster.plugins.plugin_utils import leaving_nodes, run_facts
+from ansible_collections.swarm.cluster.plugins.plugin_utils import leaving_nodes, node_states, run_facts
 from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_run import NO_HOST, DepartureRun
 from ansible_collections.swarm.cluster.plugins.plugin_utils.leaving_nodes import InventoryHost
 
@@ -50,6 +51,15 @@ def test_lost_quorum_is_refused_before_any_change_and_without_the_lost_host(tmp_
 def test_invalid_states_are_rejected_before_any_contact(tmp_path, hosts, words, message):
     run = run_playbook(tmp_path, f"[managers]\n{hosts}", f"swarm.cluster.{words[0]}", *words[1:])
     assert (run.code, run.calls, message in run.output) == (2, [], True)
+
+
+@pytest.mark.parametrize(
+    ("state", "end"), [("absnet", "'absnet'. Did you mean absent?"), ("active", "in swarm_allowed_variables")]
+)
+def test_misspelt_state_is_not_taken_for_a_variable_of_the_user(state, end):
+    with pytest.raises(AnsibleError) as error:
+        node_states.read_state(Templar(DataLoader()), {"swarm_node_state": state})
+    assert str(error.value).endswith(end)
 
 
 def build_node(id_, name, address, state="down"):

@@ -8,6 +8,7 @@
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Iterable, Mapping
 
 from ansible.errors import AnsibleError
@@ -29,9 +30,13 @@ def read_state(templar: Templar, own: Variables) -> str:
         return PRESENT
     state = templar.copy_with_new_env(available_variables=own).template(own[VARIABLE])
     if state not in (PRESENT, ABSENT, LOST):
+        problem = (
+            f"{VARIABLE} of {own.get('inventory_hostname')} must be present, absent or lost, not {state!r}"
+        )
+        if similar := difflib.get_close_matches(str(state).lower(), (PRESENT, ABSENT, LOST), 1, 0.75):
+            raise AnsibleError(f"{problem}. Did you mean {similar[0]}?")
         raise AnsibleError(
-            f"{VARIABLE} of {own.get('inventory_hostname')} must be present, absent or lost, not {state!r}. "
-            f"If this is a variable of your own, list it in {inventory_groups.ALLOWED}"
+            f"{problem}. If this is a variable of your own, list it in {inventory_groups.ALLOWED}"
         )
     return str(state)
 

@@ -50,6 +50,13 @@ def test_check_mode_needs_no_swarm(tmp_path):
     assert lines == ["Nothing was changed. Next: run this playbook without --check."]
 
 
+def test_check_mode_counts_the_nodes_that_would_leave(tmp_path):
+    nodes = [build_node("one", "manager"), build_node("old", "manager")]
+    facts = {"cluster_found": {"nodes": nodes}, "cluster_leaving": {"absent": ["old"]}}
+    prepare = {"hosts": "all", "gather_facts": False, "tasks": [{"set_fact": facts}]}
+    assert run_plays(tmp_path, [prepare, SUMMARY], "--check")[0].startswith("The swarm has 2 managers")
+
+
 def test_summary_names_the_swarm_and_the_next_step(tmp_path):
     def prepare(*tasks):
         return {"hosts": "all", "gather_facts": False, "tasks": tasks}

@@ -194,7 +194,10 @@ class SiteRun:
             self._get("inventory_file") or "",
             is_check=self._get("ansible_check_mode"),
         )
-        return [*filter(None, [site_summary.describe_nodes(self._nodes)]), step]
+        # In check mode, no host has left, and no replacement has joined.
+        is_check = self._get("ansible_check_mode")
+        nodes = self._get("cluster_found", {}).get("nodes", ()) if is_check else self._nodes
+        return [*filter(None, [site_summary.describe_nodes(nodes)]), step]
 
 
 def _has_no_drift(variables: Variables) -> bool:

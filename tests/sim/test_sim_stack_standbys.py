@@ -232,7 +232,7 @@ def test_missing_pools_and_managers_are_named_before_any_change(play):
             assert "stack shop cannot have standbys yet, so nothing was changed" in str(refused.value)
             assert [line.strip() for line in str(refused.value).splitlines()[1:]] == [
                 "swarm_agent_volumes: true  # in group_vars/all.yml; missing on w1",
-                "swarm_agent_volume_pool_size: 20G  # twice your data; missing on m1, w1",
+                "swarm_agent_volume_pool_size: 4G  # an example: choose twice your data; missing on m1, w1",
                 "open TCP port 7948 between the hosts, if a firewall blocks it",
                 "list 3 hosts in the inventory's group managers",
             ]

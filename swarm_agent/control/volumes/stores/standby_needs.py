@@ -193,6 +193,7 @@ def _list_pool_steps(nodes: Sequence[Node], wanted: int) -> Iterator[str]:
     if off := [node for node in nodes if not node.description.volume_tools]:
         yield f"swarm_agent_volumes: true  # in group_vars/all.yml; missing on {join_hosts(off)}"
     if bare := [node for node in nodes if "btrfs" not in node.description.volume_tools]:
-        yield f"swarm_agent_volume_pool_size: 20G  # twice your data; missing on {join_hosts(bare)}"
+        hint = "an example: choose twice your data"
+        yield f"swarm_agent_volume_pool_size: 4G  # {hint}; missing on {join_hosts(bare)}"
     ports = sorted({node.description.volume_port or _PORT for node in nodes} or {_PORT})
     yield f"open TCP port {', '.join(map(str, ports))} between the hosts, if a firewall blocks it"

@@ -54,8 +54,9 @@ def plan_node(scope: DepartureScope, node: Node) -> LeavingPlan:
     host = node.description.hostname
     if not lost_node(node):
         text = (
-            f"{host} still sends heartbeats, or did until a few seconds ago. Switch it off, and repeat the "
-            "request once docker node ls shows it as down. If the host works, remove it as absent instead"
+            f"{host} still sends heartbeats, or did until a few seconds ago. If the host works, remove it as "
+            "absent instead, which loses no writes. Otherwise switch it off, and repeat the request once "
+            "docker node ls shows it as down"
         )
     elif node.departure.has_returned:
         text = (

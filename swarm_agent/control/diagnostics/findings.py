@@ -197,9 +197,10 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A former owner has writes that a failover gave up",
         "the previous owner kept the writes that it had not replicated, and copies are never merged",
-        "export what you need from that Docker volume, and then delete the kept copies on its node: "
-        "swarmctl volume prune {name} --node NODE --force. Or return to it with swarmctl volume restore "
-        "{name} --copy ID, and do not prune: all writes since the failover are then only in a kept copy",
+        "on {holder}, export what you need with docker run --rm -it -v {copy}:/kept:ro IMAGE sh, and then "
+        "delete the kept copies there: swarmctl volume prune {name} --node {holder} --force. Or return to "
+        "it with swarmctl volume restore {name} --copy {copy} --node {holder}, and do not prune: all writes "
+        "since the failover are then only in a kept copy",
     ),
     "VOLUME_DATA_OUTSIDE": Code(
         WARNING,

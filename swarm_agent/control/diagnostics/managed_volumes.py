@@ -8,7 +8,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.control import leasing, rehearsal
-from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.scheduler.feasibility import state_of
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
@@ -31,7 +31,7 @@ from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.records import Node, Service
-from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume
 from swarm_agent.objects.volumes import has_copy, uses_volumes
 from swarm_agent.store import View
 
@@ -72,6 +72,8 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 found = replace(found, do="run one of the commands in this finding")
             elif code == "VOLUME_UNAVAILABLE" and (due := advice.describe_due_failover(view, volume, now)):
                 found = replace(found, do=f"wait: {due}")
+            elif code == "VOLUME_COPY_DIVERGED":
+                found = replace(found, do=_format_diverged(view, volume))
             yield found
 
 
@@ -201,14 +203,25 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
             f"{t.service_name}.{t.slot} on {managed.get_hostname(view, t.node_id)}" for t in tasks[:10]
         )
         yield "VOLUME_READER_MISPLACED", f"{name} is on {volume.hostname}, but {where} reads another copy"
+    if diverged := _list_diverged(view, volume):
+        where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
+        yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
+
+
+def _list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     diverged = [
         c for c in volume.copies if c.reason == "diverged" and has_copy(view.nodes.get(c.node_id), c.name)
     ]
     # a restore marks older copies too, but the promoted snapshot had their writes
     failover = volume.results.get("failover")
-    if diverged := [copy for copy in diverged if failover and copy.at >= failover.snapshot]:
-        where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
-        yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
+    return [copy for copy in diverged if failover and copy.at >= failover.snapshot]
+
+
+def _format_diverged(view: View, volume: ManagedVolume) -> str:
+    """Return the advice for the newest diverged copy."""
+    copy = max(_list_diverged(view, volume), key=lambda one: one.at)
+    holder = advice.name_node(view, copy.node_id)
+    return CODES["VOLUME_COPY_DIVERGED"].do.format(name=volume.id, copy=copy.id, holder=holder)
 
 
 def _find_stuck_installation(view: View, volume: ManagedVolume, now: int) -> str:

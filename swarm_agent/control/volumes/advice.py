@@ -134,7 +134,7 @@ def format_reunion(view: View, places: Mapping[str, str]) -> str:
         leaving = {name: source for name, source in places.items() if source != target}
         if not any(_has_namesake(view, name, target) for name in leaving):
             first = {source: name for name, source in reversed(leaving.items())}  # the others move with it
-            moves = (f"swarmctl volume move {name} {_name_node(view, target)}" for name in first.values())
+            moves = (f"swarmctl volume move {name} {name_node(view, target)}" for name in first.values())
             return f"to bring them together, run {', and then '.join(moves)}"
     return "see swarmctl volume move"
 
@@ -320,7 +320,7 @@ def _find_holder(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
     return next((one for one in places if one != copy.node_id and not lost_node(view.nodes.get(one))), "")
 
 
-def _name_node(view: View, node_id: str) -> str:
+def name_node(view: View, node_id: str) -> str:
     """A host that has rejoined shares its name with its former node."""
     host = managed.get_hostname(view, node_id)
     return host if len(list(view.nodes.by("hostname", host.lower()))) == 1 else node_id
@@ -344,9 +344,9 @@ def _format_copy_restore(view: View, volume: ManagedVolume, copy: KeptCopy) -> s
     run, force = _format_fencing(view, [volume, *partners])
     command = f"swarmctl volume restore {volume.id} --copy {copy.id}"
     if [one.node_id for one in managed.list_restorable(volume) if one.id == copy.id] != [copy.node_id]:
-        command += f" --node {_name_node(view, copy.node_id)}"
+        command += f" --node {name_node(view, copy.node_id)}"
     command += force + (" --alone" if not partners and managed.list_siblings(view, volume.id) else "")
     if holder := _find_holder(view, volume, copy):
-        command += f", and then swarmctl volume move {volume.id} {_name_node(view, holder)}"
+        command += f", and then swarmctl volume move {volume.id} {name_node(view, holder)}"
     together = f", also with {' and '.join(other.id for other in partners)}," if partners else ""
     return f"to continue{together} from {_describe_copy(view, volume, copy)}, {run} {command}"

@@ -86,3 +86,14 @@ def test_advice_for_a_lost_host_suits_the_feature_level(level, command):
     advice = read_advice(swarm)[0].do
     assert (advice.startswith("on n1: "), advice.endswith(command)) == (True, True)
     assert ("swarm_node_state" in advice, "stack restore" in advice) == (level == 12, level < 12)
+
+
+def test_advice_for_a_diverged_copy_names_it_and_its_node(swarm):
+    lose_owner(swarm)
+    swarm.advance(120)
+    swarm.complete()
+    swarm.change("n1", state=NodeState.READY)
+    found = {one.code: one for one in managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)}
+    advice = found["VOLUME_COPY_DIVERGED"].do
+    assert "swarmctl volume prune data --node n1 --force" in advice
+    assert "swarmctl volume restore data --copy data --node n1," in advice

@@ -57,6 +57,12 @@ def test_check_mode_counts_the_nodes_that_would_leave(tmp_path):
     assert run_plays(tmp_path, [prepare, SUMMARY], "--check")[0].startswith("The swarm has 2 managers")
 
 
+def test_summary_names_the_removed_hosts(tmp_path):
+    facts = {"cluster_leaving": {"absent": ["id"], "hosts": ["old"]}, "cluster_removal": {"removed": ["id"]}}
+    prepare = {"hosts": "all", "gather_facts": False, "tasks": [{"set_fact": facts}]}
+    assert run_plays(tmp_path, [prepare, SUMMARY])[0].startswith("Delete old from the inventory.")
+
+
 def test_summary_names_the_swarm_and_the_next_step(tmp_path):
     def prepare(*tasks):
         return {"hosts": "all", "gather_facts": False, "tasks": tasks}

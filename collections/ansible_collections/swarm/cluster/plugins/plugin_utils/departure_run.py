@@ -107,8 +107,7 @@ class DepartureRun:
         """The absent hosts that respond, except for those that have joined another swarm since."""
         if self.inspected_hosts == NO_HOST:
             return NO_HOST
-        has_removed = self._get_result("cluster_removal").get("removed")
-        owners = self._get_result("cluster_leaving")["hosts"] if has_removed else ()
+        owners = self.removed_hosts
         facts = {host: run_facts.get_facts(self._get_own(host)) for host in self._select(ABSENT)}
         found = [host for host, own in facts.items() if own and (host in owners or not _get_node_id(own))]
         return found or NO_HOST
@@ -221,6 +220,12 @@ class DepartureRun:
     @property
     def nodes(self) -> list[str]:
         return [*self._get_result("cluster_leaving").get(ABSENT, ()), *self._lost_nodes]
+
+    @property
+    def removed_hosts(self) -> list[str]:
+        """The hosts whose nodes this run has removed."""
+        has_removed = self._get_result("cluster_removal").get("removed")
+        return list(self._get_result("cluster_leaving")["hosts"]) if has_removed else []
 
     @property
     def _lost_nodes(self) -> list[str]:

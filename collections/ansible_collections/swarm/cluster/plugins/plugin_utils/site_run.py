@@ -197,7 +197,8 @@ class SiteRun:
         # In check mode, no host has left, and no replacement has joined.
         is_check = self._get("ansible_check_mode")
         nodes = self._get("cluster_found", {}).get("nodes", ()) if is_check else self._nodes
-        return [*filter(None, [site_summary.describe_nodes(nodes)]), step]
+        removal = site_summary.describe_removal(() if is_check else self.departure.removed_hosts)
+        return [*filter(None, [site_summary.describe_nodes(nodes), removal]), step]
 
 
 def _has_no_drift(variables: Variables) -> bool:

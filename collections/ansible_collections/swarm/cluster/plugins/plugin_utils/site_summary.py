@@ -20,6 +20,13 @@ def describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> str:
     )
 
 
+def describe_removal(hosts: Sequence[str]) -> str:
+    if not hosts:
+        return ""
+    names = ", ".join(dict.fromkeys(hosts))  # a rebuilt host has several nodes
+    return f"Delete {names} from the inventory. A removed host keeps old copies of its data on its disk."
+
+
 def _count(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"
 

@@ -22,7 +22,6 @@ from swarm_agent.control.volumes.stores import fit, groups
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.json_types import Json
-from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.data_peers import find_peers
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Node, Service
@@ -132,12 +131,17 @@ def describe_data(view: View, stack: str, placements: Mapping[str, Json] = {}) -
 
 def _fails_over(view: View, data: PlacedData) -> bool:
     """The group decides, because a volume that has opted out does not prevent the failover of the others."""
-    if data.is_path or not groups.is_in_use(view):
+    if data.is_path or not data.name or not groups.is_in_use(view):
         return False
-    policies: Iterable[VolumePolicy | None] = [options_of(data.service).volume]
-    if data.name:
-        policies = (managed.find_policy(view, name) for name in managed.list_group(view, data.name))
-    return any(policy is not None and policy.failover == "auto" for policy in policies)
+    managers = list(view.nodes.by("role", "manager"))
+    if 2 * sum(one.is_working_manager and one.id != data.copy.node_id for one in managers) <= len(managers):
+        return False  # the swarm would lose its quorum with the node
+    return any(
+        (policy := managed.find_policy(view, volume.id))
+        and policy.failover == "auto"
+        and managed.list_promotable(view, volume)
+        for volume in filter(None, map(view.volumes.get, managed.list_group(view, data.name)))
+    )
 
 
 def _should_gather(view: View, common: Sequence[PlacedData]) -> bool:

@@ -41,6 +41,7 @@ class ReplicationGap(NamedTuple):
 
     text: str
     is_first: bool = False  # a standby awaits its first snapshot
+    remedy: str = ""  # if the pools are not the cause
 
 
 def list_written(view: View, service: Service) -> list[ManagedVolume]:
@@ -74,6 +75,9 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 found = replace(found, do=f"wait: {due}")
             elif code == "VOLUME_COPY_DIVERGED":
                 found = replace(found, do=_format_diverged(view, volume))
+            elif code == "VOLUME_REPLICATION_DEGRADED":
+                remedies = (gap.remedy or found.do for gap in _list_own_gaps(view, volume, now))
+                found = replace(found, do="; ".join(dict.fromkeys(remedies)))
             yield found
 
 
@@ -90,10 +94,12 @@ def _is_first_replication(view: View, volume: ManagedVolume, code: str, now: int
     """Whether new standbys are all that is missing, which is part of an ordinary deployment."""
     if code != "VOLUME_REPLICATION_DEGRADED":
         return False
+    return all(gap.is_first for gap in _list_own_gaps(view, volume, now))
+
+
+def _list_own_gaps(view: View, volume: ManagedVolume, now: int) -> list[ReplicationGap]:
     policy = managed.find_policy(view, volume.id) or VolumePolicy()
-    return all(
-        gap.is_first for gap in list_group_gaps(view, _list_members(view, volume, policy), policy, now)
-    )
+    return list_group_gaps(view, _list_members(view, volume, policy), policy, now)
 
 
 def _list_members(view: View, volume: ManagedVolume, policy: VolumePolicy) -> list[ManagedVolume]:
@@ -124,7 +130,9 @@ def list_group_gaps(
     managers = standby_needs.count_managers(view.nodes.all())
     if policy.group and policy.failover == "auto" and managers < standby_needs.MANAGERS:
         text = f"a failover needs {standby_needs.MANAGERS} managers, and the swarm has {managers}"
-        gaps.append(ReplicationGap(text))
+        gaps.append(
+            ReplicationGap(text, remedy="add hosts to the inventory's group managers, and run site.yml")
+        )
     return list(dict.fromkeys(gaps))
 
 

@@ -49,6 +49,9 @@ def list_notes(scope: DepartureScope, node: Node) -> Iterator[str]:
     is_last_proxy = is_proxy(node.spec.labels) and not any(is_proxy(one.spec.labels) for one in staying)
     if is_last_proxy and any(HOSTS_LABEL in service.spec.labels for service in view.services.all()):
         yield f"{host} is a proxy host, and no staying node is one, so nothing will serve the routes"
+    if all(_is_down(scope, id_) for id_ in scope.leaving) and node.id == min(scope.leaving):
+        # These refuse only the removal of a node that is up.
+        yield from standby_needs.list_shortfalls(view, {one.id for one in staying}, offers_opt_out=False)
     owned = (volume for volume in view.volumes.all() if volume.owner == node.id and volume.repository)
     if local := sorted(v.id for v in owned if v.repository and v.repository.location.startswith("/")):
         yield f"the backups of {join_names(local)} stay on {host}, unless their directory is shared"

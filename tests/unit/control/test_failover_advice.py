@@ -5,11 +5,14 @@ from datetime import UTC, datetime
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.control.departures.plan import plan_departures
 from swarm_agent.control.deployments import standbys
 from swarm_agent.control.diagnostics import doctor, managed_volumes
+from swarm_agent.control.volumes.stores import stack_data
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels.volume_options import GROUP_LABEL
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.departure_records import LOST, Departure
 from tests.unit.control.test_managed_volumes import REPLICATED, ManagedSwarm
 
 
@@ -97,3 +100,27 @@ def test_advice_for_a_diverged_copy_names_it_and_its_node(swarm):
     advice = found["VOLUME_COPY_DIVERGED"].do
     assert "swarmctl volume prune data --node n1 --force" in advice
     assert "swarmctl volume restore data --copy data --node n1," in advice
+
+
+def promote(swarm, *names):
+    for node in map(swarm.node, names):
+        swarm.write(replace(node, role="manager", spec=replace(node.spec, role="manager")))
+    swarm.settle()
+
+
+def test_stack_needs_its_node_until_there_are_three_managers(swarm):
+    promote(swarm, "n1", "n2")
+    (found,) = managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)
+    assert found.do == "add hosts to the inventory's group managers, and run site.yml"
+    assert stack_data.describe_needs(swarm.store, "site", [swarm.find()]).nodes == ["n1"]
+    promote(swarm, "n3")
+    assert stack_data.describe_needs(swarm.store, "site", [swarm.find()]).nodes == []
+
+
+def test_removal_of_a_lost_manager_warns_that_the_failover_ends(swarm):
+    promote(swarm, "n1", "n2", "n3")
+    lose_owner(swarm)
+    lost = replace(swarm.node("n1"), departure=Departure(mode=LOST))
+    plan = plan_departures(swarm.store, swarm.controllers.usage, swarm.now, swarm.id, [lost])
+    assert plan.obstacles == []
+    assert "need 3 managers, but 2 would remain: add hosts to protect it again" in plan.plans["n1"].notes[-1]

@@ -90,7 +90,7 @@ def _name_subject(spec: ServiceSpec) -> str:
     return f"stack {stack}" if stack else f"standby group {spec.labels[GROUP_LABEL]}"
 
 
-def list_shortfalls(view: View, remaining: Collection[str]) -> list[str]:
+def list_shortfalls(view: View, remaining: Collection[str], *, offers_opt_out: bool = True) -> list[str]:
     """Return why the nodes with these ids could not keep the standbys of each stack; empty if they can.
 
     Only a loss counts: what all present nodes cannot give either is no reason to keep a node.
@@ -110,10 +110,8 @@ def list_shortfalls(view: View, remaining: Collection[str]) -> list[str]:
             line = (
                 "x-swarm-standbys" if STACK_LABEL in services[0].spec.labels else f"the label {GROUP_LABEL}"
             )
-            found.append(
-                f"the standbys of {subject} need {', and '.join(lacking)}: add hosts, or first deploy it "
-                f"without {line}"
-            )
+            rest = f", or first deploy it without {line}" if offers_opt_out else " to protect it again"
+            found.append(f"the standbys of {subject} need {', and '.join(lacking)}: add hosts{rest}")
     return found
 
 

@@ -367,6 +367,8 @@ class Model:
     def rotate(self, text: str) -> Result:
         running = self.live.keys() - self.list_failing(self.live)
         result = self.set_token(text)
+        if any(one.has_token and not one.replicas for one in self.live.values()):
+            self.swarm.sleep(1)  # no task shows when the rotation has reached such a service
         require(not self.settle(running), "a rotation reaches the tasks", self.describe(result))
         return result
 

@@ -40,6 +40,9 @@ def check_hidden(swarm, message):
     ("what", "entry"), [("ports", 8080), ("hosts", "pay.example.com"), ("volumes", "ledger")]
 )
 def test_conflict_does_not_name_another_stack(tmp_path, what, entry, is_listed):
+    conflict = (403, "together with another stack") if what == "volumes" else (400, OUTSIDER)
+    status, text = conflict if is_listed else (403, f"policy's {what}")
+
     async def story(swarm):
         await swarm.deploy(
             "admin", build_user(what, "bank", **(BACKUP if what == "volumes" else {})), stack="bank"
@@ -52,8 +55,8 @@ def test_conflict_does_not_name_another_stack(tmp_path, what, entry, is_listed):
             ("/swarm-agent/plan", build_user(what, "shop")),
             (swarm.update_target(), build_user(what, "shop")),
         ):
-            message = await swarm.refuse("deployer", target, body, 400 if is_listed else 403)
-            assert (OUTSIDER if is_listed else f"policy's {what}") in message
+            message = await swarm.refuse("deployer", target, body, status)
+            assert text in message
             check_hidden(swarm, message)
 
     run(tmp_path, story)

@@ -53,7 +53,8 @@ def network(target, **fields):
 
 
 def test_every_field_has_a_rule():
-    as_labels = {specs.StackBackup, specs.StackBackupEntry}  # the policy judges the labels that they become
+    # The policy judges the labels that these become.
+    as_labels = {specs.StackBackup, specs.StackBackupEntry, specs.StackStandbys}
     reachable = list_specs(specs.StackSpec) - {specs.StackSpec, specs.Empty, *REFUSED, *as_labels}
     assert {spec: set(rules) for spec, rules in field_rules.RULES.items()} == {
         spec: set(spec.__struct_fields__) for spec in reachable

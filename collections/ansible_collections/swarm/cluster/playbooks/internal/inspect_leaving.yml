@@ -1,7 +1,7 @@
 ---
 # The conditions of this and the other plays for leaving hosts are in plugins/plugin_utils/departure_run.py.
 # A lost host is in the play only so that --limit can select it. No task connects to it.
-- name: Inspect the hosts that leave
+- name: Inspect the hosts that leave  # noqa: role-name[path]
   tags: [membership]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.inspected_hosts') }}"
   gather_facts: false

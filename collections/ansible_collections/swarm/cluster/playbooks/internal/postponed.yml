@@ -5,7 +5,7 @@
   gather_facts: false
   serial: 1
   roles:
-    - role: ../roles/pipelining
+    - role: ../roles/pipelining  # noqa: role-name[path]
     - role: swarm.cluster.swarm_engine
       tags: [engine]
     - role: swarm.cluster.swarm_agent

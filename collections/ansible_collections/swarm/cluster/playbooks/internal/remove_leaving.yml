@@ -1,6 +1,6 @@
 ---
 # The lists may remove an obstacle, such as the standbys that fewer hosts cannot hold.
-- name: Converge the workloads before the removal
+- name: Converge the workloads before the removal  # noqa: role-name[path]
   tags: [workloads]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.deploying_hosts') }}"
   gather_facts: false
@@ -15,7 +15,7 @@
         name: swarm.cluster.swarm_workloads
         rolespec_validate: false
 
-- name: Remove the nodes that leave
+- name: Remove the nodes that leave  # noqa: role-name[path]
   tags: [membership]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.removing_hosts') }}"
   gather_facts: false
@@ -67,7 +67,7 @@
       register: cluster_removal
 
 # Otherwise the next run would change the firewalls.
-- name: Close the ports to the removed nodes
+- name: Close the ports to the removed nodes  # noqa: role-name[path]
   tags: [membership]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.staying_hosts') }}"
   gather_facts: false
@@ -88,7 +88,7 @@
         tasks_from: ports.yml
 
 # Volumes, images and the installation stay.
-- name: Stop the absent hosts' agents
+- name: Stop the absent hosts' agents  # noqa: role-name[path]
   tags: [membership]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.stopping_hosts') }}"
   gather_facts: false

@@ -349,7 +349,8 @@ class Model:
             require(has_worked, "a rollback brings back no failed release", details)
         else:
             require(self.live in self.worked, "a rollback chooses a state that once worked", details)
-            require(number or target >= good[0], "a rollback skips no good deployment", details)
+            is_latest = number or target >= good[0] or self.live == self.history[good[0]].services
+            require(is_latest, "a rollback skips no good deployment", details)
         require(self.has_specs(self.live), "a rollback restores its target exactly", details)
         require(result.is_ok or staying, "a rollback succeeds", details)
         self.check_running((self.live.keys() | before.keys()) - staying, "a rollback's services run", result)

@@ -22,6 +22,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.stored.records import Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.store import View
+from swarm_agent.store.derived import remember
 
 
 def grant(tx: Transaction, task: Task) -> Task:
@@ -34,7 +35,7 @@ def grant(tx: Transaction, task: Task) -> Task:
 def reconcile(tx: Transaction, volume: ManagedVolume) -> None:
     """Give the lease to the assigned writers of a volume, or take it away, as the present labels demand."""
     view = tx.view
-    if not _fails_over(view, volume.id) and not any(t.lease for t in view.tasks.by("node", volume.owner)):
+    if not _fails_over(view, volume.id) and not _has_leased_task(view, volume.owner):
         return
     for task in _list_writing(view, volume):
         if _should_be_leased(view, task) == bool(task.lease):
@@ -57,6 +58,11 @@ def describe_unleased(view: View, volume: ManagedVolume) -> str:
         if obstacle:
             return f"a task of {task.service_name} writes to it without a lease, because {obstacle}"
     return ""
+
+
+@remember
+def _has_leased_task(view: View, node_id: str) -> bool:
+    return any(task.lease for task in view.tasks.by("node", node_id))
 
 
 def _fails_over(view: View, name: str) -> bool:

@@ -69,9 +69,9 @@ def has_common_data(view: View, service: Service) -> bool:
     spec, wanted = service.spec, options_of(service)
     if service.one_off is not None or not claims.is_tracked(service) or needs_several_nodes(spec):
         return False
-    names = [mount.source or "" for mount in list_local_data(spec)]
     if claims.has_one_slot(service) and wanted.autoscaling is None:
         return has_data(view, service)
+    names = [mount.source or "" for mount in list_local_data(spec)]
     common = [name for name in names if TEMPLATED not in name]
     if wanted.volume is not None or list_data_volumes(spec.task_template):  # they keep the replicas together
         return bool(common)

@@ -37,6 +37,7 @@ class Ledger:
         self.lab, self.image, self.stack = lab, image, stack
         self.service, self.volume = f"{stack}_db", f"{stack}_data"
         self.ids = {number: lab.node_id(number) for number in WORKERS}
+        self.constraint = "node.role==worker"
         self.rows, self._numbers = [], itertools.count(1)
 
     def deploy(self, labels, *, wal=False, others=None, **more):
@@ -50,7 +51,7 @@ class Ledger:
             "volumes": ["data:/var/lib/postgresql/data"],
             "deploy": {
                 "labels": {f"swarm-agent.{key}": value for key, value in labels.items()},
-                "placement": {"constraints": ["node.role==worker"]},
+                "placement": {"constraints": [self.constraint]},
             },
         }
         volumes = {"data": {}}

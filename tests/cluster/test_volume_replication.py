@@ -108,16 +108,36 @@ def build_uploader(image, labels, replicas, *volumes):
         "deploy": {
             "replicas": replicas,
             "labels": {f"swarm-agent.{key}": value for key, value in labels.items()},
-            "placement": {"constraints": ["node.role==worker"]},
         },
     }
 
 
+@pytest.fixture
+def three_managers(lab):
+    """A standby group needs them."""
+    workers = [lab.node_id(number) for number in lab.hosts if number != 1]
+
+    def count_managers():
+        statuses = (node.get("ManagerStatus") or {} for node in lab.nodes(1).values())
+        return sum(status.get("Reachability") == "reachable" for status in statuses)
+
+    lab[1].swarm("node", "promote", *workers)
+    until(lambda: count_managers() == 3, "three managers", 60)
+    yield
+    for count, node_id in zip((2, 1), workers, strict=True):
+        until(lambda count=count: count_managers() == count + 1, "the managers", 60)
+        lab[1].swarm("node", "demote", node_id)
+    until(lambda: count_managers() == 1, "one manager", 60)
+
+
+@pytest.mark.usefixtures("three_managers")
 def test_database_and_shared_uploads_enter_the_pool_move_and_fail_over_together(lab, image):
     def deploy(labels):
         web = build_uploader(image, labels | {"depends-on": "db:healthy"}, 2, "uploads")
         opt_out = {"no-standby": "cache"} if "standby-group" in labels else {}
         worker = build_uploader(image, labels | opt_out, 1, "uploads", "cache")
+        for service in (web, worker):
+            service["deploy"]["placement"] = {"constraints": [db.constraint]}
         db.deploy(labels, others={"web": web, "worker": worker})
 
     def count_names(host, volume):
@@ -130,6 +150,7 @@ def test_database_and_shared_uploads_enter_the_pool_move_and_fail_over_together(
         until(lambda: count_names(host, "uploads") == names, f"the uploads of {names} tasks", 60)
 
     db = Ledger(lab, image, "group")
+    db.constraint = f"node.id!={lab.node_id(1)}"
     deploy({"volume.on-drain": "move"})
     first, second = db.list_roles()
     until(lambda: "group_uploads" in lab[1].ctl("volume", "ls"), "the uploads", 60)

@@ -33,7 +33,7 @@ instant](backup-methods.md). The files are in the page cache.
 
 - The *pause* is the client's slowest request during a backup: the median and the range of {runs} backups.
   The target is under {target} s for 100 MB, and for any size in a pool.
-- The *memory* is the highest RSS of the agent and its Python processes together, without restic.
+- The *memory* is the sum of the highest RSS of the agent and of each Python program that it starts, without restic.
 - The *load* is the machine's load average after the last backup.
 
 | store | size | pause | memory | load |
@@ -41,25 +41,29 @@ instant](backup-methods.md). The files are in the page cache.
 {rows}"""
 
 
-def read_memory(pid):
-    """Return the RSS in MB of the Python processes in a tree."""
-    total, process = 0, Path(f"/proc/{pid}")
+def record_memory(pid, peaks):
+    """Record the highest RSS in MB of each Python program in a tree of processes, by its command line.
+
+    Until a new process executes its program, it shares its parent's memory and command line.
+    """
+    process = Path(f"/proc/{pid}")
     with contextlib.suppress(OSError):  # it has ended
         if (process / "exe").readlink().name.startswith("python"):
-            found = re.search(r"VmRSS:\s+(\d+)", (process / "status").read_text())
-            total += int(found[1]) / 1000 if found else 0
+            command = (process / "cmdline").read_bytes()
+            if command and (found := re.search(r"VmRSS:\s+(\d+)", (process / "status").read_text())):
+                peaks[command] = max(peaks.get(command, 0), int(found[1]) / 1000)
         for children in process.glob("task/*/children"):
-            total += sum(map(read_memory, children.read_text().split()))
-    return total
+            for child in children.read_text().split():
+                record_memory(child, peaks)
 
 
 def measure_backup(site, name, writer):
     """Return the pause and the peak memory of one backup."""
-    memory = 0
+    peaks = {}
     with ThreadPoolExecutor() as pool:
         running = pool.submit(site.back_up, name)
         while not running.done():
-            memory = max(memory, read_memory(writer.host.agent.pid))
+            record_memory(writer.host.agent.pid, peaks)
             time.sleep(0.05)
     backup = running.result()
     writer.wait_for_more()
@@ -67,7 +71,7 @@ def measure_backup(site, name, writer):
         one for one in writer.list_writes() if one.ended > backup.started and one.started < backup.ended
     ]
     assert not any(one.error for one in writes)
-    return max(one.ended - one.started for one in writes), memory
+    return max(one.ended - one.started for one in writes), sum(peaks.values())
 
 
 def measure_store(site, name, service, runs):

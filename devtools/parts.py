@@ -332,11 +332,11 @@ _RELEASES = (
     Part(
         "getting-started",
         "long",
-        15,
+        22,
         HOSTS,
         f"{UNPACK} pebble, tests.getting_started.world",
-        timeout=2400,
-        covers="docs/getting-started.md examples/notes/ tests/getting_started/ "
+        timeout=3600,
+        covers="docs/getting-started.md docs/servers.md examples/notes/ tests/getting_started/ "
         + _PACKAGING
         + _ROLES
         + _daemon("cli/ compose/"),

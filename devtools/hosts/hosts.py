@@ -47,6 +47,7 @@ class HostSet:
     subnet: ipaddress.IPv4Network
     directory: Path  # keys and configuration of this set
     isolated: bool = True  # hosts for tests: cut off from other networks, but with access to devices
+    hostname_prefix: str = ""  # if the hosts call themselves differently from their containers
 
     # -- names
 
@@ -161,7 +162,7 @@ class HostSet:
             name,
             tag,
             [
-                f"--hostname={name}",
+                f"--hostname={self.hostname_prefix or self.prefix}-{number}",
                 f"--ip={self.address(number)}",
                 f"--add-host={REGISTRY_NAME}:{self.registry_address}",
                 "--tmpfs=/var/cache/zip-bytecode",

@@ -234,8 +234,8 @@ def test_policy_of_the_ci_recipe_admits_the_tutorials_project_with_a_standby():
     for name, service in project["services"].items():
         if service.pop("build", None):
             service["image"] = f"swarm.internal/notes/{name}"
-    standby = yaml.safe_load(find_document("servers.md", "x-swarm-standbys: 1"))
-    standby["services"]["db"]["deploy"] = {"labels": {"swarm-agent.volume.backup.target": "offsite"}}
+    labels = {"swarm-agent.volume.backup.target": "offsite"}
+    standby = {"x-swarm-standbys": 1, "services": {"db": {"deploy": {"labels": labels}}}}
     contents = {
         f"/{index}.yaml": yaml.safe_dump(one).encode() for index, one in enumerate((project, standby))
     }

@@ -1,4 +1,4 @@
-"""The commands of docs/getting-started.md, in their order and without a retry."""
+"""The commands of docs/getting-started.md and of replacing its dead server, in order and without a retry."""
 
 import contextlib
 import re
@@ -9,9 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from devtools.hosts.controller import extract_commands
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import wait_for
-from tests.getting_started.world import DOMAIN, SERVERS, create_world
+from tests.getting_started.world import DOMAIN, create_world
 
 PAGE = ROOT / "docs/getting-started.md"
+SERVERS_PAGE = ROOT / "docs/servers.md"
 SITE = "My notes\n- buy milk (2 words)\n"
 URL = f"notes_web: https://{DOMAIN}\nfinished in "
 
@@ -39,14 +40,23 @@ def expect_no_failed_request(world):
     assert [page for page in pages.result() if "buy milk" not in page] == []
 
 
+def add_note(world, text, site):
+    """``text`` has two words. Return the site with the note, once the worker has counted them."""
+    world.terminal.run(f"curl -d '{text}' https://{DOMAIN}")
+    site = site.replace("\n", f"\n- {text} (2 words)\n", 1)
+    wait_for(f"the note {text!r}", lambda: read_site(world) == site, timeout=120)
+    return site
+
+
 def count_web_servers(world, number):
     return int(world.inspect(number, ["pgrep", "-cf", "^python3 notes.py serve"]))
 
 
 def check_logins(world):
     """No login was refused, and each swarmctl command made one."""
-    assert [link.refused for link in world.links.values()] == [0, 0, 0]
+    assert [link.refused for link in world.links.values()] == [0, 0, 0, 0]
     made = [(text, logins) for text, logins in world.logins if re.search(r"\bswarmctl (?!init)", text)]
+    made = [(text, logins) for text, logins in made if not text.startswith("until ")]
     assert len(made) >= 15
     assert made == [(text, 3 if text.startswith("for name in") else 1) for text, _ in made]
 
@@ -61,7 +71,21 @@ def check_limit(world, number):
     assert "notes_web" in output
 
 
-def test_page_leads_from_one_bare_server_to_three(tmp_path):
+def replace_dead_server(world, site):
+    world.point_domain(2, 3)
+    site = add_note(world, "pay rent", site)
+    output = "".join(map(world.run, extract_commands(SERVERS_PAGE, "Replace a dead server")))
+    assert "server-1" not in world.terminal.run("cat hosts.ini"), "the playbook has failed"
+    assert "remove the node server-1" in output
+    docker = ["docker", "--host=unix:///run/swarm-agent/docker.sock"]
+    nodes = world.inspect(4, [*docker, "node", "ls", "--filter=role=manager", "--format={{.Hostname}}"])
+    assert sorted(nodes.split()) == ["server-2", "server-3", "server-4"]
+    world.point_domain(4)
+    wait_for("the site on the new server", lambda: read_site(world) == site, timeout=60)
+    assert "is current" in world.run("until swarmctl stack ps | grep 'is current'; do sleep 15; done")
+
+
+def test_page_leads_from_one_bare_server_to_a_site_that_survives_it(tmp_path):
     headings = re.findall(r"^## (.*)", PAGE.read_text(), re.MULTILINE)
 
     def follow(heading, failing=""):
@@ -98,7 +122,7 @@ def test_page_leads_from_one_bare_server_to_three(tmp_path):
         assert len(world.messages) == 1
         with expect_no_failed_request(world):
             follow("Add two servers")
-        for number in SERVERS:
+        for number in (1, 2, 3):
             world.point_domain(number)
             assert (read_site(world), count_web_servers(world, number)) == (SITE, 1)
         for repository in ("notes_data", "_swarm"):
@@ -107,11 +131,16 @@ def test_page_leads_from_one_bare_server_to_three(tmp_path):
         assert "notes_web" in world.run("DOCKER_HOST=ssh://root@server-1.example.com docker service ls")
         assert world.messages[1:] == []
 
-        world.point_domain(3, 2, 1)
-        assert follow("Switch one off").endswith(SITE)
+        world.point_domain(1, 2, 3)
+        site = add_note(world, "call home", SITE)  # no backup has this note
+        assert "notes_data on server-1: standby server-" in follow("Give the database a standby")
         check_logins(world)
-        check_limit(world, 2)
-        wait_for("the notification", lambda: world.hosts.name(3) in "".join(world.messages), timeout=180)
-        assert world.hosts.name(3) not in world.hosts.running()
-        assert count_web_servers(world, 1) + count_web_servers(world, 2) == 3
+
+        world.messages.clear()
+        assert site in follow("Switch off the database's server")
+        check_limit(world, 3)
+        wait_for("the notification", lambda: "server-1" in "".join(world.messages), timeout=180)
+        assert world.hosts.name(1) not in world.hosts.running()
+        assert count_web_servers(world, 2) + count_web_servers(world, 3) == 3
+        replace_dead_server(world, site)
     assert not headings

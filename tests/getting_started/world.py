@@ -18,12 +18,14 @@ from devtools.hosts.controller import Terminal, snapshot_repository
 from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.images import notes
 from devtools.hosts.readme import REGISTRY
+from devtools.hosts.shell import Failure
 from tests.lib.pebble import Pebble, QuietServer, find_free_port
 from tests.lib.slow_link import SlowLink
 
-SERVERS = (1, 2, 3)
+SERVERS = (1, 2, 3, 4)  # the last one replaces the first
 DOMAIN = "notes.example.com"
 READING_S = 10  # between two blocks of commands, each of which is pasted at once
+UNTIL_S = 300  # after which the reader ends a loop
 _STATEMENT = re.compile(r".*<<END\n(?:.*\n)*?END$|.+", re.MULTILINE)
 _ENABLE_UFW = """
 apt-get update
@@ -32,6 +34,16 @@ rm -r /var/lib/apt/lists/*
 ufw limit ssh
 ufw --force enable
 """
+# A container has no udev, and a pool needs a loop device.
+_ADD_LOOP_DEVICES = """
+cd /dev
+[ -e loop-control ] || mknod loop-control c 10 237
+for n in $(seq 0 127); do [ -e loop$n ] || mknod loop$n b 7 $n; done
+"""
+_DIAGNOSE = (
+    "exec 2>&1; for words in 'ps notes' 'volume ls' doctor; do timeout 15 swarmctl $words; done; "
+    "journalctl --no-pager -n 80 -u 'swarm-*'"
+)
 
 
 @dataclass
@@ -39,7 +51,7 @@ class World:
     hosts: HostSet
     terminal: Terminal
     pebble: Pebble
-    addresses: dict  # of the lab's servers, for the page's examples
+    replacements: dict  # the lab's values, by the page's examples
     messages: list  # that the ntfy server has received
     links: dict  # by the server's number
     logins: list = field(default_factory=list)  # each statement so far, with its number of logins
@@ -48,13 +60,14 @@ class World:
         """Return all that a block of the page's commands prints."""
         if self._count_logins():
             time.sleep(READING_S)
-        for example, actual in self.addresses.items():
+        for example, actual in self.replacements.items():
             commands = commands.replace(example, actual)
         return "".join(map(self._run_statement, _STATEMENT.findall(commands)))
 
     def _run_statement(self, statement):
         before, start = self._count_logins(), time.monotonic()
-        output = self.terminal.run(f"exec 2>&1\n{statement}")
+        limit = {"timeout": UNTIL_S} if statement.startswith("until ") else {}
+        output = self.terminal.run(f"exec 2>&1\n{statement}", **limit)
         logins = self._count_logins() - before
         self.logins.append((statement, logins))
         print(f"$ {statement}\n{output}[logins: {logins}, {time.monotonic() - start:.1f} s]", flush=True)
@@ -66,6 +79,11 @@ class World:
     def inspect(self, number, command):
         """Run a command on a server without a login, which ufw would count against the reader."""
         return self.hosts.engine.docker("exec", self.hosts.name(number), *command, check=False)
+
+    def print_diagnoses(self):
+        for number in SERVERS:
+            with contextlib.suppress(Failure):
+                print(f"server-{number}:\n{self.inspect(number, ['sh', '-c', _DIAGNOSE])}", flush=True)
 
     def point_domain(self, *numbers):
         addresses = list(map(self.hosts.address, numbers))
@@ -81,7 +99,7 @@ def _set_up_servers(hosts, name_server):
     registry.fill(hosts.registry_address, hosts.ca, notes.build())
     for number in SERVERS:
         hosts.ssh(number, f"echo nameserver {name_server} >/etc/resolv.conf")
-        hosts.engine.docker("exec", hosts.name(number), "sh", "-ec", _ENABLE_UFW)
+        hosts.engine.docker("exec", hosts.name(number), "sh", "-ec", _ENABLE_UFW + _ADD_LOOP_DEVICES)
 
 
 def _name_servers(hosts, links):
@@ -151,7 +169,9 @@ def serve_bucket(folder, address, port=0):
 @contextlib.contextmanager
 def create_world(folder):
     subnet = ipaddress.IPv4Network(TEST_SUBNET)
-    hosts = HostSet(engine.start(), TEST_PREFIX, subnet, ROOT / ".cache" / TEST_PREFIX)
+    hosts = HostSet(
+        engine.start(), TEST_PREFIX, subnet, ROOT / ".cache" / TEST_PREFIX, hostname_prefix="server"
+    )
     gateway, messages = str(subnet[1]), []
 
     def receive(request):
@@ -171,14 +191,19 @@ def create_world(folder):
         _name_servers(hosts, links)
         pebble = stack.enter_context(Pebble(folder, gateway, dns_port=53))
         ntfy = stack.enter_context(QuietServer((gateway, 0), receive))
-        addresses = {
+        replacements = {
             "https://s3.example.com": stack.enter_context(serve_bucket(folder / "s3", gateway)),
             "ntfys://ntfy.example.com": f"ntfy://{gateway}:{ntfy.server_port}",
+            "pool_size: 4G": "pool_size: 1G",  # all pools share this machine's disk
         }
         terminal = _set_up_laptop(folder / "home", hosts, pebble)
-        world = World(hosts, terminal, pebble, addresses, messages, links)
+        world = World(hosts, terminal, pebble, replacements, messages, links)
         world.point_domain(1)
-        yield world
+        try:
+            yield world
+        except Exception:
+            world.print_diagnoses()
+            raise
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ from tests.lib.sim_host import ApiError
 from tests.lib.sim_volumes import SimVolumes
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 from tests.sim.test_sim_policies import set_policy
+from tests.sim.test_sim_shutdown import power_off
 
 slow = pytest.mark.slow
 STACK = "/swarm-agent/stacks/shop"
@@ -212,6 +213,31 @@ def test_site_survives_the_loss_of_each_server_in_turn(play, fault):
         await c.api("POST", "/swarm-agent/volumes/shop_data/backup", {})
         await site.until("the backup", lambda: site.backups["shop_data"])
         assert {step.backup.consistency for step in site.steps if step.action == "backup"} == {"auto"}
+
+    play(story)
+
+
+@slow
+def test_site_survives_a_clean_poweroff_of_its_server(play):
+    """The story of Getting started. A host that shuts down cleanly is otherwise expected back for longer."""
+
+    async def story(site, c):
+        await site.start()
+        await site.add_backup_target()
+        services = {"db": service("data:/d"), "web": service(replicas=3)}
+        top = {"x-swarm-backup": "offsite", **RECOMMENDED}
+        await site.deploy(services, 0, **top)
+        await asyncio.sleep(60)
+        await site.deploy(services, **top)
+        (group,) = await site.until_protected()
+        rows = list(site.written["shop_data"][:30])
+        await power_off(c[group["Node"]])
+        await site.until("the site serves", lambda: site.is_serving(besides=group["Node"]), GRACE_S + 20)
+        assert site.storages[group["Standbys"][0]].read("shop_data")[:30] == rows
+        (after,) = await site.until_protected()
+        assert group["Node"] not in (after["Node"], *after["Standbys"])
+        c[group["Node"]].start()
+        await c.until("all nodes", c.nodes_trouble, 90)
 
     play(story)
 

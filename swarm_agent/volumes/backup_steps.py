@@ -45,7 +45,7 @@ from swarm_agent.volumes.dumps.docker_cli import run_docker
 from swarm_agent.volumes.dumps.loader import DumpLoader
 from swarm_agent.volumes.live import confirmation, databases
 from swarm_agent.volumes.live.instant import GuessNotCopied
-from swarm_agent.volumes.live.source import OpenedView, StoreChanged, StoreSearch, open_view
+from swarm_agent.volumes.live.source import LAST_ATTEMPT, OpenedView, StoreChanged, StoreSearch, open_view
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     DUMP,
@@ -213,6 +213,11 @@ class _Runner:
                     raise
                 log.info("repeating the backup of volume %s with a copy: %s", self._step.volume, error)
                 search = search._replace(attempt=search.attempt + 1)
+            except confirmation.ConfirmationLocked as error:
+                if search.is_last:
+                    raise
+                log.info("repeating the backup of volume %s with a full copy: %s", self._step.volume, error)
+                search = search._replace(attempt=LAST_ATTEMPT, lock=str(error).partition(";")[0])
             except GuessNotCopied as error:  # a plain copy is better than no backup
                 if search.obstacle:
                     raise

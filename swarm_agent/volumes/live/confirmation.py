@@ -10,7 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import TAG, ResticRepository, ResticTree
+from swarm_agent.volumes.restic import TAG, RepositoryLocked, ResticRepository, ResticTree
 from swarm_agent.volumes.transfers import Progress
 
 log = logging.getLogger(__name__)
@@ -18,6 +18,10 @@ log = logging.getLogger(__name__)
 UNCONFIRMED = f"{TAG}-unconfirmed"
 
 Confirm = Callable[[], Awaitable[None]]  # raises VolumeError to reject the snapshot
+
+
+class ConfirmationLocked(VolumeError):
+    """Tagging needs the repository for itself, but storing a backup that needs no confirmation does not."""
 
 
 async def back_up(
@@ -37,6 +41,8 @@ async def back_up(
     failure = VolumeError(f"restic did not tag snapshot {saved[:8]} as a backup")
     try:
         await repository.replace_tag(saved, UNCONFIRMED, TAG)
+    except RepositoryLocked as error:
+        raise ConfirmationLocked(str(error)) from None
     except VolumeError as error:  # a storage that allows no deletion has both snapshots now
         failure = error
     earlier = {one.id for one in repository.preceding}

@@ -38,18 +38,22 @@ class GuessNotCopied(VolumeError):
 
 
 async def copy_volume(
-    step: VolumeStep, storage: VolumeStorage, folder: ViewFolder, survey: VolumeSurvey
+    step: VolumeStep, storage: VolumeStorage, folder: ViewFolder, survey: VolumeSurvey, lock: str
 ) -> InstantCopy:
-    """Fill the folder's copy. Raises VolumeError, which names all stores and the user's choices."""
+    """Fill the folder's copy. Raises VolumeError, which names all stores and the user's choices.
+
+    ``lock``: describes the repository's lock, if that is why everything is copied.
+    """
     room = files.measure_room(folder.path)
     try:
         _check_limits(folder, survey)
         async with files.guard_disk(folder.path), view_program.start_mirror(folder) as run_pass:
             size, timing = await _copy_until_exact(step, storage, run_pass)
     except VolumeError as error:
-        raise _explain(storage, folder, survey, error) from None
+        cause = VolumeError(f"{error} (all files are copied while {lock})") if lock else error
+        raise _explain(storage, folder, survey, cause) from None
     pause, limit = (round(seconds * SECOND) for seconds in (timing.seconds, timing.limit))
-    return InstantCopy(size=size, room=room, pause=pause, pause_limit=limit)
+    return InstantCopy(size=size, room=room, pause=pause, pause_limit=limit, reason=lock)
 
 
 def _check_limits(folder: ViewFolder, survey: VolumeSurvey) -> None:

@@ -33,6 +33,7 @@ from swarm_agent.volumes.storage import VolumeStorage
 _MISSING = re.compile(rf'"Err": {errno.ENOENT}\b|no such file or directory"')
 _DISK_ERROR = re.compile(rf'"Err": {errno.EIO}\b|input/output error')
 _NEVER = 1 << 63
+LAST_ATTEMPT = 2
 
 
 class StoreChanged(VolumeError):
@@ -46,11 +47,12 @@ class StoreSearch(NamedTuple):
     attempt: int = 0
     is_store: bool = False  # the whole volume
     obstacle: str = ""  # to a copy of stores that were only guessed, which are now read like other files
+    lock: str = ""  # another process's, which keeps a snapshot from being confirmed
 
     @property
     def is_last(self) -> bool:
         """It reads nothing in place."""
-        return self.attempt == 2
+        return self.attempt == LAST_ATTEMPT
 
 
 class OpenedView(NamedTuple):
@@ -90,7 +92,7 @@ async def open_view(
             folder.create(ViewSettings(str(await asyncio.to_thread(snapshot.resolve)), exclusions))
             copy = InstantCopy(size=survey.size, is_snapshot=True)
         elif survey.needs_instant:
-            copy = await instant.copy_volume(step, storage, folder, survey)
+            copy = await instant.copy_volume(step, storage, folder, survey, search.lock if search else "")
             await stack.enter_async_context(supervise(instant.watch_room(storage, folder, survey)))
         started = _NEVER if survey.needs_instant else started
         tree = ResticTree(

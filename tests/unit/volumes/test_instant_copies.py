@@ -21,7 +21,9 @@ from swarm_agent.volumes.engine_volumes import MountingContainer
 from swarm_agent.volumes.live import instant, scan, source, view_program
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import ResticRepository
+from tests.cluster.network.lab import until
 from tests.lib.live_backups import LiveNode
+from tests.lib.local_backups import PASSWORD
 from tests.unit.volumes.test_freezer import wait_until
 
 pytestmark = pytest.mark.host
@@ -50,6 +52,11 @@ pid.write(b"7"); fcntl.flock(lock, fcntl.LOCK_EX); fcntl.flock(pid, fcntl.LOCK_E
 print(flush=True)
 while True:
     log.write(b"x"); upload.write(b"x"); time.sleep(0.01)
+"""
+IDLE = """
+import fcntl, time
+fcntl.flock(file := open("pages", "r+b"), fcntl.LOCK_EX)
+print(flush=True); time.sleep(600)
 """
 LEVELDB = ("CURRENT", "MANIFEST-000001", "000003.log")
 
@@ -304,6 +311,33 @@ def test_unconfirmed_snapshot_is_no_backup_and_is_deleted_later(node, monkeypatc
     assert node.list_ids() == []
     stored = node.back_up()
     assert [one["short_id"] for one in json.loads(node.restic("snapshots", "--json"))] == [stored]
+
+
+@contextlib.contextmanager
+def hold_lock(node):
+    """Run a restic process with a shared lock, as an operator's mount, copy or restore has."""
+    argv = ["restic", "--no-cache", "--repo=backups/db", "backup", "--quiet", "--stdin"]
+    environment = {"PATH": os.environ["PATH"], "RESTIC_PASSWORD": PASSWORD}
+    with subprocess.Popen(argv, cwd=node.root, env=environment, stdin=subprocess.PIPE) as process:
+        try:
+            until(lambda: any((node.root / "backups/db/locks").glob("?" * 64)), "the lock", 60)
+            yield
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize("fits", [True, pytest.param(False, marks=pytest.mark.part("backup-methods"))])
+def test_lock_of_another_restic_process_does_not_fail_a_backup(node, monkeypatch, fits):
+    (node.data / "pages").write_bytes(bytes(4096))
+    node.start(IDLE)
+    monkeypatch.setattr(scan, "RECENT", 0)
+    if not fits:
+        monkeypatch.setattr(freezer, "LIMIT_S", 0.0)
+    LiveNode.run(node, "check")
+    with hold_lock(node):
+        backup = node.run("backup").backups[0]
+    assert (node.list_ids(), backup.instant.is_skipped) == ([backup.id], not fits)
+    assert "is locked by PID" in backup.instant.reason
 
 
 def test_guessed_store_that_does_not_fit_is_stored_as_files(node, monkeypatch):

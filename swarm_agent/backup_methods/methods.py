@@ -30,6 +30,7 @@ LIMIT_REMEDY = (
     "give the volume a standby, which moves it into a pool, whose snapshots need neither a pause nor a copy; "
     f"{STOP}; or leave paths out with backup.exclude"
 )
+WITH_SNAPSHOT = ("redis", "valkey")
 _WITHOUT_DATA = ("/var/log", "/logs", "/data/configdb")  # only MongoDB's config servers use the last one
 _LABELLED = {
     "stop": "files, while the task is stopped",
@@ -46,6 +47,7 @@ class BackupMethod(NamedTuple):
     recipe: str = ""  # a key of ``recipes.RECIPES``
     server: DatabaseServer | None = None
     place: PurePosixPath | None = None  # of the recipe's data directory in the volume; None if unknown
+    has_log: bool = False  # of Redis or Valkey: it has an append-only file
 
 
 def choose_method(
@@ -87,12 +89,20 @@ def combine_methods(found: Sequence[BackupMethod]) -> BackupMethod:
 
     A dump could include a second server's files as they change, or leave them out.
     """
-    own = [one for one in found if one.kind != "live"]
+    own = [one for one in found if one.kind != "live" and not _is_stored_with(found[0], one)]
     if unsafe := next((one for one in own if one.kind == "unsafe"), None):
         return unsafe
-    if len({(one.recipe, one.place) for one in own}) > 1:
+    if len({(one.recipe, one.place) for one in (found[0], *own)}) > 1:
         return _copy_instant("it has the data of several database servers")
     return found[0]
+
+
+def _is_stored_with(dump: BackupMethod, other: BackupMethod) -> bool:
+    """Whether the other server has only a snapshot, which it replaces atomically, and the dump keeps that."""
+    if dump.place is None or other.place is None or dump.kind != "recipe":
+        return False
+    is_kept = dump.recipe == "postgresql" or not other.place.is_relative_to(dump.place)
+    return other.recipe in WITH_SNAPSHOT and not other.has_log and is_kept
 
 
 def _copy_live(reason: str) -> BackupMethod:
@@ -139,7 +149,8 @@ def _choose_for_recipe(
     if recipe in ("mariadb", "mysql") and _has_random_root(settings):
         recipe += "-user"
         reason += ", whose root password is random, so the dump has only the application's account"
-    return BackupMethod("recipe", f"a dump of {title}", reason, recipe, server, None if is_only else place)
+    method = BackupMethod("recipe", f"a dump of {title}", reason, recipe, server, None if is_only else place)
+    return method._replace(has_log=servers.find_option(server.arguments, "--appendonly") == "yes")
 
 
 def _list_other_stores(settings: ContainerSettings, directory: PurePosixPath) -> set[str]:

@@ -139,10 +139,11 @@ def test_plan_shows_the_last_result_of_each_backup_and_changes_nothing(swarm, si
 def test_plan_shows_a_copy_of_one_instant_for_two_databases_in_a_volume(swarm, site):  # noqa: F811
     services = {"db": service("files:/var/lib/postgresql", image="postgres:17")}
     methods = []
-    for more in ({}, {"queue": service("files:/data", image="redis:7")}):
+    redis = service("files:/data", image="redis:7")
+    for more in ({}, {"queue": redis}, {"queue": redis | {"command": "redis-server --appendonly yes"}}):
         (store,) = swarm.sim.run(site.deploy({"web": service()} | services | more, verb="plan"))["Backups"]
         methods.append(store["Method"])
-    assert methods == ["a dump of PostgreSQL", "files, from a copy of one instant"]
+    assert methods == ["a dump of PostgreSQL"] * 2 + ["files, from a copy of one instant"]
 
 
 def test_stopped_database_is_reported_by_backup_and_restore(swarm, site, swarmctl):  # noqa: F811

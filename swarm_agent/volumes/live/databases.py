@@ -16,7 +16,13 @@ from swarm_agent.agent.engine.engine_client import EngineClient, missing_is_fine
 from swarm_agent.backup_methods import probes, recipes, servers
 from swarm_agent.backup_methods.catalogue import PRODUCTS
 from swarm_agent.backup_methods.exclusions import PathExclusion, compile_test
-from swarm_agent.backup_methods.methods import STOP, BackupMethod, choose_method, combine_methods
+from swarm_agent.backup_methods.methods import (
+    STOP,
+    WITH_SNAPSHOT,
+    BackupMethod,
+    choose_method,
+    combine_methods,
+)
 from swarm_agent.backup_methods.probes import ServerReport
 from swarm_agent.backup_methods.recipes import RECIPES, DatabaseRecipe
 from swarm_agent.backup_methods.servers import DatabaseServer, ImageConfig
@@ -87,7 +93,8 @@ async def find_database(
     found = await _list_servers(step, policy, storage, root)
     if not found:
         return None
-    found = found if step.may_freeze else found[:1]  # the other server's files may be safe to copy
+    others = found[1:] if step.may_freeze else []  # the other server's files may be safe to copy
+    found[1:] = await asyncio.to_thread(_inspect_others, others, policy, step.volume, root)
     writer, _, report, tags = found[0]
     method = combine_methods([one.method for one in found])
     if method.kind == "unsafe":
@@ -119,6 +126,32 @@ async def _list_servers(
             if policy.database:  # the label would make every other writer a server too
                 break
     return found
+
+
+def _inspect_others(others: list[_Server], policy: BackupPolicy, name: str, root: Path) -> list[_Server]:
+    """Return the further servers whose files the backup has. Only their files show Redis's log for sure."""
+    kept = []
+    for server in (one for one in others if not _is_left_out(one, policy, name)):
+        method = server.method
+        if method.recipe in WITH_SNAPSHOT and method.place is not None and not method.has_log:
+            folder = root / method.place
+            method = method._replace(has_log=any(folder.glob("*.aof")) or any(folder.glob("*/*.aof")))
+        kept.append(server._replace(method=method))
+    return kept
+
+
+def _is_left_out(server: _Server, policy: BackupPolicy, name: str) -> bool:
+    """Whether the exclusions cover the server's data directory, or else all files that it writes."""
+    if not policy.exclude:
+        return False
+    places = [server.method.place]
+    if server.method.place is None:
+        mounts = servers.combine_settings(server.writer.spec, server.writer.image).mounts
+        written = open_files.read_written([server.writer.id]).values()
+        located = (servers.locate(mounts, PurePosixPath(file.path)) for file in written)
+        places = [place for source, place in located if source == name]
+    is_excluded = compile_test([PathExclusion(one) for one in policy.exclude])
+    return bool(places) and all(place and place.parts and is_excluded(str(place)) for place in places)
 
 
 async def _ask_server(writer: _Writer, policy: BackupPolicy, name: str, storage: VolumeStorage) -> _Server:

@@ -1,6 +1,7 @@
 """How a node finds the database among a volume's tasks, and where a restore may put it."""
 
 import asyncio
+import contextlib
 from pathlib import PurePosixPath
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
@@ -17,7 +18,15 @@ from swarm_agent.volumes.processes import VolumeError
 
 
 def find(
-    root, commands, target="/var/lib/mysql", database="", reports=None, may_freeze=True, others=(), **mount
+    root,
+    commands,
+    target="/var/lib/mysql",
+    database="",
+    reports=None,
+    may_freeze=True,
+    others=(),
+    exclude=(),
+    **mount,
 ):
     mount = {"Type": "volume", "Name": "db", "Destination": target, "RW": True} | mount
     responses = {"/images/i/json": {"Config": {}}}
@@ -38,7 +47,7 @@ def find(
     step = VolumeStep(
         id="1", action="backup", volume="db", container=next(iter(commands)), may_freeze=may_freeze
     )
-    policy = BackupPolicy(repository="", secret="", consistency="auto", database=database)
+    policy = BackupPolicy(repository="", secret="", consistency="auto", database=database, exclude=exclude)
     probe = AsyncMock(side_effect=lambda _, name, *__: parse_report((reports or {}).get(name, "")))
     with patch.object(databases, "run_probe", probe):
         return asyncio.run(databases.find_database(step, policy, storage, root))
@@ -117,10 +126,40 @@ def test_refused_dump_is_replaced_only_by_a_copy_of_the_whole_database(tmp_path)
         find_with("/fast")
 
 
-@pytest.mark.parametrize("other", ["redis-server --dir /srv/b", "postgres -D /srv/b"])
+@pytest.mark.parametrize("other", ["redis-server --dir /srv/b --appendonly yes", "postgres -D /srv/b"])
 def test_two_servers_in_one_volume_are_not_dumped(tmp_path, other):
     found = find(tmp_path, {"first": "postgres -D /srv/a", "second": other}, "/srv")
     assert found.reason == "it has the data of several database servers"
+
+
+@pytest.mark.parametrize("place", ["b", "a/b", "."])
+def test_redis_without_a_log_leaves_the_other_server_its_dump(tmp_path, place):
+    for name in ("a/PG_VERSION", f"{place}/dump.rdb"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+    commands = {"first": "postgres -D /srv/a", "second": f"redis-server --dir /srv/{place}"}
+    assert find(tmp_path, commands, "/srv").recipe == "postgresql"
+    (tmp_path / place / "log").mkdir()
+    (tmp_path / place / "log/own.1.incr.aof").touch()  # as a configuration file can ask for
+    assert find(tmp_path, commands, "/srv").reason == "it has the data of several database servers"
+
+
+@pytest.mark.parametrize("first", ["redis-server --dir /srv/a", "mysqld --datadir /srv/a"])
+def test_dump_does_not_leave_out_a_redis_in_its_directory(tmp_path, first):
+    found = find(tmp_path, {"first": first, "second": "redis-server --dir /srv/a/b"}, "/srv")
+    assert found.reason == "it has the data of several database servers"
+
+
+@pytest.mark.parametrize("other", ["postgres -D /srv/b/data", "mongod", "elasticsearch"])
+def test_excluded_server_leaves_the_other_one_its_dump(tmp_path, monkeypatch, other):
+    (tmp_path / "a").mkdir()
+    (tmp_path / "a/PG_VERSION").touch()
+    written = {path: open_files.WrittenFile(path, 1, False, False) for path in ("/srv/b/data/1", "/log")}
+    monkeypatch.setattr(open_files, "read_written", lambda _: written)
+    commands = {"first": "postgres -D /srv/a", "second": other}
+    assert find(tmp_path, commands, "/srv", exclude=("/b",)).recipe == "postgresql"
+    with contextlib.suppress(VolumeError):  # Elasticsearch needs a stop
+        assert isinstance(find(tmp_path, commands, "/srv", exclude=("/c",)), databases.UndumpedDatabase)
 
 
 def test_server_without_a_recipe_is_refused_below_level_12(tmp_path):

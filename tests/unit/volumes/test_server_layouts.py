@@ -160,12 +160,13 @@ def test_postgresql_is_dumped_from_the_directory_that_it_reports(node):
     server.check_rows(count)
 
 
-def test_postgresql_and_redis_in_one_volume_are_copied_from_one_instant(node):
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+def test_postgresql_and_redis_in_one_volume_are_both_restored(node, appendonly):
     server, port = Postgres(node, REPLICATION, "-c"), find_port()
     (node.data / "queue").mkdir()
     os.chown(node.data / "queue", USER, USER)
     command = ["redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", str(node.data / "queue")]
-    command += ["--appendonly", "yes", "--appendfsync", "always"]
+    command += ["--appendonly", appendonly, "--appendfsync", "always"]
 
     def query(*words):
         return call(server.image, "redis-cli", "-p", port, *words, check=False)
@@ -173,11 +174,16 @@ def test_postgresql_and_redis_in_one_volume_are_copied_from_one_instant(node):
     def serve_redis():
         return node.serve(command, {}, server.image, lambda: query("ping") == "PONG")
 
-    with serve_redis(), server.serve():
+    with server.serve(), serve_redis():
         query("set", "order", "paid")
+        query("save")
+        node.declare_task(server.command, server.env, server.image)  # whose container runs the dump
         with repeating(lambda: query("incr", "visits")):
             backup, count = server.back_up()
-    assert backup.instant.reason == "it has the data of several database servers"
+    if appendonly == "yes":
+        assert backup.instant.reason == "it has the data of several database servers"
+    else:
+        assert backup.instant is None
     node.restore_for(server.command, server.env)
     server.check_rows(count)
     with serve_redis():

@@ -24,6 +24,7 @@ BEGIN = "<!-- from here on: written by ./run bench scale -->"
 SIDES = {"ours": Ours, "docker": Docker}
 SETTLE_S, IDLE_S = 8, 20
 EXTRA_SERVICES = 5
+MAX_ANONYMOUS_MB = 55  # of an idle worker's agent and network process together
 ROWS = {
     "small": "3 hosts: start 10 services, s",
     "start": "{hosts} hosts: start {services} services, s",
@@ -32,6 +33,7 @@ ROWS = {
     "extra_cpu": "its CPU time on all hosts, s",
     "idle": "idle, all hosts together, % of a core",
     "memory": "a worker's memory (PSS), MB",
+    "anonymous": "a worker's anonymous memory (ours without `dockerd`), MB",
 }
 
 
@@ -85,6 +87,11 @@ def list_pids(swarm, hosts):
     return [pid for number in hosts for pid in {*swarm.pids(number), swarm.lab[number].engine.pid}]
 
 
+def read_anonymous_mb(pids):
+    texts = [Path(f"/proc/{pid}/status").read_text() for pid in pids]
+    return sum(int(re.search(r"RssAnon:\s+(\d+)", text)[1]) for text in texts) / 1024
+
+
 def measure(kind, hosts, services):
     with open_swarm(kind, 3) as swarm:
         result = {"small": start_services(swarm, range(10))}
@@ -96,6 +103,7 @@ def measure(kind, hosts, services):
         time.sleep(IDLE_S)
         result["idle"] = 100 * (cpu_seconds(pids) - before) / IDLE_S
         result["memory"] = pss_mb(list_pids(swarm, [hosts]))
+        result["anonymous"] = read_anonymous_mb(swarm.pids(hosts))
         before = cpu_seconds(pids)
         times = [start_services(swarm, [services + n]) for n in range(EXTRA_SERVICES)]
         time.sleep(2)  # the other hosts are still applying the last change
@@ -189,3 +197,5 @@ def main(argv):
     print(text)
     if options.only is None and options.hosts == 30:
         write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
+    if (used := max((one["anonymous"] for one in results["ours"]), default=0)) > MAX_ANONYMOUS_MB:
+        sys.exit(f"an idle worker has {used:.1f} MB of anonymous memory, not at most {MAX_ANONYMOUS_MB} MB")

@@ -8,12 +8,14 @@ A file gets no stamp if it could change without getting another time of change:
 - It has just changed. The clock is coarse, and a write that has set the time may still be running.
 """
 
+# A Path normalizes the target of a link, and interns each name, which Python 3.12 never frees.
+# ruff: noqa: PTH101, PTH102, PTH106, PTH108, PTH110, PTH115, PTH116, PTH211
+
 from __future__ import annotations
 
 import contextlib
 import errno
 import os
-import shutil
 import stat
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -121,7 +123,7 @@ class VolumeMirror:
         else:
             _remove(copy)
             if stat.S_ISLNK(status.st_mode):
-                os.symlink(os.readlink(source), copy)  # noqa: PTH115, PTH211 - a Path would normalize it
+                os.symlink(os.readlink(source), copy)
             else:
                 os.mknod(copy, status.st_mode, status.st_rdev)
         _copy_attributes(source, copy, status, stamp if self._can_prove(status) else _NO_STAMP)
@@ -138,13 +140,13 @@ class VolumeMirror:
                 _remove(copy)
                 return None
             return known
-        shared = self._links / f"{status.st_dev}-{status.st_ino}"
-        if not shared.exists():
-            shared.touch()
-        if known is None or not os.path.samestat(known, shared.stat()):
+        shared = f"{self._links}/{status.st_dev}-{status.st_ino}"
+        if not os.path.exists(shared):
+            _create(shared, None, status)
+        if known is None or not os.path.samestat(known, os.stat(shared)):
             _remove(copy)
             os.link(shared, copy)
-        return shared.stat()
+        return os.stat(shared)
 
     def _copy_content(self, source: str, copy: str, status: os.stat_result) -> None:
         flags, size = os.O_NOFOLLOW | os.O_NOATIME, status.st_size
@@ -200,9 +202,9 @@ def _find(copy: str, status: os.stat_result) -> os.stat_result | None:
 
 def _create(copy: str, known: os.stat_result | None, status: os.stat_result) -> None:
     if known is None and stat.S_ISDIR(status.st_mode):
-        Path(copy).mkdir(0o700)
+        os.mkdir(copy, 0o700)
     elif known is None:
-        Path(copy).touch(0o600)
+        os.close(os.open(copy, os.O_WRONLY | os.O_CREAT, 0o600))
 
 
 def _is_stored(source: str) -> bool:
@@ -213,10 +215,16 @@ def _is_stored(source: str) -> bool:
 
 
 def _remove(copy: str) -> None:
+    """Unlike ``shutil.rmtree``, this does not hold a directory's entries in memory."""
     try:
-        Path(copy).unlink(missing_ok=True)
+        os.unlink(copy)
+    except FileNotFoundError:
+        return
     except IsADirectoryError:
-        shutil.rmtree(copy)
+        with os.scandir(copy) as entries:
+            for entry in entries:
+                _remove(entry.path)
+        os.rmdir(copy)
 
 
 def _copy_attributes(source: str, copy: str, status: os.stat_result, stamp: int) -> None:
@@ -234,7 +242,7 @@ def _copy_attributes(source: str, copy: str, status: os.stat_result, stamp: int)
             if name != _HOST_LABEL and error.errno != errno.ENODATA and not is_foreign:
                 raise
     if not stat.S_ISLNK(status.st_mode):
-        Path(copy).chmod(stat.S_IMODE(status.st_mode))
+        os.chmod(copy, stat.S_IMODE(status.st_mode))
     os.utime(copy, ns=(stamp, status.st_mtime_ns), follow_symlinks=False)
 
 

@@ -179,13 +179,17 @@ def test_mapping_outside_the_writers_is_reported(copier, source):
         assert copier.update(frozen=True) == "/store"
 
 
-def test_memory_does_not_grow_with_the_volume(copier, source):
+def test_memory_does_not_grow_with_the_volume(copier, source, tmp_path):
+    (source / "folder").mkdir()
     for number in range(1000):
-        (source / f"{number:0200}").touch()
+        (source / f"folder/{number:0200}").touch()
     tracemalloc.start()
     try:
         copier.update()
+        (source / "folder").rename(tmp_path / "removed")
+        copier.update()
         assert tracemalloc.get_traced_memory()[1] < 150_000  # the names alone have more
+        assert not any((tmp_path / "copy").iterdir())
     finally:
         tracemalloc.stop()
 

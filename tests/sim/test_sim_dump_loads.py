@@ -112,10 +112,14 @@ async def suspend_retention_only_after_a_failure(world):
     health = (await world.cluster.api("GET", "/swarm-agent/volumes/data"))["BackupHealth"]
     assert (health["Load"]["State"], health["FailedLoad"]["State"]) == ("skipped", "failed")
     assert not await applies_retention(world, steps)
+    finding = (await world.list_findings())["VOLUME_BACKUP_UNLOADABLE"]
+    assert "the last load was skipped: too little memory" in finding
 
     await world.cluster.update("db", lambda spec: spec["Labels"].update({f"{PREFIX}backup.load": "false"}))
     assert await applies_retention(world, steps)
     assert await world.list_findings() == {}
+    await world.cluster.update("db", lambda spec: spec["Labels"].pop(f"{PREFIX}backup.load"))
+    assert await applies_retention(world, steps), "the failure has been dismissed"
 
 
 async def work_beside_a_hanging_load(world):

@@ -93,7 +93,7 @@ def _warn_of_load(name: str, health: Json) -> None:
     if failed := health.get("FailedLoad"):
         print(
             f"warning: {name}: retention is suspended, because backup {failed['Backup']} does not load: "
-            + failed["Detail"],
+            f"{failed['Detail']}; swarmctl doctor shows how to resume it",
             file=sys.stderr,
         )
 

@@ -275,8 +275,9 @@ CODES: Final[dict[str, Code]] = {
     "VOLUME_BACKUP_UNLOADABLE": Code(
         CRITICAL,
         "A database's backup is intact, but its dump does not load in the service's image",
-        "a restore would fail or give wrong results, and retention is suspended",
-        "fix the cause, back up again, then: swarmctl volume verify {name} --load",
+        "a restore would fail or give wrong results, and retention is suspended, so the repository grows",
+        "fix the cause, back up again, then: swarmctl volume verify {name} --load; if no load can run, the "
+        "service's label swarm-agent.volume.backup.load=false resumes retention without that proof",
     ),
     "VOLUME_BACKUP_OLD_PASSWORD": Code(
         WARNING,

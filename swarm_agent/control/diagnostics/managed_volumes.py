@@ -253,12 +253,18 @@ def _check_target(view: View, service: Service, volume: ManagedVolume) -> Iterat
         yield "VOLUME_BACKUP_FAILED", f'volume "{volume.id}" is not backed up: {error}'
 
 
-def _check_load(volume: ManagedVolume, failed: DumpLoad | None) -> Iterator[tuple[str, str]]:
-    if failed is not None:
+def _check_load(
+    volume: ManagedVolume, failed: DumpLoad | None, last: DumpLoad | None
+) -> Iterator[tuple[str, str]]:
+    def explain(load: DumpLoad) -> str:
         # The output can quote rows, and notifications carry a finding out of the swarm.
-        cause, has_output, _ = failed.detail.partition("; output:")
-        cause += f" (swarmctl volume inspect {volume.id} shows its output)" if has_output else ""
-        text = f'backup {failed.backup_id} of volume "{volume.id}" does not load: {cause}'
+        cause, has_output, _ = load.detail.partition("; output:")
+        return cause + (f" (swarmctl volume inspect {volume.id} shows its output)" if has_output else "")
+
+    if failed is not None:
+        text = f'backup {failed.backup_id} of volume "{volume.id}" does not load: {explain(failed)}'
+        if last is not None and last.state == "skipped":
+            text += f"; the last load was skipped: {explain(last)}"
         yield "VOLUME_BACKUP_UNLOADABLE", text
 
 
@@ -282,7 +288,7 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
     if error := backups.get_error(volume):
         yield "VOLUME_BACKUP_FAILED", f'the last backup of volume "{volume.id}" failed: {error}'
     health = verification.get_health(volume, backup)
-    yield from _check_load(volume, backup_health.get_failed_load(health, backup))
+    yield from _check_load(volume, backup_health.get_failed_load(health, backup), health.load)
     if health.damage:
         yield "VOLUME_BACKUP_DAMAGED", f'the backups of volume "{volume.id}" have damage: {health.damage}'
     elif decoder.reports_damage(error) and not health.attempted_at:  # from an earlier release

@@ -21,7 +21,7 @@ RETRY = (HOUR, 32 * HOUR)  # first and longest delay; a retry may download the w
 
 
 def get_failed_load(health: BackupHealth, policy: BackupPolicy) -> DumpLoad | None:
-    """Return the load that suspends retention. None does while the label ``backup.load`` is false."""
+    """Return the load that suspends retention. The label ``backup.load=false`` dismisses it."""
     return None if policy.load is False else health.failed_load
 
 

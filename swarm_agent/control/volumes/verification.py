@@ -290,4 +290,5 @@ def apply_backup_report(
             health = backup_health.record_recovery(health, report, now)
     elif step == "forget":
         health = backup_health.record_retention(health, report)
+        health = replace(health, failed_load=backup_health.get_failed_load(health, policy))
     return volume if health == before else _set_health(volume, policy, health), operation

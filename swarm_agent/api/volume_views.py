@@ -15,7 +15,7 @@ from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.host_names.slots import has_own_name
 from swarm_agent.control.restore import migrations
-from swarm_agent.control.volumes import advice, backup_health, claims, lookups, managed, verification
+from swarm_agent.control.volumes import advice, backup_health, backups, claims, lookups, managed, verification
 from swarm_agent.control.volumes.stores import backup_results, coverage, switchover
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.image_facts import ImageFacts
@@ -170,11 +170,15 @@ class BackupHealthView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class BackupPolicyView(ApiAnswer, frozen=True, kw_only=True):
-    """``Repository``: the volume's own, as ``restic --repo`` takes it."""
+    """``Repository``: the volume's own, as ``restic --repo`` takes it.
+
+    ``Database``: the volume is known to have one, so a client backs it up before the files that it refers to.
+    """
 
     repository: str
     consistency: str
     schedule: str
+    database: Maybe[bool] = msgspec.UNSET
 
 
 class DeletedBackupView(ApiAnswer, frozen=True, kw_only=True):
@@ -336,11 +340,16 @@ def show_health(health: BackupHealth, policy: BackupPolicy | None = None) -> Bac
 
 
 def _show_backup_policy(store: Store, name: str) -> BackupPolicyView | None:
-    policy = managed.find_backup(store, name)
-    if policy is None:
+    if (found := managed.find_backup_writer(store, name)) is None:
         return None
-    repository = locate_repository(policy.repository, name)
-    return BackupPolicyView(repository=repository, consistency=policy.consistency, schedule=policy.schedule)
+    (user, policy), volume = found, store.volumes.get(name)
+    had_store = bool(volume and volume.last_backup and volume.last_backup.instant)
+    return BackupPolicyView(
+        repository=locate_repository(policy.repository, name),
+        consistency=policy.consistency,
+        schedule=policy.schedule,
+        database=had_store or backups.is_database(user.service, user.mounts[name], policy) or msgspec.UNSET,
+    )
 
 
 def _show_operation(

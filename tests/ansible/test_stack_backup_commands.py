@@ -146,6 +146,23 @@ def test_plan_shows_a_copy_of_one_instant_for_two_databases_in_a_volume(swarm, s
     assert methods == ["a dump of PostgreSQL"] * 2 + ["files, from a copy of one instant"]
 
 
+def test_database_is_backed_up_before_the_files_that_it_refers_to(swarm, site, swarmctl):  # noqa: F811
+    db = service("files:/var/lib/postgresql", image="postgres:17")
+    site.storages["w1"].host.engine.registry["postgres:17"] = Program()
+    swarm.sim.run(site.deploy({"db": db, "web": service("cache:/c")}))
+    swarm.sleep(30)
+
+    def is_database_first():
+        uploads, database = (site.record(name).results["backup"] for name in BOTH)
+        return database.finished_at <= uploads.started_at
+
+    assert swarmctl("backup")[0] == 0
+    assert is_database_first()
+    for options in ({"stack": "shop"}, {}):
+        assert swarm.run("swarm_volume_backup", **options)["volumes"] == BOTH
+        assert is_database_first()
+
+
 def test_stopped_database_is_reported_by_backup_and_restore(swarm, site, swarmctl):  # noqa: F811
     db = service("files:/var/lib/postgresql", image="postgres:17")
     web = service("cache:/c", labels={"swarm-agent.depends-on": "db:started"})

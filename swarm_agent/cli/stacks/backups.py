@@ -77,6 +77,13 @@ def _list_undumped(path: str, stack: str, stores: list[Json]) -> list[str]:
     return _list_covered(one for one in dumped if one["Services"] and stopped.issuperset(one["Services"]))
 
 
+def _put_databases_first(path: str, names: list[str]) -> list[str]:
+    """A later backup of the files has the uploads that the database's rows refer to."""
+    volumes = call(path, "GET", _VOLUMES) if len(names) > 1 else ()
+    databases = {one["Name"] for one in volumes if (one.get("Backup") or {}).get("Database")}
+    return sorted(names, key=lambda name: name not in databases)
+
+
 def back_up(path: str, arguments: argparse.Namespace) -> None:
     """Back up one volume after another. A failure does not keep the others from being stored."""
     stores = _list_stores(path, arguments.stack)
@@ -84,7 +91,7 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
     undumped = _list_undumped(path, arguments.stack, stores)
     done: set[str] = set()
     errors = []
-    for name in (name for name in names if name not in done):
+    for name in (name for name in _put_databases_first(path, names) if name not in done):
         one = argparse.Namespace(
             volume=name, dry_run=arguments.dry_run, detach=False, new_repository=False, accept_size=False
         )

@@ -189,6 +189,12 @@ def choose_method(
     return methods.choose_method(policy, source or "", container, config)
 
 
+def is_database(service: Service, mount: Mount, policy: BackupPolicy) -> bool:
+    """Whether the service's settings show a database in the volume, whatever its consistency."""
+    method = choose_method(service, mount, replace(policy, consistency="auto"))
+    return method.kind != "live" or policy.consistency == "dump" or policy.database == "sqlite"
+
+
 def rank_method(service: Service, mount: Mount, policy: BackupPolicy) -> tuple[int, bool, bool, bool]:
     """Order the policies that several writers give one volume. The lowest applies."""
     kind = choose_method(service, mount, policy).kind

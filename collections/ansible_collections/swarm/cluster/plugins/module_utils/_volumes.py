@@ -47,21 +47,29 @@ class VolumeClient:
         *,
         is_restore: bool = False,
     ) -> Json:
-        """Act on the named volume, or on all ``wanted`` ones with backup labels, even if some fail."""
+        """Act on the named volume, or on all ``wanted`` ones with backup labels, even if some fail.
+
+        Databases come first, so that a later backup of files has the uploads that their rows refer to.
+        """
         names = [self.module.params["name"]]
+        databases: set[str] = set()
         if names == [None]:
             volumes = self.client.get(PATH) if self.level >= LEVEL else []
             if self.module.params.get("stack") is not None:
                 volumes = self._select_stack(volumes, is_restore=is_restore)
             volumes = [self._wait_for_lookup(volume) for volume in volumes if volume["Backup"]]
             names = [volume["Name"] for volume in volumes if volume and wanted(volume)]
+            databases = {one["Name"] for one in volumes if (one.get("Backup") or {}).get("Database")}
         errors = []
-        for name in names:
+        ordered = names if is_restore else sorted(names, key=lambda name: name not in databases)
+        for name in ordered:
             try:
                 if name not in self.changed:
                     action(name)
             except ApiError as error:
                 errors.append(f"{name}: {error}")
+        if ordered != names:  # the result lists them by name
+            self.changed.sort()
         return self.conclude(label, errors)
 
     def conclude(self, label: str, errors: list[str]) -> Json:

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import fcntl
 import logging
 import socket
 import ssl
 import struct
+import termios
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -38,6 +40,7 @@ CA, CERT, KEY = FILES = ("ca.pem", "server-cert.pem", "server-key.pem")
 """What a folder must contain. Docker's documentation uses the same names."""
 
 CHUNK: Final = 64 * 1024
+POLL_S = 0.02
 FAREWELL_S = 10.0  # for a client to take what was sent last
 _ALIVE: Final = (  # a client that is gone without a word is noticed within a minute and a half
     (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1),
@@ -269,16 +272,32 @@ class _Tunnel:
                 self._tls.unwrap()
             await self._flush()
             self._reset_on_close(enabled=False)
+            up.cancel()
+            await asyncio.gather(up, return_exceptions=True)
+            self._writer.write_eof()
+            await self._wait_until_received()
         finally:
             self.relayed.set()
             up.cancel()
             await asyncio.gather(up, return_exceptions=True)
         # The kernel throws away what the client has not got yet if the socket is closed while something of the client's is unread.
-        self._writer.write_eof()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(FAREWELL_S):
                 while await self._reader.read(CHUNK):
                     pass
+
+    async def _wait_until_received(self) -> None:
+        """Discard input until the client has acknowledged all output, or can send nothing more.
+
+        Input that reaches a closed socket causes a reset, which drops the unsent output. ``TCP_USER_TIMEOUT``
+        ends the wait for a client that is gone.
+        """
+        sock = self._writer.get_extra_info("socket")
+        while not self._writer.is_closing() and any(fcntl.ioctl(sock.fileno(), termios.TIOCOUTQ, bytes(4))):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(POLL_S):
+                    if not await self._reader.read(CHUNK):
+                        return
 
     def _reset_on_close(self, *, enabled: bool) -> None:
         sock = self._writer.get_extra_info("socket")

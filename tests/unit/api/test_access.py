@@ -11,6 +11,7 @@ import socket
 import ssl
 import warnings
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -378,8 +379,68 @@ def test_stream_is_complete_only_after_the_tls_tunnel_has_sent_it(tmp_path, monk
             if not stopped:
                 resumed.set()
                 assert (await reader.read()).endswith(b"dump")
+                while (tmp_path / "api.streams" / "containers-c").exists():
+                    await asyncio.sleep(0.01)
             await access.stop()
             writer.transport.abort()
 
     uvloop.run(story())
     assert (tmp_path / "api.streams" / "containers-c").exists() == stopped
+
+
+def _attach_with_small_buffer(port, context):
+    plain = socket.socket()
+    plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+    plain.connect(("127.0.0.1", port))
+    sock = context.wrap_socket(plain, server_hostname="swarm", suppress_ragged_eofs=False)
+    sock.sendall(b"POST /containers/c/attach HTTP/1.1\r\nHost: x\r\nUser-Agent: Docker-Client/28\r\n")
+    sock.sendall(b"Connection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
+    return sock
+
+
+def _send_and_read(sock):
+    sock.sendall(b"late input")
+    with sock.makefile("rb") as stream:
+        return stream.read()
+
+
+@pytest.mark.parametrize("runner", [asyncio.run, uvloop.run])
+@pytest.mark.parametrize("client", ["reads", "disconnects", "is cut off"])
+def test_stream_is_complete_only_after_a_slow_client_has_received_it(tmp_path, monkeypatch, runner, client):
+    """Input that reaches a closed socket makes the kernel discard the output that it has not sent."""
+    output, record = b"x" * 16_000, tmp_path / "api.streams" / "containers-c"
+    flushed, set_reset = asyncio.Event(), _Tunnel._reset_on_close
+
+    def note_flush(tunnel, *, enabled):
+        set_reset(tunnel, enabled=enabled)
+        if not enabled:
+            flushed.set()
+
+    async def serve_engine(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n" + output)
+        writer.close()
+
+    async def story():
+        files(tmp_path)
+        monkeypatch.chdir(tmp_path)
+        monkeypatch.setattr(_Tunnel, "_reset_on_close", note_flush)
+        monkeypatch.setattr("swarm_agent.api.access.FAREWELL_S", 0)
+        server = HttpServer(lambda request: proxy.pass_through(request, "engine"), StreamLedger("api"))
+        access = TcpAccess(server, tmp_path)
+        port, context = access.start("127.0.0.1:0"), context_of(tmp_path, "a client")
+        async with await asyncio.start_unix_server(serve_engine, "engine"), AsyncExitStack() as stack:
+            stack.push_async_callback(access.stop)
+            with await asyncio.to_thread(_attach_with_small_buffer, port, context) as sock:
+                await flushed.wait()
+                await asyncio.sleep(0.1)
+                if client == "reads":
+                    assert (await asyncio.to_thread(_send_and_read, sock)).endswith(output)
+                elif client == "disconnects":
+                    sock.close()
+                while client != "is cut off" and record.exists():
+                    await asyncio.sleep(0.01)
+                await access.stop()
+
+    runner(story())
+    assert record.exists() == (client == "is cut off")

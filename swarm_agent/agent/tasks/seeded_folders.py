@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 import os
 import posixpath
+import re
 import secrets
 import shutil
 import stat
@@ -44,7 +45,7 @@ from swarm_agent.objects.spec.project_files import (
     list_digests,
 )
 
-INDEX = ".index.json"  # in REPLACED; files that it does not list are never dropped
+_INDEX = re.compile(r"\.index[.0-9a-f]*\.json")  # in REPLACED; files that it does not list are never dropped
 _MAX_INDEX_BYTES = 64 << 20
 _SETTLED_NS = 2_000_000_000  # a write within this time of the last one may leave the same timestamp
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
@@ -147,7 +148,7 @@ def _list_statuses(root: int, expected: dict[str, str]) -> dict[str, os.stat_res
                 path, is_folder = posixpath.join(folder, entry.name), entry.is_dir(follow_symlinks=False)
                 if path in expected:
                     found[path] = entry.stat(follow_symlinks=False)
-                elif path in (RECORD, f"{REPLACED}/{INDEX}"):
+                elif path == RECORD or (folder == REPLACED and _INDEX.fullmatch(entry.name)):
                     continue
                 elif not is_folder or len(folders) > 2 * MAX_ENTRIES or not is_valid_path(path):
                     return None
@@ -384,7 +385,7 @@ def _read_record(root: int) -> _Record:
 def _read_index(root: int) -> _Index:
     try:
         with _enter(root, REPLACED) as kept:
-            index = msgspec.json.decode(_read(kept, INDEX, _MAX_INDEX_BYTES), type=_Index)
+            index = msgspec.json.decode(_read(kept, _choose_index_name(kept), _MAX_INDEX_BYTES), type=_Index)
     except (FileNotFoundError, NotADirectoryError, *UNDECODABLE):
         return _Index()
     names = [one.name for one in index.files] + [n for m in index.moves for n in (m.aside, m.back) if n]
@@ -408,7 +409,8 @@ def _write_record(root: int, record: _Record) -> None:
 def _write_index(root: int, index: _Index) -> None:
     data = msgspec.json.encode(index)
     with _enter_kept(root) as kept:
-        _replace(root, kept, ArchiveEntry(INDEX, "file", 0o600, data, os.geteuid(), os.getegid()))
+        name = _choose_index_name(kept)
+        _replace(root, kept, ArchiveEntry(name, "file", 0o600, data, os.geteuid(), os.getegid()))
     os.fsync(root)
 
 
@@ -445,13 +447,20 @@ def _replace(root: int, parent: int, entry: ArchiveEntry) -> None:
             os.fchmod(file.fileno(), entry.mode)
             os.fsync(file.fileno())  # before the record lists it
     os.rename(PARTIAL, posixpath.basename(entry.path), src_dir_fd=root, dst_dir_fd=parent)
-    if entry.path in (RECORD, INDEX):
+    if entry.path == RECORD or _INDEX.fullmatch(entry.path):
         os.fsync(parent)
 
 
 def _choose_name(path: str) -> str:
     """The suffix cannot be guessed in a URL, and keeps programs from loading the file as configuration."""
     return f"{posixpath.basename(path)[:50]}.{secrets.token_hex(8)}"
+
+
+def _choose_index_name(kept: int) -> str:
+    """Return the index's name, or a new one. It is random too, because the index has all other names."""
+    with os.scandir(kept) as entries:
+        found = min((one.name for one in entries if _INDEX.fullmatch(one.name)), default="")
+    return found or f".index.{secrets.token_hex(8)}.json"
 
 
 def _set_aside(root: int, parent: int, name: str, kept_name: str) -> None:

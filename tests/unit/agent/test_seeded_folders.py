@@ -10,7 +10,6 @@ import pytest
 from swarm_agent.agent.tasks import seeded_folders
 from swarm_agent.agent.tasks.seed_plan import KEPT_CHANGES
 from swarm_agent.agent.tasks.seeded_folders import (
-    INDEX,
     VolumeSeed,
     compare_with_record,
     mark_restored,
@@ -20,6 +19,7 @@ from swarm_agent.agent.tasks.seeded_folders import (
 from swarm_agent.objects.data_surveys import SeedTarget
 from swarm_agent.objects.spec.project_files import NO_ARCHIVE, RECORD, REPLACED, ArchiveEntry, list_digests
 
+INDEX = ".index*.json"
 OWNER = {"uid": os.geteuid(), "gid": os.getegid()}
 
 
@@ -63,7 +63,7 @@ def read(volume):
 
 
 def list_replaced(volume):
-    files = (path for path in (volume / REPLACED).rglob("*") if path.is_file() and path.name != INDEX)
+    files = (path for path in (volume / REPLACED).rglob("*") if path.is_file() and not path.match(INDEX))
     return sorted(path.read_text() for path in files)
 
 
@@ -305,12 +305,36 @@ def test_kept_files_are_closed_to_the_application_at_each_start(volume):
     assert (volume / REPLACED).stat().st_mode & 0o777 == 0o700
 
 
+def test_no_name_in_the_folder_of_kept_files_is_predictable(tmp_path):
+    """A web server that runs as root would serve the index, which has the names of the kept files."""
+    names = []
+    for volume in (tmp_path / "one", tmp_path / "other"):
+        volume.mkdir()
+        start_live(volume)
+        seed(volume, NEW)
+        names.append({path.name for path in (volume / REPLACED).iterdir()})
+    assert names[0]
+    assert names[0].isdisjoint(names[1])
+
+
+def test_index_without_a_random_name_is_read(volume):
+    start_live(volume)
+    before = read(volume)
+    seed(volume, NEW, version="c.2")
+    (path,) = (volume / REPLACED).glob(INDEX)
+    path.rename(path.with_name(".index.json"))
+    roll_back(volume, OLD, "c.1")
+    assert read(volume)["db"] == before["db"]
+    assert len(list((volume / REPLACED).glob(INDEX))) == 1
+
+
 def test_index_cannot_name_files_outside_the_folder(volume):
     start_live(volume)
     seed(volume, NEW, version="c.2")
-    index = json.loads((volume / REPLACED / INDEX).read_text())
+    (path,) = (volume / REPLACED).glob(INDEX)
+    index = json.loads(path.read_text())
     index["files"][0]["name"] = "../../outside"
-    (volume / REPLACED / INDEX).write_text(json.dumps(index))
+    path.write_text(json.dumps(index))
     volume.with_name("outside").write_text("1")
     roll_back(volume, OLD, "c.1")
     assert volume.with_name("outside").exists()

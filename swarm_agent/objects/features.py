@@ -199,6 +199,7 @@ LEVELS: dict[int, Level] = {
             "verifications that load a database's dump",
             "backups that are copies of one instant",
             "restores of a stack that fetch every volume before they replace any",
+            "restores that first check the task for data in anonymous volumes",
             "services that finish when they exit with 0 by themselves",
         ),
     ),

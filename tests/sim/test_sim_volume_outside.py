@@ -11,6 +11,7 @@ from tests.sim.test_sim_volumes import MOVES, PREFIX, REPLICATED, simulate
 
 slow = pytest.mark.slow
 INSIDE = OutsideData(path="/data/db", kind="anonymous", source="ab" * 32)
+EPHEMERAL = "swarm-agent.ephemeral-volumes"
 CODE = "VOLUME_DATA_OUTSIDE"
 
 
@@ -40,6 +41,77 @@ def test_stop_backup_and_move_are_refused_before_the_task_stops():
             assert "mount a named volume at /data/db" in text
             assert f"Docker volume {INSIDE.source} on {owner}" in text
         assert (list_task_ids(world), world.backups["data"]) == (tasks, [])
+
+    simulate(scenario)
+
+
+def test_restore_is_refused_before_the_task_stops():
+    async def scenario(world):
+        world.outside["data"] = (replace(INSIDE, has_data=False),)
+        owner, _ = await world.deploy(STOP, names=("data", "wal"))
+        assert await world.run("backup") == ""
+        await asyncio.sleep(5)
+        world.outside["data"], tasks = (INSIDE,), list_task_ids(world)
+        error = await world.run("restore")
+        assert f"Docker volume {INSIDE.source} on {owner}" in error
+        assert f"list the path in the label {EPHEMERAL}" in error
+        assert (list_task_ids(world), world.record.copies) == (tasks, ())
+
+        world.max_loss_s = 120
+        await world.cluster.update("db", lambda spec: spec["Labels"].update({EPHEMERAL: "/data/db"}))
+        assert await world.run("restore") == ""
+
+    simulate(scenario)
+
+
+@slow
+@pytest.mark.parametrize(
+    "place",
+    [
+        replace(INSIDE, has_data=False),
+        replace(INSIDE, path="/data/node_modules"),
+        replace(INSIDE, relation="around", replaces=True),
+        replace(INSIDE, kind="bind"),
+    ],
+)
+def test_other_places_do_not_prevent_a_restore(place):
+    async def scenario(world):
+        world.outside["data"] = (replace(INSIDE, has_data=False),)
+        await world.deploy(STOP, names=("data", "wal"))
+        assert await world.run("backup") == ""
+        await asyncio.sleep(5)
+        world.outside["data"], world.max_loss_s = (place,), 120
+        assert await world.run("restore") == ""
+        assert [world.cluster.store.volumes.get(name).epoch for name in ("data", "wal")] == [2, 2]
+
+    simulate(scenario)
+
+
+@slow
+def test_restore_of_a_kept_copy_is_refused_too():
+    async def scenario(world):
+        world.outside["data"] = (replace(INSIDE, has_data=False),)
+        await world.deploy(STOP)
+        world.max_loss_s = 120
+        assert (await world.run("backup"), await world.run("restore")) == ("", "")
+        await asyncio.sleep(5)
+        world.outside["data"] = (INSIDE,)
+        assert "refused" in await world.run("restore", Copy=world.record.copies[0].name)
+
+    simulate(scenario)
+
+
+@slow
+def test_lost_volume_is_restored_without_an_inspection():
+    async def scenario(world):
+        world.outside["data"] = (INSIDE,)
+        owner, other = await world.deploy(DUMP)
+        assert await world.run("backup") == ""
+        await world.cluster[owner].power_cut()
+        await asyncio.sleep(40)
+        world.max_loss_s = 120
+        assert await world.run("restore", Force=True) == ""
+        assert world.record.hostname == other
 
     simulate(scenario)
 

@@ -103,7 +103,7 @@ async def _restore_stack(backend: Leader, command: StartVolumeOperation, id_: st
                 view.put(volume)
             planned += changed
             shown.append(_show_started(backend.store, one, changed, chosen))
-        writes = tuple(Put(volume, volume.version) for volume in restores.align_steps(planned))
+        writes = tuple(Put(volume, volume.version) for volume in restores.align_steps(backend.store, planned))
         if (
             command.dry_run
             or (await backend.propose((Group(f"volumes/{command.stack}", writes),))).accepted[0]
@@ -223,9 +223,9 @@ def _plan(
             copies = kept_copies.match_copies(
                 store, _load_exactly(planner, name), command.copy, node_id, alone=command.alone
             )
-            return restores.align_steps(planner.plan_copy_restore(copies, force=force))
+            return restores.align_steps(store, planner.plan_copy_restore(copies, force=force))
         case "restore":
-            return restores.align_steps(_plan_restore(store, planner, command, chosen))
+            return restores.align_steps(store, _plan_restore(store, planner, command, chosen))
         case "prune":
             return planner.plan_prune(
                 store.volumes.get(name) or _load_exactly(planner, name), node_id, force=force

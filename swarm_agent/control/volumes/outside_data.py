@@ -4,6 +4,7 @@ The owner inspects each task once it runs, and again in the step ``check``. Then
 
 1. An operation that stops the task is refused if an anonymous volume inside the volume has data, because the
    next task would get a new one. A move or adoption is also refused for a mount point on the node.
+   A restore may be urgent, so it ignores the paths that are disposable, ephemeral or excluded from backups.
 2. A backup of files names the places with data that it leaves out. A dump does not depend on mounts.
 3. All other places are only reported: the task may keep nothing of value there.
 """
@@ -16,9 +17,11 @@ from msgspec.structs import replace
 
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, managed
-from swarm_agent.objects import features
+from swarm_agent.objects import features, kept_volumes
 from swarm_agent.objects.labels.backup_scope import is_path_volume
+from swarm_agent.objects.labels.options import PREFIX
 from swarm_agent.objects.spec.specs import Mount
+from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume, OutsideData, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.objects.volumes import is_within
@@ -61,6 +64,8 @@ def apply_check(
         return volume, operation
     if report.outside is not None:
         volume = replace(volume, outside=report.outside)
+    if operation.kind == "restore":
+        return volume, replace(operation, error=_find_restore_error(view, volume) if report.outside else "")
     places = [place for place in list_places(view, volume) if place.has_data]
     if operation.backup is None or operation.backup.consistency != "snapshot":
         places = [place for place in places if place.kind != "host" or operation.backup is None]
@@ -71,6 +76,32 @@ def apply_check(
     if operation.backup is not None and operation.backup.consistency == "dump":
         return volume, operation
     return volume, replace(operation, omitted=tuple(place.path for place in places))
+
+
+def list_endangered(view: View, volume: ManagedVolume) -> list[OutsideData]:
+    """Return the anonymous volumes inside the volume that a restore would discard without keeping a copy."""
+    nested = [place for place in volume.outside if place.kind == "anonymous" and place.relation == "inside"]
+    if not nested or not is_supported(view, volume) or managed.is_lost(view, volume):
+        return []
+    if not managed.find_container(view, volume):
+        return []
+    services = [user.service for user in managed.list_writers(view, volume.id)]
+    return [place for place in nested if all(_is_wanted(one, place.path) for one in services)]
+
+
+def _is_wanted(service: Service, path: str) -> bool:
+    unkept = kept_volumes.list_unkept(service.spec.labels, service.spec.task_template, (path,))
+    return path in unkept and not backups.is_excluded(service, path, Mount(type="volume", target=path))
+
+
+def _find_restore_error(view: View, volume: ManagedVolume) -> str:
+    place = next((one for one in list_endangered(view, volume) if one.has_data), None)
+    if place is None:
+        return ""
+    return (
+        f"refused before the task was stopped, because {describe(volume, place)}. If that data is of no "
+        f"value, list the path in the label {PREFIX}ephemeral-volumes"
+    )
 
 
 def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:

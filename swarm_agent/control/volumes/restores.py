@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import managed, operations
+from swarm_agent.control.volumes import managed, operations, outside_data
+from swarm_agent.control.volumes.steps import compute_deadline
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.errors import FailedPrecondition
@@ -23,8 +24,12 @@ def list_companions(view: View, name: str) -> list[str]:
     return sorted(managed.list_backup_group(view, name)[1:])
 
 
-def align_steps(volumes: Sequence[ManagedVolume]) -> list[ManagedVolume]:
-    """Return the records of one restore, so that all reach ``activate`` at once. ``image`` is optional."""
+def align_steps(view: View, volumes: Sequence[ManagedVolume]) -> list[ManagedVolume]:
+    """Return the records of one restore, so that all reach ``activate`` at once.
+
+    ``check`` and ``image`` are optional.
+    """
+    volumes = _add_check(view, volumes)
     members = [(volume, volume.operation) for volume in volumes if volume.operation]
     if all("image" in operation.steps for _, operation in members):
         return list(volumes)
@@ -32,6 +37,20 @@ def align_steps(volumes: Sequence[ManagedVolume]) -> list[ManagedVolume]:
         operations.update(volume, replace(one, steps=tuple(step for step in one.steps if step != "image")))
         for volume, one in members
     ]
+
+
+def _add_check(view: View, volumes: Sequence[ManagedVolume]) -> Sequence[ManagedVolume]:
+    """Begin with an inspection of the tasks that may lose an anonymous volume. The other volumes wait."""
+    inspected = {volume.id for volume in volumes if outside_data.list_endangered(view, volume)}
+    if not inspected or not managed.has_level_12(view):
+        return volumes
+    changed = []
+    for volume, one in ((volume, volume.operation) for volume in volumes if volume.operation):
+        check = replace(one, steps=("check", *one.steps), done=volume.id not in inspected)
+        changed.append(
+            operations.update(volume, replace(check, deadline=compute_deadline(check, one.started_at)))
+        )
+    return changed
 
 
 def match_backups(

@@ -138,3 +138,10 @@ def test_lock_does_not_depend_on_the_controller():
     for dependency in map(Requirement, PROJECT["dependencies"]):
         (pin,) = locked[dependency.name].specifier
         assert pin.version in dependency.specifier
+
+
+def test_newest_wheel_of_a_directory_is_installed(tmp_path):
+    (tmp_path / "requirements.lock").touch()
+    for version in ("0.8.0", "0.9.0", "0.10.0"):
+        zipfile.ZipFile(tmp_path / f"swarm_agent-{version}-py3-none-any.whl", "w").close()
+    assert Source(tmp_path).version == "0.10.0"

@@ -6,6 +6,7 @@ Each finding has a code that never changes its meaning, and names what exactly i
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 
@@ -292,13 +293,19 @@ def _listeners(view: View, examined: Mapping[str, Examination]) -> Iterator[Find
         yield finding("PORT_NOT_LISTENING", "", entry, what, degree=len(tasks), service=service)
 
 
+def _rank_release(version: str) -> tuple[list[int], str]:
+    """As text, 0.10.0 would sort before 0.9.0."""
+    return [int(number) for number in re.findall("[0-9]{1,9}", version.partition("+")[0])], version
+
+
 def _releases(nodes: list[Node]) -> Iterator[Finding]:
     by_release: defaultdict[str, list[str]] = defaultdict(list)
     for node in nodes:
         if node.description.agent_version and node.status.state != NodeState.DOWN:
             by_release[node.description.agent_version].append(name(node))
     if len(by_release) > 1:
-        told = "; ".join(f"{release} on {', '.join(hosts)}" for release, hosts in sorted(by_release.items()))
+        releases = sorted(by_release, key=_rank_release)
+        told = "; ".join(f"{release} on {', '.join(by_release[release])}" for release in releases)
         fewest = min(by_release.values(), key=len)
         yield finding(
             "RELEASES_DIFFER",

@@ -343,3 +343,9 @@ def test_commands_name_the_id_of_a_node_whose_name_is_ambiguous():
     assert "the node n2, one of several with this name, is down" in down.what
     for one in (down, rotation):
         assert one.do.endswith("docker node demote n2, then docker node rm n2")
+
+
+def test_versions_are_listed_from_the_oldest() -> None:
+    versions = ("0.10.0+1a", "0.9.0+ff", "0.8.0")
+    (one,) = told(*(node(number, agent_version=text) for number, text in enumerate(versions, 1)))
+    assert one.what.endswith("0.8.0 on h3; 0.9.0+ff on h2; 0.10.0+1a on h1")

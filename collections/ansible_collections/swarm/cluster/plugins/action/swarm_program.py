@@ -24,6 +24,7 @@ from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _pip_settings, _wheels
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_wheels import KeptWheel
+from ansible_collections.swarm.cluster.plugins.module_utils._programs import parse_release
 from ansible_collections.swarm.cluster.plugins.plugin_utils import _dependencies
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources, read_sources, read_wheel
@@ -40,12 +41,17 @@ _VERSION = re.compile(r'^version\s*=\s*"([^"]+)"', re.MULTILINE)
 _WHEEL = re.compile(r"swarm_agent-([^-]+)-")
 
 
+def _rank_wheel(wheel: Path) -> tuple[tuple[int, ...], str]:
+    """As text, 0.10.0 would sort before 0.9.0."""
+    return parse_release(wheel.name.partition("-")[2]), wheel.name
+
+
 class Source:
     """Where the program comes from: a checkout, or a built wheel with the lock file beside it."""
 
     def __init__(self, path):
         self.path = Path(path).expanduser()
-        wheels = [self.path] if self.path.suffix == ".whl" else sorted(self.path.glob("swarm_agent-*.whl"))
+        wheels = [self.path] if self.path.suffix == ".whl" else sorted(self.path.glob("swarm_agent-*.whl"), key=_rank_wheel)
         if wheels and wheels[-1].is_file():
             self.wheel, self.lock = wheels[-1], wheels[-1].parent / "requirements.lock"
             match = _WHEEL.match(self.wheel.name)

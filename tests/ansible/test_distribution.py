@@ -145,3 +145,12 @@ def test_newest_wheel_of_a_directory_is_installed(tmp_path):
     for version in ("0.8.0", "0.9.0", "0.10.0"):
         zipfile.ZipFile(tmp_path / f"swarm_agent-{version}-py3-none-any.whl", "w").close()
     assert Source(tmp_path).version == "0.10.0"
+
+
+def test_controller_gets_no_cryptography_that_makes_ansible_warn():
+    """From version 51, Ansible's import of DSA prints a warning."""
+    extras = map(Requirement, PROJECT["optional-dependencies"]["controller"])
+    (allowed,) = (extra.specifier for extra in extras if extra.name == "cryptography")
+    (locked,) = re.findall(r"(?m)^cryptography==(\S+)", (ROOT / "requirements-dev.lock").read_text())
+    assert locked in allowed
+    assert "51.0.0" not in allowed

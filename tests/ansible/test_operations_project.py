@@ -8,6 +8,7 @@ from tests.getting_started.world import DOMAIN
 from tests.lib.fake_engine import Program
 from tests.operations import inventory
 from tests.operations.installation import COPY_EXAMPLE
+from tests.operations.on_data import ADD_GROUP
 from tests.operations.on_inventory import SWITCH_FILE
 from tests.operations.state import StatusPage
 
@@ -65,3 +66,20 @@ def test_project_has_dockers_defaults_until_the_switch_which_changes_no_task(swa
     assert (chosen, len(templates)) == ("docker", 5)
     for _ in range(2):  # an interrupted step is repeated
         assert convert(SWITCH_FILE) == ("recommended", templates)
+
+
+def test_group_adds_standbys_and_a_volume_of_the_worker(swarm, tmp_path):
+    def call(*request):
+        return swarm.sim.run(swarm.cluster.api(*request))
+
+    call("POST", "/secrets/create", {"Name": "token", "Data": "eA=="})
+    commands = [COPY_EXAMPLE, SWITCH_FILE, ADD_GROUP, ADD_GROUP]  # an interrupted step is repeated
+    subprocess.run(["sh", "-ec", "; ".join(commands)], cwd=tmp_path, check=True)
+    stack = convert_project(call, tmp_path)["Spec"]
+    database, worker = (
+        next(one for one in stack["Services"] if one["Name"] == name) for name in ("notes_db", "notes_worker")
+    )
+    assert stack["Standbys"]["Count"] == 1
+    assert [one["Source"] for one in worker["TaskTemplate"]["ContainerSpec"]["Mounts"]] == ["notes_uploads"]
+    assert worker["Labels"]["swarm-agent.volume.backup.target"] == "offsite"
+    assert database["Labels"]["swarm-agent.volume.failover"] == "manual"

@@ -92,6 +92,20 @@ def compare_status_processes(lab, numbers=()):
     return [] if running == wanted else [f"the status pages are {running}, not {wanted}"]
 
 
+def compare_uploads(lab, numbers=()):
+    """A group's writers share a host, and the worker's volume has kept its file."""
+    if not (upload := lab.state.expected.upload):
+        return []
+    found = lab.probes.list_processes(numbers or lab.state.hosts)
+    hosts = {one.host for one in found if one.service in ("db", "worker")}
+    uploads = [lab.probes.read_upload(one) for one in found if one.service == "worker"]
+    checks = {
+        f"the group's writers run on the hosts {hosts}": len(hosts) == 1,
+        f"the workers have the uploads {uploads}, not {upload!r}": uploads == [upload],
+    }
+    return [problem for problem, holds in checks.items() if not holds]
+
+
 def compare_processes(lab, numbers=()):
     expected, found = lab.state.expected, lab.probes.list_processes(numbers or lab.state.hosts)
     web = [one for one in found if one.service == "web"]
@@ -104,9 +118,8 @@ def compare_processes(lab, numbers=()):
         f"they have the tokens {tokens}, not {expected.token!r}": tokens == {expected.token},
         f"beside them run {others}": others == ["db", "worker"],
     }
-    return [problem for problem, holds in checks.items() if not holds] + compare_status_processes(
-        lab, numbers
-    )
+    problems = [problem for problem, holds in checks.items() if not holds]
+    return problems + compare_status_processes(lab, numbers) + compare_uploads(lab, numbers)
 
 
 def list_critical_findings(lab):

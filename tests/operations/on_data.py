@@ -1,17 +1,65 @@
 """Operations on the database's volume and on the backups."""
 
+import json
 import re
 import time
+from datetime import datetime
 
 from devtools.hosts.shell import Failure
 from tests.faults.alerts import Alert
 from tests.operations import health, verdicts
 from tests.operations.on_hosts import wait_for_notification
+from tests.operations.on_services import DEPLOY, redeploy
 from tests.operations.user import VOLUME_BUSY
 
 KEYS = "printf 'AWS_ACCESS_KEY_ID=%s\\nAWS_SECRET_ACCESS_KEY=%s\\n' YOUR_KEY"
-_PRUNE = "swarmctl volume prune notes_data"
+# The worker gets a volume in the database's group. Failovers stay manual, as the verdicts assume.
+ADD_GROUP = (
+    "grep -q x-swarm-standbys compose.override.yaml || sed -i "
+    "-e '/^services:/i x-swarm-standbys: 1\\nvolumes: {uploads: }' "
+    "-e '/^services:/a \\  worker:\\n    volumes: [uploads:/uploads]\\n    deploy:\\n      labels:' "
+    "-e '/^services:/a \\        swarm-agent.volume.backup.target: offsite' "
+    "-e '/volume.standbys/a \\        swarm-agent.volume.failover: manual' compose.override.yaml"
+)
 _UNITS_S = {"h": 3600, "m": 60, "s": 1}
+
+
+def _list_volumes(user):
+    return ["notes_data"] + ["notes_uploads"] * bool(user.expected.upload)
+
+
+def wait_for_standby(user):
+    """Each volume has a standby with a snapshot from after this call began."""
+    start = time.time()
+
+    def list_problems():
+        volumes = [json.loads(user.ask(f"swarmctl volume inspect {name}")) for name in _list_volumes(user)]
+        return [
+            f"{one['Name']} has the standbys {one['Standbys']}"
+            for one in volumes
+            if not any(_is_after(standby["SnapshotAt"], start) for standby in one["Standbys"])
+        ]
+
+    health.wait_until_empty("a standby with a snapshot", list_problems)
+
+
+def _is_after(text, moment):
+    return bool(text) and datetime.fromisoformat(text).timestamp() > moment
+
+
+def group(user):
+    """One line puts a new volume of another service into the database's group, which keeps its rows."""
+    redeploy(user)  # so that the group is the only change
+    user.type(ADD_GROUP)
+    user.disturb(stops_database=True, max_outage_s=verdicts.RECOVERY_S)
+    user.begin(DEPLOY)
+    upload = user.expected.upload or f"upload {user.take_serial()}"
+    user.probes.write_upload(user.state.hosts, upload)
+    user.expected.upload = upload
+    user.claim(health.compare_uploads(user.lab))
+    wait_for_standby(user)
+    user.type("swarmctl volume backup notes_uploads")
+    user.state.levels = {}  # the second volume has its own mounts and snapshots
 
 
 def check_newest_backup(lab):
@@ -62,7 +110,8 @@ def rotate_password(user):
     if user.option == "state":
         back_up_state(user)
         return
-    user.type("swarmctl volume rekey notes_data --remove-old")
+    for volume in _list_volumes(user):
+        user.type(f"swarmctl volume rekey {volume} --remove-old")
     check_newest_backup(user.lab)
     try:
         user.probes.find_newest_backup(password_file="old.password")
@@ -71,6 +120,11 @@ def rotate_password(user):
             raise
     else:
         user.claim(["the old password still opens the repository"])
+
+
+def _prune_group(user, options=""):
+    for name in _list_volumes(user):
+        _prune(user, f"swarmctl volume prune {name}{options}")
 
 
 def _prune(user, command):
@@ -102,7 +156,7 @@ def restore(user):
         # A scheduled backup may have come first.
         stored = user.probes.read_backed_up_rows(newer := user.probes.find_newest_backup())
         user.claim(violations if newer == snapshot else verdicts.judge_restored_rows(before, stored, present))
-    _prune(user, f"{_PRUNE} --force")
+    _prune(user, "swarmctl volume prune notes_data --force")
 
 
 def _claim_owner(user, is_right):
@@ -117,17 +171,12 @@ def move(user):
     user.effects.append(VOLUME_BUSY)
     user.begin(f"swarmctl volume move notes_data {user.lab.hosts.name(target)}")
     _claim_owner(user, lambda number: number == target)
-    _prune(user, _PRUNE)
+    _prune_group(user)
 
 
 def failover(user):
     """The database's host loses power, and returns after its standby has taken over."""
-
-    def list_problems():
-        listed = user.ask("swarmctl volume ls")
-        return [] if re.search(r"standby.* behind", listed) else [listed]
-
-    health.wait_until_empty("a standby with a snapshot", list_problems)
+    wait_for_standby(user)
     lab, owner = user.lab, user.probes.find_database(user.state.hosts).host
     user.disturb([owner], stops_database=True, is_planned=False)
     user.note(f"cut the power of {lab.hosts.name(owner)}")
@@ -148,4 +197,4 @@ def failover(user):
         lab.hosts.start(owner)
         user.record_repair()
     health.settle(lab)
-    _prune(user, f"{_PRUNE} --force")
+    _prune_group(user, " --force")

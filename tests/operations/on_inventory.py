@@ -10,6 +10,7 @@ from tests.faults.alerts import Alert
 from tests.operations import health, verdicts
 from tests.operations.installation import SECRETS
 from tests.operations.inventory import STATUS_REPLICAS, format_inventory_command
+from tests.operations.on_data import wait_for_standby
 from tests.operations.on_hosts import PLAYBOOK, keeping_processes, restarting_agents, wait_for_notification
 from tests.operations.on_services import check_revoked_key, issue_key, redeploy
 from tests.operations.state import StatusPage
@@ -123,11 +124,7 @@ def defaults(user):
 
 
 def _cut_power(user, number):
-    def list_problems():
-        listed = user.ask("swarmctl volume ls")
-        return [] if re.search(r"standby.* behind", listed) else [listed]
-
-    health.wait_until_empty("a standby with a snapshot", list_problems)
+    wait_for_standby(user)
     user.note(f"cut the power of {user.lab.hosts.name(number)}")
     start = time.time()
     user.lab.hosts.kill(number)

@@ -9,9 +9,9 @@ It also chooses the moment of Ctrl-C, and that at which a second operation start
 2. Until then, it uses no command that the release lacks and nothing that the release is known to get wrong.
 3. A run that stays on the release draws those known faults too.
 4. All hosts are lost once, after any upgrade.
-5. If there are enough steps after the upgrade, the swarm switches to the recommended defaults, and then the
-   inventory declares a service. Its two kinds of edit, a rehearsal and the loss of all hosts follow in any
-   order, and then its removal. Other steps come in between.
+5. If there are enough steps after the upgrade, the swarm switches to the recommended defaults, a second
+   volume joins the database's group, and then the inventory declares a service. Its two kinds of edit, a
+   rehearsal and the loss of all hosts follow in any order, and then its removal. Other steps come in between.
 6. A rollback needs a successful deployment as the stack's last change.
 7. The swarm has three hosts, or four.
 """
@@ -65,6 +65,7 @@ KINDS = {
     "fault": Kind(10, tuple(FAULTS)),
     "workloads": Kind(3, ("add", "release", "secret", "remove"), is_interruptible=True),
     "defaults": Kind(0),
+    "group": Kind(0),
     "rehearsal": Kind(0),
     "upgrade": Kind(0, is_interruptible=True),
     "disaster": Kind(0, ("sudden", "announced"), is_interruptible=True),
@@ -85,14 +86,14 @@ _DURATIONS_S = {
     "disaster": 170,
     **dict.fromkeys(("revoke", "rotate_secret", "renew_certificate", "doctor"), 2),
 }
-_MISSING_IN_RELEASE = ("replace_host", "workloads", "defaults", "rehearsal")
+_MISSING_IN_RELEASE = ("replace_host", "workloads", "defaults", "group", "rehearsal")
 # It can quote a task's shutdown instead of its error, and does not test the runtime of an idle host.
 _FAULTY_IN_RELEASE = ("bad_deploy", "fault:runc_missing")
 _DRAWN_ONCE = ("workloads:add", "workloads:remove")
-_ALONE = ("replace_host", "disaster", "failover", "defaults", "rehearsal")
+_ALONE = ("replace_host", "disaster", "failover", "defaults", "group", "rehearsal")
 # Their checks assume that nothing else changes the stack, the bucket's keys or the laptop's tools.
 _ONLY_WITH_DOCTOR = ("bad_deploy", "rollback", "refused_backup", "upgrade")
-_DEPLOYMENTS = ("deploy", "redeploy", "bad_deploy", "rollback", "defaults")
+_DEPLOYMENTS = ("deploy", "redeploy", "bad_deploy", "rollback", "defaults", "group")
 _WORD = re.compile(r"(\^?)(\w+)(?::(\w+))?(?:@(\d+))?")
 
 
@@ -123,6 +124,7 @@ class Model(NamedTuple):
     can_roll_back: bool = False
     is_recommended: bool = False
     has_workloads: bool = False
+    has_group: bool = False
 
     @property
     def avoids_known_faults(self):
@@ -184,6 +186,8 @@ def find_obstacle(model, step):
 def _find_inventory_obstacle(model, operation):
     if operation.kind == "defaults" and model.is_recommended:
         return "the swarm already has the recommended defaults"
+    if operation.kind == "group" and model.has_group:
+        return "the stack already has its group"
     if operation.kind == "workloads" and model.has_workloads == (operation.option == "add"):
         return "they are already declared" if model.has_workloads else "it needs workloads:add before it"
     return ""
@@ -201,6 +205,7 @@ def advance(model, step):
     return model._replace(
         is_upgraded=model.is_upgraded or "upgrade" in kinds,
         is_recommended=model.is_recommended or "defaults" in kinds,
+        has_group=model.has_group or "group" in kinds,
         hosts=model.hosts + kinds.count("add_host") - kinds.count("remove_host"),
     )
 
@@ -238,7 +243,8 @@ def _draw_step(rng, model, name):
 
 def _draw_required(rng, model, room):
     """Return the operations of rules 4 and 5 in their order, for so many steps."""
-    first = ["defaults"] * (not model.is_recommended) + ["workloads:add"] * (not model.has_workloads)
+    first = ["defaults"] * (not model.is_recommended) + ["group"] * (not model.has_group)
+    first += ["workloads:add"] * (not model.has_workloads)
     middle = ["workloads:release", "workloads:secret", "rehearsal", "disaster"]
     rng.shuffle(middle)
     names = [*first, *middle, "workloads:remove"]

@@ -108,6 +108,23 @@ class Probes:
                 return file.read(8).hex()
         return ""
 
+    def _find_upload(self, worker):
+        return self._machines.find_root(worker.host) / f"proc/{worker.pid}/root/uploads/upload"
+
+    def write_upload(self, numbers, text):
+        found = self.list_processes(numbers, "worker")
+        if len(found) != 1:
+            raise Failure(f"{len(found)} workers run")
+        with self._find_upload(found[0]).open("w") as file:
+            print(text, end="", file=file, flush=True)
+            os.fsync(file)
+
+    def read_upload(self, worker):
+        """Return "" if the worker's volume lacks it."""
+        with contextlib.suppress(FileNotFoundError):
+            return self._find_upload(worker).read_text()
+        return ""
+
     def query(self, numbers, statement):
         database = self.find_database(numbers)
         psql = f"/usr/lib/postgresql/15/bin/psql -U postgres -Atc {shlex.quote(statement)}"

@@ -28,7 +28,16 @@ STARTS = {
     "release-only": plan.Model(stays_on_release=True),
     "head": plan.Model(is_upgraded=True),
 }
-_DECLARING = ("deploy", "rollback", "rotate_secret", "rotate_password", "revoke", "workloads", "defaults")
+_DECLARING = (
+    "deploy",
+    "rollback",
+    "rotate_secret",
+    "rotate_password",
+    "revoke",
+    "workloads",
+    "defaults",
+    "group",
+)
 _RESTORING = ("restore", "disaster")
 RESOLUTION_S = 420
 MONITOR_PERIOD_S = 5

@@ -21,6 +21,7 @@ class Expected(msgspec.Struct):
     token: str = "token 0"
     previous_title: str = ""  # before the last deployment
     status: StatusPage | None = None  # in the inventory's lists
+    upload: str = ""  # in the worker's volume, once it has one
 
 
 class RunState(msgspec.Struct):

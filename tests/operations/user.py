@@ -10,7 +10,7 @@ from tests.operations import health, verdicts
 from tests.operations.laptop import TIMEOUT_S
 
 # What a command's error may name while another operation has this effect.
-DATABASE_STOPPED = r"notes_db|notes_migrate|notes_data|psycopg2"
+DATABASE_STOPPED = r"notes_db|notes_migrate|notes_data|notes_uploads|psycopg2"
 AGENT_RESTARTED = (
     r"leader|lost the connection|connection (was )?(closed|reset|refused)|cannot (reach|connect)"
 )

@@ -39,7 +39,7 @@ def test_run_has_one_upgrade_and_then_one_disaster(count):
         assert [kind for kind in kinds if kind in ("upgrade", "disaster")] == ["upgrade", "disaster"]
 
 
-@pytest.mark.parametrize(("count", "model"), [(70, Model()), (17, Model()), (7, Model(is_upgraded=True))])
+@pytest.mark.parametrize(("count", "model"), [(70, Model()), (18, Model()), (8, Model(is_upgraded=True))])
 def test_run_has_every_operation_of_the_newest_release_after_the_upgrade(count, model):
     for seed in range(40):
         steps = plan.draw_steps(seed, count, model)
@@ -47,7 +47,7 @@ def test_run_has_every_operation_of_the_newest_release_after_the_upgrade(count, 
         start, switch = names.index("upgrade") if "upgrade" in names else -1, names.index("defaults")
         added, removed = names.index("workloads:add"), names.index("workloads:remove")
         assert (start >= 0) != model.is_upgraded
-        assert start < switch < added < removed
+        assert start < switch < names.index("group") < added < removed
         assert {"workloads:release", "workloads:secret", "rehearsal"} <= set(names[added:removed])
         assert "disaster" in list_kinds(steps[added:removed])
 

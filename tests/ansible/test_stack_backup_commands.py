@@ -146,6 +146,17 @@ def test_plan_shows_a_copy_of_one_instant_for_two_databases_in_a_volume(swarm, s
     assert methods == ["a dump of PostgreSQL"] * 2 + ["files, from a copy of one instant"]
 
 
+def test_plan_keeps_the_dump_if_exclusions_may_cover_a_second_server(swarm, site):  # noqa: F811
+    db = service("files:/var/lib/postgresql", image="postgres:17")
+    services, methods = {"db": db, "search": service("files:/srv", image="elasticsearch:8")}, []
+    for volumes in ({}, {"files": {"exclude": ["/index"]}}):
+        plan = swarm.sim.run(
+            site.deploy({"web": service()} | services, {"target": "offsite", "volumes": volumes}, "plan")
+        )
+        methods += [store["Method"] for store in plan["Backups"]]
+    assert methods == ["", "a dump of PostgreSQL, without /index"]
+
+
 def test_database_is_backed_up_before_the_files_that_it_refers_to(swarm, site, swarmctl):  # noqa: F811
     db = service("files:/var/lib/postgresql", image="postgres:17")
     site.storages["w1"].host.engine.registry["postgres:17"] = Program()

@@ -188,6 +188,7 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     registry_auth: Maybe[dict[str, str]] = UNSET
     warnings: Maybe[list[str]] = UNSET
     cautions: Maybe[list[str]] = UNSET  # warnings that do not fail --strict
+    falls_back: Maybe[bool] = UNSET  # with cautions=1: for lack of a .env, defaults replace deployed values
     notes: Maybe[list[str]] = UNSET
     note_services: Maybe[list[list[str]]] = UNSET  # of each note, with cautions=1; empty: the whole stack
     builds: Maybe[list[ServiceBuild]] = UNSET

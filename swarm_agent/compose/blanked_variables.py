@@ -3,6 +3,7 @@
 The project is read a second time, with a marker as the value of each unset variable. A value is *blanked* if
 the deployed service has text in the place of a marker, and the project has none. So this needs no record of
 the variables of earlier deployments, and a variable that was empty before is never reported.
+Likewise, a value *falls back* if a variable's default gives other text there than the deployed service has.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from msgspec.structs import replace
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.nodes import Place
 from swarm_agent.compose.relative.sent_files import format_option
-from swarm_agent.compose.sources import FilesNeeded, Remark, Sources
+from swarm_agent.compose.sources import FilesNeeded, Reading, Remark, Sources
 from swarm_agent.compose.stack import BadProject, Project, read_stack
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec
@@ -25,13 +26,14 @@ ENV_FILE = ".env"
 _MARKER = re.compile(r"/?unset[0-9]+marker")
 _IMAGE_LABEL = "com.docker.stack.image"
 _MAX_NAMES = 5
+_FALLBACK_READS = 24  # defaults often are numbers or ports, and each error may hide the next
 _Field = tuple[str, ...]  # its keys in a Compose file
 
 
 def list_blanked(sources: Sources, project: Project) -> dict[str, list[_Field]]:
     """Return the blanked fields by service."""
     specs = {one.name or "": one for one in project.spec.services if one.name in sources.deployed}
-    marked = _read_marked(sources, project) if specs else {}
+    marked = _read_marked(sources, project, _get_reading(project).unset) if specs else {}
     found = {}
     for name, spec in specs.items():
         before, after = _list_values(sources.deployed[name]), _list_values(spec)
@@ -46,15 +48,54 @@ def list_blanked(sources: Sources, project: Project) -> dict[str, list[_Field]]:
     return {name: fields for name, fields in found.items() if fields}
 
 
-def build_refusal(project: Project, blanked: Mapping[str, list[_Field]]) -> BadProject:
+def list_fallbacks(sources: Sources, project: Project) -> list[Remark]:
+    """Return a warning for each service whose deployed values would fall back to defaults."""
+    changed = {
+        spec.name or "": values
+        for spec in project.spec.services
+        if spec.name in sources.deployed and (values := _list_changed(sources.deployed[spec.name], spec))
+    }
+    if not changed:
+        return []
+    marked = _read_marked(sources, project, _get_reading(project).defaulted, _FALLBACK_READS)
+    found = {}
+    for name in sorted(changed.keys() & marked.keys()):
+        patterns = _list_values(marked[name])
+        if fields := [
+            field
+            for field, value in changed[name].items()
+            # ${NAME:+text} leaves no marker.
+            if _matches(value, patterns.get(field, ""))
+            or (value == patterns.get(field) and field[0] != "volumes")
+        ]:
+            found[name] = fields
+    advice = (
+        f". No {ENV_FILE} was read: restore it (Ansible reads it only with env_files: [{ENV_FILE}]), "
+        f"or set the variables. If the defaults are meant, {format_option('allow-empty', ENV_FILE)}"
+    )
+    text = "the defaults of unset variables replace the deployed values of {}"
+    return [replace(one, text=one.text + advice) for one in _describe(project, found, text)]
+
+
+def _list_changed(deployed: ServiceSpec, spec: ServiceSpec) -> dict[_Field, str]:
+    after = _list_values(spec)
+    return {field: value for field, value in _list_values(deployed).items() if value != after.get(field, "")}
+
+
+def _describe(project: Project, changed: Mapping[str, list[_Field]], template: str) -> list[Remark]:
     """Name the fields, but neither their values nor their variables, which may be parts of passwords."""
     remarks = []
-    for name, fields in blanked.items():
+    for name, fields in changed.items():
         given = project.fields[f"service {name}"]
         names = [field[1] if field[0] == "environment" else " ".join(field) for field in fields]
         more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
-        text = f"would lose the deployed values of {', '.join(names[:_MAX_NAMES])}{more}"
+        text = template.format(", ".join(names[:_MAX_NAMES]) + more)
         remarks.append(Remark(*given.locate([fields[0], fields[0][:1]])[0], given.path, text))
+    return remarks
+
+
+def build_refusal(project: Project, blanked: Mapping[str, list[_Field]]) -> BadProject:
+    remarks = _describe(project, blanked, "would lose the deployed values of {}")
     advice = (
         f"variables are not set, and no {ENV_FILE} was read: restore that file, or set the variables. "
         f"Ansible reads it only with env_files: [{ENV_FILE}]. "
@@ -64,23 +105,31 @@ def build_refusal(project: Project, blanked: Mapping[str, list[_Field]]) -> BadP
     return BadProject((*remarks, replace(remarks[0], path="", text=advice)))
 
 
-def _read_marked(sources: Sources, project: Project) -> dict[str | None, ServiceSpec]:
+def _get_reading(project: Project) -> Reading:
+    return next(iter(project.fields.values())).reading
+
+
+def _read_marked(
+    sources: Sources, project: Project, variables: Mapping[str, set[Place]], reads: int = 3
+) -> dict[str, ServiceSpec]:
     """A marker that makes the files invalid is tried as an absolute path, and then left out."""
-    reading = next(iter(project.fields.values())).reading
+    reading = _get_reading(project)
     places: dict[str, set[Place]] = {
         name: set() for file in reading.env_files.values() for name in file.names
     }
-    places |= reading.unset
+    places |= variables
     unset = sorted(places.keys() - reading.sources.environment.keys())
     markers = {name: f"unset{number}marker" for number, name in enumerate(unset)}
-    for _ in range(3):
-        if not markers:
+    tried: dict[str, str] = {}
+    for _ in range(reads):
+        if not markers or markers == tried:
             break
+        tried = dict(markers)
         try:
             marked = read_stack(
                 replace(sources, environment={**sources.environment, **markers}), project.name
             )
-            return {spec.name: spec for spec in marked.spec.services}
+            return {spec.name or "": spec for spec in marked.spec.services}
         except FilesNeeded as needed:
             markers = {name: one for name, one in markers.items() if one not in str(needed)}
         except BadProject as error:
@@ -124,9 +173,19 @@ def _iterate_values(spec: ServiceSpec) -> Iterator[tuple[_Field, str | None]]:
 
 
 def _is_blanked(before: str, after: str, pattern: str) -> bool:
+    is_empty = _strip(after) == _strip(_MARKER.sub("", pattern))
+    return is_empty and _matches(before, pattern)
+
+
+def _strip(text: str) -> str:
     """Ignore spaces, because an empty word leaves a command, and slashes, because paths are normalized."""
-    before, after, *parts = (re.sub(r"[\s/]", "", text) for text in (before, after, *_MARKER.split(pattern)))
-    if len(parts) < 2 or after != "".join(parts) or len(before) <= len(after):
+    return re.sub(r"[\s/]", "", text)
+
+
+def _matches(deployed: str, pattern: str) -> bool:
+    """Return whether a deployed value has text in the place of the pattern's markers."""
+    before, *parts = map(_strip, (deployed, *_MARKER.split(pattern)))
+    if len(parts) < 2 or len(before) <= len("".join(parts)):
         return False
     if not (before.startswith(parts[0]) and before.endswith(parts[-1])):
         return False

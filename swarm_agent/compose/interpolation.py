@@ -19,13 +19,17 @@ MAX_DEPTH = 16
 
 
 class VariableScope(NamedTuple):
-    """The variables of the value at ``place``. ``unset`` gets a name, and whether a message may quote it."""
+    """The variables of the value at ``place``. ``unset`` gets a name, and whether a message may quote it.
+
+    ``absent`` gets the name of an unset variable that has an alternative, such as a default.
+    """
 
     variables: Mapping[str, str]
     unset: Callable[[str, bool], None]
     budget: ExpansionBudget
     place: Place
     is_secret: bool = True
+    absent: Callable[[str], None] | None = None
 
     def expand(self, name: str, before: str = "${", after: str = "") -> str:
         if name not in self.variables:
@@ -40,11 +44,12 @@ def interpolate(
     variables: Mapping[str, str],
     unset: Callable[[Place, str, str, bool], None],
     budget: ExpansionBudget,
+    absent: Callable[[Place, str], None] | None = None,
 ) -> YamlNode:
     """Replace the variables in all values, not in keys.
 
     ``unset``: called for each that has no value and no default, which becomes "". It gets the value's place
-    and key, the name, and whether a message may quote that.
+    and key, the name, and whether a message may quote that. ``absent``: called for the other unset ones.
 
     Raises:
         ComposeError: for a variable that is written wrongly, or is required and has no value.
@@ -68,6 +73,8 @@ def interpolate(
         try:
             is_secret = bool(_SECRET.search(f"{key} {value}"))
             scope = VariableScope(variables, partial(unset, node.place, key), budget, node.place, is_secret)
+            if absent is not None:
+                scope = scope._replace(absent=partial(absent, node.place))
             expanded = node._replace(value=substitute(value, scope))
         except ValueError as err:
             raise ComposeError(node.place, str(err)) from err
@@ -142,6 +149,8 @@ def _expression(text: str, scope: VariableScope, depth: int, before: str) -> str
     if operator is None:
         return scope.expand(name[0], before)
     given = scope.variables.get(name[0])
+    if given is None and scope.absent is not None:
+        scope.absent(name[0])
     present = bool(given) if operator[0].startswith(":") else given is not None
     word = operator[0][-1]
     if word != "+" and present:

@@ -79,9 +79,12 @@ class _Loader:
                 raise ComposeError(
                     document.place, "a Compose file must be a mapping that begins with services:"
                 )
-            expanded = interpolate(document, self._variables, self._unset, self._reading.input)
+            expanded = interpolate(document, self._variables, self._unset, self._reading.input, self._absent)
             out.append(self._long(expanded, folder))
         return out
+
+    def _absent(self, place: Place, name: str) -> None:
+        self._reading.defaulted.setdefault(name, set()).add(place)
 
     def _unset(self, place: Place, key: str, name: str, may_quote: bool) -> None:
         self._reading.unset.setdefault(name, set()).add(place)

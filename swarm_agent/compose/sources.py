@@ -73,6 +73,7 @@ class Reading:
         self.needed: dict[str, None] = {}
         self.has_inactive = False  # whether a service is left out because of its profiles
         self.unset: dict[str, set[Place]] = {}  # where each variable without a value is used
+        self.defaulted: dict[str, set[Place]] = {}  # the same for those that have a default there
         self.skipped_files: dict[str, list[str]] = {}  # by the service's path: its missing optional env files
         # By the service's path in the file: its devices, and whether each host path may be created.
         self.devices: dict[str, tuple[DeviceMapping, ...]] = {}

@@ -80,6 +80,7 @@ async def read(backend: Reader, request: Request) -> Response:
             "Warnings": prepared.warnings,
             "Notes": [*prepared.notes, *(() if is_apart else prepared.cautions)],
             **({"Cautions": prepared.cautions, "NoteServices": prepared.note_services} if is_apart else {}),
+            **({"FallsBack": True} if is_apart and prepared.falls_back else {}),
             **({"Builds": msgspec.to_builtins(project.builds)} if options.build else {}),
             **({"BuildVariables": project.build_variables} if options.build and given.env_files else {}),
         }

@@ -1,4 +1,4 @@
-"""Keeps a deployment without its .env from blanking the values of a running stack."""
+"""Keeps a deployment without its .env from blanking or silently changing the values of a running stack."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from swarm_agent.api import readiness
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.preparation.inputs import ComposeRequest
 from swarm_agent.compose import blanked_variables
-from swarm_agent.compose.sources import FilesNeeded, Sources
+from swarm_agent.compose.sources import FilesNeeded, Remark, Sources
 from swarm_agent.compose.stack import Project
 
 
@@ -28,13 +28,24 @@ def is_without_env_file(backend: Reader, name: str) -> bool:
 
 def refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> None:
     """Raise BadProject if deployed values would be lost for lack of a .env. May raise FilesNeeded."""
-    (path,) = given.locate([blanked_variables.ENV_FILE])
+    blanked = blanked_variables.list_blanked(sources, project) if _may_lack_file(given, env_file) else {}
+    if blanked and _lacks_file(given, env_file):
+        raise blanked_variables.build_refusal(project, blanked)
+
+
+def list_fallbacks(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> list[Remark]:
+    """Warn of deployed values that defaults replace for lack of a .env. May raise FilesNeeded."""
+    found = blanked_variables.list_fallbacks(sources, project) if _may_lack_file(given, env_file) else []
+    return found if found and _lacks_file(given, env_file) else []
+
+
+def _may_lack_file(given: ComposeRequest, env_file: str) -> bool:
     is_allowed = blanked_variables.ENV_FILE in map(posixpath.basename, given.allow_empty)
-    if is_allowed or given.env_files or env_file == "read":
-        return
-    if not (blanked := blanked_variables.list_blanked(sources, project)):
-        return
+    return not (is_allowed or given.env_files or env_file == "read")
+
+
+def _lacks_file(given: ComposeRequest, env_file: str) -> bool:
+    (path,) = given.locate([blanked_variables.ENV_FILE])
     if not env_file and path not in given.contents:  # a client before 0.10.0
         raise FilesNeeded((path,))
-    if env_file or given.contents[path] is None:
-        raise blanked_variables.build_refusal(project, blanked)
+    return bool(env_file) or given.contents[path] is None

@@ -40,6 +40,7 @@ class PreparedStack(NamedTuple):
     """``warnings`` and ``notes`` are about the files. ``cautions`` are warnings that pass ``--strict``.
 
     ``note_services``: for each note, the services that it concerns.
+    ``falls_back``: a caution is about deployed values that the defaults of variables replace.
     """
 
     project: Project
@@ -49,6 +50,7 @@ class PreparedStack(NamedTuple):
     notes: list[str]
     cautions: list[str]
     note_services: list[list[str]]
+    falls_back: bool = False
 
 
 class StackPreparation:
@@ -67,10 +69,11 @@ class StackPreparation:
         mounted = await self._resolve_mounts(project)
         if isinstance(mounted, NeededMounts):
             return mounted
-        project = self._assign_platforms(mounted)
+        fallbacks = await self._list_fallbacks(sources, mounted)
+        project = self._assign_platforms(replace(mounted, cautions=(*mounted.cautions, *fallbacks)))
         project = await self._apply_backup_and_host_paths(project)
         project, lookups = await self._pin_images(sources, project)
-        return self._review(project, lookups)
+        return self._review(project, lookups)._replace(falls_back=bool(fallbacks))
 
     async def read_defaults(self) -> str:
         """Return only the choice of defaults, which decides how the client reads its other options."""
@@ -113,6 +116,13 @@ class StackPreparation:
         if not env_files.is_without_env_file(self._backend, project.name):
             reported = self._options.env_file
             await asyncio.to_thread(env_files.refuse_blanked, sources, project, self._given, reported)
+
+    async def _list_fallbacks(self, sources: Sources, project: Project) -> list[Remark]:
+        """Follows the mounts, because the deployed services have volumes in place of relative paths."""
+        if env_files.is_without_env_file(self._backend, project.name):
+            return []
+        reported = self._options.env_file
+        return await asyncio.to_thread(env_files.list_fallbacks, sources, project, self._given, reported)
 
     async def _validate(self, project: Project) -> None:
         if not self._options.is_admin:  # anchors can multiply a small file

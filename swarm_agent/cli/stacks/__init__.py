@@ -151,7 +151,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
             "-y",
             "--yes",
             action="store_true",
-            help="on a terminal, replace or delete live files without asking",
+            help="on a terminal, do not ask before live files or deployed values are replaced",
         )
         _add_waiting(command)
     else:

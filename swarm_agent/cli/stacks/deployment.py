@@ -122,9 +122,11 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     if arguments.rollback_on_failure and call(path, "GET", "/info")["Swarm"].get("FeatureLevel", 1) < 8:
         raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
     known = list(project["Warnings"])
-    if not arguments.yes and sys.stdin.isatty() and sys.stderr.isatty() and _has_writable_files(project):
+    if not arguments.yes and sys.stdin.isatty() and sys.stderr.isatty():
         asked = time.monotonic()
-        known += _confirm_files(path, project, arguments)
+        if project.get("FallsBack") and not confirm("deploy with the variables' defaults? [y/N] "):
+            raise Failed("nothing was changed")
+        known += _confirm_files(path, project, arguments) if _has_writable_files(project) else []
         began += time.monotonic() - asked
     answer = call(path, "POST", to_stack_path(name, "deploy"), body, STACK_PATIENCE_S)
     brief = is_terminal() and not arguments.verbose

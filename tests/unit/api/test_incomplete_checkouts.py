@@ -16,6 +16,7 @@ from tests.unit.api.test_writable_mounts import start
 
 run = test_relative_mounts.run
 BLANKED = "would lose the deployed values of"
+FALLS_BACK = "the defaults of unset variables replace the deployed values of"
 
 
 async def deploy(shop, *options):
@@ -173,6 +174,81 @@ def test_missing_env_file_is_refused_until_it_is_allowed(run, fields, named):
         assert shop.service.spec == before
         assert "shop_web updated" in await deploy(shop, "--allow-empty", ".env")
         assert "nothing has changed" in await deploy(shop)
+
+    run(story)
+
+
+TYPED = {
+    "ports": ["${PORT:-8080}:80"],
+    "init": "${INIT:-true}",
+    "restart": "${RESTART:-always}",
+    "stop_grace_period": "${GRACE:-5s}",
+    "deploy": {"replicas": "${COUNT:-1}", "resources": {"limits": {"memory": "${MEMORY:-1g}"}}},
+}
+
+
+async def deploy_and_lose_env_file(shop, fields, variables="PW=hush\nDATA=/srv/shop"):
+    shop.write("app.env", "URL=pg://app:${PW:-changeme}@db")
+    shop.write(".env", variables)
+    shop.write("compose.yaml", json.dumps({"services": {"web": {"image": "a", **fields}}}, indent=1))
+    assert "shop_web created" in await deploy(shop)
+    (shop.folder / ".env").unlink()
+
+
+@pytest.mark.parametrize(
+    ("fields", "named"),
+    [
+        ({"environment": {"PW": "${PW:-changeme}", "SAME": "${OTHER:-a}"}, **TYPED}, "PW"),
+        ({"environment": ["URL=pg://app:${PW-changeme}@db"]}, "URL"),
+        ({"env_file": "app.env"}, "URL"),
+        ({"command": "serve ${PW:+--auth}"}, "command"),
+        ({"image": "a:${PW:-latest}"}, "image"),
+        ({"volumes": ["${DATA:-./data}:/db"], **TYPED}, "volumes /db"),
+    ],
+)
+def test_default_that_replaces_a_deployed_value_is_named(run, fields, named):
+    async def story(shop):
+        await set_label(shop)
+        await deploy_and_lose_env_file(shop, fields)
+        warning = f"services.web: {FALLS_BACK} {named}. No .env"
+        assert warning in await shop.ctl("plan", "shop")
+        assert FALLS_BACK not in await shop.ctl("plan", "shop", "--allow-empty", ".env")
+        assert warning in str((await read_as_released_client(shop))[1]["Notes"])
+        output = await deploy(shop)
+        assert (warning in output, "shop_web updated" in output) == (True, True)
+        assert "hush" not in next(line for line in output.splitlines() if FALLS_BACK in line)
+        assert FALLS_BACK not in await deploy(shop)
+
+    run(story)
+
+
+def test_default_that_changes_nothing_gets_no_warning(run):
+    async def story(shop):
+        await set_label(shop)
+        fields = {"environment": {"URL": "${HOST:-db}/one", "A": "b"}, "volumes": ["${DATA:-./data}:/db"]}
+        await deploy_and_lose_env_file(shop, fields, "HOST=db")
+        file = shop.folder / "compose.yaml"
+        file.write_text(file.read_text().replace("/one", "/two").replace('"b"', '"c"'))
+        output = await deploy(shop)
+        assert (FALLS_BACK in output, "shop_web updated" in output) == (False, True)
+
+    run(story)
+
+
+@pytest.mark.parametrize(
+    ("words", "reply", "is_deployed"),
+    [((), "n", False), ((), "y", True), (("--yes", "--strict"), None, True)],
+)
+def test_terminal_asks_before_defaults_are_deployed(run, monkeypatch, words, reply, is_deployed):
+    async def story(shop):
+        await deploy_and_lose_env_file(shop, {"environment": {"PW": "${PW:-changeme}"}})
+        before = shop.service.spec
+        for stream in ("stdin", "stderr"):
+            monkeypatch.setattr(f"sys.{stream}.isatty", lambda: True)
+        monkeypatch.setattr("builtins.input", lambda _: reply)
+        output = await deploy(shop, *words)
+        assert (FALLS_BACK in output, "variables' defaults? [y/N]" in output) == (True, bool(reply))
+        assert (shop.service.spec != before) == is_deployed
 
     run(story)
 

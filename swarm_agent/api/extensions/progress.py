@@ -21,6 +21,8 @@ from swarm_agent.control.deployments.outcome import (
     judge_run,
 )
 from swarm_agent.control.deployments.retries import await_retried
+from swarm_agent.control.deployments.verdict import judge
+from swarm_agent.control.deployments.watcher import is_running
 from swarm_agent.control.diagnostics import volume_data, volumes
 from swarm_agent.control.diagnostics.service_state import (
     classify_service,
@@ -30,18 +32,20 @@ from swarm_agent.control.diagnostics.service_state import (
     summarize_service,
 )
 from swarm_agent.control.diagnostics.slots import GRACE, SlotState, StateReason
-from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.orchestrator import dependencies, rollback_hold
+from swarm_agent.control.orchestrator.restart import has_failed
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.scheduler.start_order import choose_settings
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.manager.overview import task_fact
 from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import IMAGE_LABEL
 from swarm_agent.objects.stored.deployment_records import Deployment
-from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.objects.stored.records import Service, Stack, Task
 from swarm_agent.store import Store
 
 MOST_TASKS: Final = 20  # of a service, in an answer: a terminal shows no more
@@ -151,6 +155,35 @@ def _describe_task(store: Store, task: Task, wait: str) -> Json:
     return fact
 
 
+def _is_rollback_held(store: Store, service: Service, tasks: list[Task], now: int) -> bool:
+    """Whether the update has a failure, and its own ``failure_action`` has to wait for another replica."""
+    if defaults.update(service.spec.update_config).failure_action != "rollback":
+        return False
+    has_crashed = any(has_failed(task) and task.revision_id == service.revision_id for task in tasks)
+    is_broken = has_crashed or bool(route_errors.describe_failure(service))
+    return is_broken and rollback_hold.find_hold(store, service, now) > 0
+
+
+def describe_services(store: Store, stack: Stack | None, services: list[Service], now: int) -> list[Json]:
+    """Return the progress of a stack's services. A failed one names what the stack's rollback waits for."""
+    found = [progress_of(store, service, now) for service in services]
+    if stack is None or not is_running(stack):
+        return found
+    if not any(rollback_hold.find_hold(store, service, now or store.now) for service in services):
+        return found
+    verdict = judge(store, stack, now or store.now)
+    for failed in (one for one in found if verdict.upgrading and one["Name"] == verdict.service):
+        names = ", ".join(sorted(one.spec.name or "" for one in verdict.upgrading))
+        allowed = duration_text(max(rollback_hold.get_allowed_time(one.spec) for one in verdict.upgrading))
+        wait = f"the rollback waits up to {allowed} for {names}, whose new image may be upgrading its data"
+        failed["Message"] = "; ".join(filter(None, (failed["Message"], wait)))
+        failed["Warnings"].append(
+            f"service {verdict.service} has failed, and {wait}. If the logs show that no upgrade is running, "
+            f"run swarmctl stack rollback {stack.id}"
+        )
+    return found
+
+
 def progress_of(store: Store, service: Service, now: int = 0) -> Json:
     """An ``answers.ProgressView``."""
     found = classify_service(store, service, now or store.now)
@@ -183,6 +216,8 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
     )
     if state in ("starting", "updating"):
         message = next((slot.task.status.message for slot in unsettled if slot.task.awaits_port), message)
+    if state == "updating" and _is_rollback_held(store, service, tasks, now or store.now):
+        message = "a rollback waits for the tasks that may be upgrading their data"
     moving = [*failed, *(t for t in tasks if not t.status.state.terminal and not t.ready)]
     return {
         "Name": spec.name,

@@ -11,7 +11,7 @@ import msgspec
 
 from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
-from swarm_agent.api.extensions.progress import describe_change, describe_results, progress_of
+from swarm_agent.api.extensions.progress import describe_change, describe_results, describe_services
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.api.preparation.inputs import ComposeOptions, ComposeRequest
@@ -264,7 +264,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
     deployments = refresh(store, stack, now or store.now).deployments if stack is not None else ()
     return {
         "Name": wanted,
-        "Services": [progress_of(store, service, now) for service in services],
+        "Services": describe_services(store, stack, services, now),
         **{
             f"{kind.__name__}s": sorted(row.spec.name for row in list_of_stack(store, kind, wanted))
             for kind in (Network, Secret, Config)

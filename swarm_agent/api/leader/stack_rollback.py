@@ -56,6 +56,11 @@ def _prepare(backend: Leader, command: RollBackStack) -> tuple[StackDraft, int, 
     plan = restoration.plan_return(backend.store, stack, target)
     if not command.to:
         plan = plan._replace(warnings=targets.describe_default(reviewed, target) + plan.warnings)
+    plan.warnings.extend(
+        f"service {one.spec.name} may still be upgrading its data, which a rollback can damage: "
+        f"first check swarmctl logs {one.spec.name}"
+        for one in restoration.list_interrupted(backend.store, stack, plan, backend.now())
+    )
     draft.restore(stack, plan, f"rollback to deployment {target.number}")
     draft.check()
     return draft, target.number, fingerprint

@@ -255,7 +255,8 @@ def _decide_as_backend(
             rolls_back=_is_watched(view, service),
             deployed_at=since,
         )
-    grace = MIN_DURATION_S * SECOND if all(map(_has_health_check, updated)) else MAX_EXCUSE
+    are_checked = all(upgrades.has_health_check(one.spec) for one in updated)
+    grace = MIN_DURATION_S * SECOND if are_checked else MAX_EXCUSE
     if now - stored.since >= grace and any(_may_be_upgrading(view, one, now) for one in updated):
         stored = replace(stored, since=now)
     found = []
@@ -338,12 +339,6 @@ def _is_replacing_tasks(view: View, service: Service) -> bool:
     return not tasks or not all(task.ready and up_to_date(view, task) for task in tasks)
 
 
-def _has_health_check(service: Service) -> bool:
-    """Only nodes know that of an image."""
-    check = defaults.container(service.spec.task_template).healthcheck
-    return check is not None and bool(check.test) and "NONE" not in (check.test or ())[:1]
-
-
 def _may_be_upgrading(view: View, service: Service, now: int) -> bool:
     """Whether a rollback could interrupt an upgrade whose end neither a check nor a route shows.
 
@@ -354,7 +349,7 @@ def _may_be_upgrading(view: View, service: Service, now: int) -> bool:
         _is_watched(view, service) or defaults.update(spec.update_config).failure_action == "rollback"
     )
     is_built = is_uploaded(defaults.container(spec.task_template).image or "")
-    is_observed = _has_health_check(service) or options(spec.labels).routes
+    is_observed = upgrades.has_health_check(spec) or options(spec.labels).routes
     if not rolls_back or is_built or is_observed or upgrades.DEADLINE_LABEL in spec.labels:
         return False
     ready = (task for task in view.tasks.by("service", service.id) if task.ready)

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from swarm_agent.control.deployments import history, private_ports
 from swarm_agent.control.deployments.texts import has_change, list_changed
 from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
-from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.orchestrator import dependencies, rollback_hold
 from swarm_agent.control.references import Reference, references, versions
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.revisions import canonical
@@ -136,6 +136,20 @@ def plan_undo(view: View, stack: Stack) -> StackRestoration:
     plan = _plan(view, stack, wanted)
     warnings += _describe_route_secrets(view, stack, plan, undone)
     return plan._replace(warnings=warnings + plan.warnings)
+
+
+def list_interrupted(
+    view: View, stack: Stack, plan: StackRestoration, now: int, blamed_id: str = ""
+) -> list[Service]:
+    """Return the services that may be upgrading their data, and whose new image the plan would stop."""
+    images = {one.spec.name: defaults.container(one.spec.task_template).image for one in plan.restored}
+    found = []
+    for service in history.list_services(view, stack.id):
+        image = defaults.container(service.spec.task_template).image
+        is_stopped = service.spec.name in plan.removed or images.get(service.spec.name, image) != image
+        if is_stopped and rollback_hold.find_hold(view, service, now, blamed_id):
+            found.append(service)
+    return found
 
 
 def _describe_route_secrets(

@@ -16,6 +16,7 @@ A change has failed as soon as one service has, and has succeeded once all have.
 8. Its new tasks have run for its ``monitor`` period or, in a job, have completed: succeeded.
 
 Programs often exit until their database is up, so a new service's exits count once the others have started.
+A deployment that rolls back stays pending after a failure while that would interrupt an upgrade of data.
 All times come from the store, so a new leader reaches the same verdict.
 """
 
@@ -26,7 +27,13 @@ from typing import NamedTuple
 
 from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
-from swarm_agent.control.deployments.restoration import list_awaited, runs_once, was_changed_since
+from swarm_agent.control.deployments.restoration import (
+    list_awaited,
+    list_interrupted,
+    plan_undo,
+    runs_once,
+    was_changed_since,
+)
 from swarm_agent.control.deployments.texts import format_failure
 from swarm_agent.control.diagnostics.service_state import (
     ServiceState,
@@ -83,6 +90,7 @@ class DeploymentVerdict(NamedTuple):
     started_at: int = 0  # of the last task that has started
     cause: str = ""  # the failure's ``Cause``
     route: str = ""  # the URL whose requests fail
+    upgrading: tuple[Service, ...] = ()  # those for which the rollback of a failed deployment waits
 
 
 def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
@@ -97,8 +105,11 @@ def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
     ]
     awaited = list_awaited(stack.id, (service.spec for service in services))
     verdict = judge_services(view, own, awaited, deployment.at, now)
-    early = now < deployment.at + MIN_MONITOR and not verdict.failure
-    return verdict._replace(pending=verdict.pending or early)
+    if not verdict.failure:
+        return verdict._replace(pending=verdict.pending or now < deployment.at + MIN_MONITOR)
+    blamed_id = verdict.task.id if verdict.task is not None else ""
+    upgrading = tuple(list_interrupted(view, stack, plan_undo(view, stack), now, blamed_id))
+    return verdict._replace(pending=verdict.pending or bool(upgrading), upgrading=upgrading)
 
 
 def judge_services(

@@ -25,7 +25,7 @@ from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import START_TIMEOUT, options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.recommended.defaulted import list_defaults
 
@@ -47,6 +47,14 @@ def shorten_deadline(p: Transaction, service: Service, task: Task, deadline: int
     return min(at, deadline or at)
 
 
+def get_error_deadline(spec: ServiceSpec, task: Task) -> int:
+    """Return when a task's ready path has responded with 500 for too long; 0 if it does not respond so."""
+    if not task.awaits_port or decoder.decode_ready_status(task.status.message) != 500:
+        return 0
+    check = defaults.container(spec.task_template).healthcheck
+    return task.updated_at + max(ERRORS_FOR, (check and check.start_period) or 0)
+
+
 def _find_failure_time(p: Transaction, service: Service, task: Task) -> int:
     spec, status = service.spec, service.update_status
     if task.status.state != TaskState.STARTING or status is None or status.state != "updating":
@@ -56,8 +64,7 @@ def _find_failure_time(p: Transaction, service: Service, task: Task) -> int:
     check = defaults.container(spec.task_template).healthcheck
     start_period = (check and check.start_period) or 0
     if task.status.cause != Cause.STILL_UNHEALTHY:
-        has_errors = task.awaits_port and decoder.decode_ready_status(task.status.message) == 500
-        return task.updated_at + max(ERRORS_FOR, start_period) if has_errors else 0
+        return get_error_deadline(spec, task)
     if upgrades.is_upgrade(task) or START_TIMEOUT not in list_defaults(spec).labels:
         return 0
     if start_period and options(spec.labels).routes:

@@ -12,7 +12,7 @@ import msgspec
 
 from swarm_agent.control import route_errors
 from swarm_agent.control.admission import must_be_free
-from swarm_agent.control.orchestrator import dependencies, global_, update_volumes
+from swarm_agent.control.orchestrator import dependencies, global_, rollback_hold, update_volumes
 from swarm_agent.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.control.orchestrator.update_placement import (
@@ -273,7 +273,10 @@ def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, 
             except InvalidSpec as err:
                 note = f", and cannot be rolled back: {err}"
             else:
-                _roll_back(p, service, before, cause)
+                if until := rollback_hold.find_hold(p.view, service, p.now, cause.task_id):
+                    p.wake(Key(KeyKind.SERVICE, service.id), until)  # another replica is upgrading its data
+                else:
+                    _roll_back(p, service, before, cause)
                 return
     _pause(p, service, status, rules, cause, note)
 

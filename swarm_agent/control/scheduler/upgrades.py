@@ -34,6 +34,12 @@ def has_data(spec: ServiceSpec) -> bool:
     return any(not source.endswith(FILE_SUFFIX) for source in list_written(spec))
 
 
+def has_health_check(spec: ServiceSpec) -> bool:
+    """Only nodes know that of an image."""
+    check = defaults.container(spec.task_template).healthcheck
+    return check is not None and bool(check.test) and "NONE" not in (check.test or ())[:1]
+
+
 def build_labels(p: Transaction, service: Service, slot_key: int | str, revision_id: str) -> Labels:
     """Return the ``service_labels`` of a new task."""
     spec, status = service.spec, service.update_status

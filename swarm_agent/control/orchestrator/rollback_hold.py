@@ -1,0 +1,62 @@
+"""Decides which upgrades of data a rollback must not interrupt. Pure.
+
+A program that is stopped halfway can leave files that neither image opens. For a task that is an upgrade
+(``scheduler.upgrades``), the first rule decides:
+
+1. It is stopping, is past its deadline, or is blamed for the failure: it holds nothing.
+2. It follows a crash, unless another service was upgrading then: it holds nothing.
+3. It is starting: it holds the rollback, unless its ready path keeps responding with 500.
+4. It is a running database, and neither a health check nor a route shows the upgrade's end: it holds it.
+"""
+
+from __future__ import annotations
+
+from swarm_agent.backup_methods.catalogue import BY_IMAGE
+from swarm_agent.backup_methods.server_data import is_database_path
+from swarm_agent.backup_methods.servers import get_image_name
+from swarm_agent.control.orchestrator.early_failure import get_error_deadline
+from swarm_agent.control.scheduler import upgrades
+from swarm_agent.control.tasks import at_work
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import ServiceSpec
+from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.store import View
+
+
+def find_hold(view: View, service: Service, now: int, blamed_id: str = "") -> int:
+    """Return until when, at the latest, the service's upgrade holds a rollback; 0 if it does not."""
+    ends = (
+        _find_end(view, service, task, now)
+        for task in view.tasks.by("service", service.id)
+        if upgrades.is_upgrade(task) and at_work(task) and task.id != blamed_id
+    )
+    return max((end for end in ends if end > now), default=0)
+
+
+def get_allowed_time(spec: ServiceSpec) -> int:
+    """A service that allows any time gets the default, so that every wait ends."""
+    stated = options(spec.labels).progress_deadline if upgrades.DEADLINE_LABEL in spec.labels else 0
+    return stated or upgrades.UPGRADE_DEADLINE
+
+
+def _find_end(view: View, service: Service, task: Task, now: int) -> int:
+    allowed = get_allowed_time(service.spec)
+    end = max(task.created_at, task.start_after) + allowed
+    if task.failures:
+        status = service.update_status
+        is_late = status is None or task.created_at > status.started_at + allowed
+        if is_late or upgrades.find_stack_upgrade(view, service, now) < task.created_at:
+            return 0
+    if task.status.state == TaskState.STARTING:
+        return min(end, get_error_deadline(service.spec, task) or end)
+    return end if task.status.state == TaskState.RUNNING and _is_unchecked_database(service.spec) else 0
+
+
+def _is_unchecked_database(spec: ServiceSpec) -> bool:
+    if upgrades.has_health_check(spec) or options(spec.labels).routes:
+        return False
+    container = defaults.container(spec.task_template)
+    written = (mount for mount in container.mounts or () if not mount.read_only)
+    return get_image_name(container) in BY_IMAGE or any(map(is_database_path, written))

@@ -51,9 +51,9 @@ def list_blanked(sources: Sources, project: Project) -> dict[str, list[_Field]]:
 def list_fallbacks(sources: Sources, project: Project) -> list[Remark]:
     """Return a warning for each service whose deployed values would fall back to defaults."""
     changed = {
-        spec.name or "": values
-        for spec in project.spec.services
-        if spec.name in sources.deployed and (values := _list_changed(sources.deployed[spec.name], spec))
+        name: values
+        for name, spec in ((one.name or "", one) for one in project.spec.services)
+        if name in sources.deployed and (values := _list_changed(sources.deployed[name], spec))
     }
     if not changed:
         return []

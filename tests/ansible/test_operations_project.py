@@ -8,8 +8,7 @@ from tests.getting_started.world import DOMAIN
 from tests.lib.fake_engine import Program
 from tests.operations import inventory
 from tests.operations.installation import COPY_EXAMPLE
-from tests.operations.on_data import ADD_GROUP
-from tests.operations.on_inventory import SWITCH_FILE
+from tests.operations.on_inventory import ADD_GROUP, SWITCH_FILE
 from tests.operations.state import StatusPage
 
 swarm, lists = test_workloads.swarm, test_workloads.lists  # fixtures

@@ -44,5 +44,8 @@ def build_lists(page):
 
 def build_later_variables(state):
     """Return the variables that operations have added since the installation."""
-    defaults = {"swarm_defaults": state.swarm_defaults} if state.swarm_defaults else {}
-    return defaults | (build_lists(state.expected.status) if state.has_lists else {})
+    added = {"swarm_defaults": state.swarm_defaults} if state.swarm_defaults else {}
+    if state.allows_group:
+        labels = POLICY["labels"] | {"swarm-agent.standby-group": "notes"}
+        added["swarm_stack_policies"] = {"notes": POLICY | {"labels": labels}}
+    return added | (build_lists(state.expected.status) if state.has_lists else {})

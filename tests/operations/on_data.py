@@ -9,18 +9,9 @@ from devtools.hosts.shell import Failure
 from tests.faults.alerts import Alert
 from tests.operations import health, verdicts
 from tests.operations.on_hosts import wait_for_notification
-from tests.operations.on_services import DEPLOY, redeploy
 from tests.operations.user import VOLUME_BUSY
 
 KEYS = "printf 'AWS_ACCESS_KEY_ID=%s\\nAWS_SECRET_ACCESS_KEY=%s\\n' YOUR_KEY"
-# The worker gets a volume in the database's group. Failovers stay manual, as the verdicts assume.
-ADD_GROUP = (
-    "grep -q x-swarm-standbys compose.override.yaml || sed -i "
-    "-e '/^services:/i x-swarm-standbys: 1\\nvolumes: {uploads: }' "
-    "-e '/^services:/a \\  worker:\\n    volumes: [uploads:/uploads]\\n    deploy:\\n      labels:' "
-    "-e '/^services:/a \\        swarm-agent.volume.backup.target: offsite' "
-    "-e '/volume.standbys/a \\        swarm-agent.volume.failover: manual' compose.override.yaml"
-)
 _UNITS_S = {"h": 3600, "m": 60, "s": 1}
 
 
@@ -45,21 +36,6 @@ def wait_for_standby(user):
 
 def _is_after(text, moment):
     return bool(text) and datetime.fromisoformat(text).timestamp() > moment
-
-
-def group(user):
-    """One line puts a new volume of another service into the database's group, which keeps its rows."""
-    redeploy(user)  # so that the group is the only change
-    user.type(ADD_GROUP)
-    user.disturb(stops_database=True, max_outage_s=verdicts.RECOVERY_S)
-    user.begin(DEPLOY)
-    upload = user.expected.upload or f"upload {user.take_serial()}"
-    user.probes.write_upload(user.state.hosts, upload)
-    user.expected.upload = upload
-    user.claim(health.compare_uploads(user.lab))
-    wait_for_standby(user)
-    user.type("swarmctl volume backup notes_uploads")
-    user.state.levels = {}  # the second volume has its own mounts and snapshots
 
 
 def check_newest_backup(lab):

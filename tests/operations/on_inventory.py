@@ -1,4 +1,4 @@
-"""Operations that edit the inventory: its lists of workloads, the swarm's defaults, and its hosts' states."""
+"""Operations that edit the inventory: its workloads, defaults and policy, and its hosts' states."""
 
 import contextlib
 import json
@@ -12,7 +12,7 @@ from tests.operations.installation import SECRETS
 from tests.operations.inventory import STATUS_REPLICAS, format_inventory_command
 from tests.operations.on_data import wait_for_standby
 from tests.operations.on_hosts import PLAYBOOK, keeping_processes, restarting_agents, wait_for_notification
-from tests.operations.on_services import check_revoked_key, issue_key, redeploy
+from tests.operations.on_services import DEPLOY, check_revoked_key, issue_key, redeploy
 from tests.operations.state import StatusPage
 from tests.operations.user import AGENT_RESTARTED, VOLUME_BUSY
 
@@ -21,6 +21,14 @@ CONVERGE = f"{PLAYBOOK}.site --tags workloads"
 SWITCH_FILE = (
     "sed -i '/update_config/d; /volume-affinity/d; /^x-swarm-defaults/d' compose.yaml; "
     "echo 'x-swarm-defaults: recommended' >>compose.yaml"
+)
+# The worker gets a volume in the database's group. Failovers stay manual, as the verdicts assume.
+ADD_GROUP = (
+    "grep -q x-swarm-standbys compose.override.yaml || sed -i "
+    "-e '/^services:/i x-swarm-standbys: 1\\nvolumes: {uploads: }' "
+    "-e '/^services:/a \\  worker:\\n    volumes: [uploads:/uploads]\\n    deploy:\\n      labels:' "
+    "-e '/^services:/a \\        swarm-agent.volume.backup.target: offsite' "
+    "-e '/volume.standbys/a \\        swarm-agent.volume.failover: manual' compose.override.yaml"
 )
 _STACK_SERVICES = ("notes_web", "notes_worker", "notes_report", "notes_migrate", "notes_db")
 _DECLARED = {("service", "status"), ("network", "status"), ("secret", "status-token")}
@@ -121,6 +129,25 @@ def defaults(user):
     user.claim([] if chosen == {"recommended"} else [f"the stack has the defaults {chosen}"])
     order = web.get("UpdateConfig", {}).get("Order")
     user.claim([] if order == "start-first" else [f"the web servers have the order {order}"])
+
+
+def group(user):
+    """One line puts a new volume of another service into the database's group, which keeps its rows."""
+    redeploy(user)  # so that the group is the only change
+    user.state.allows_group = True
+    _save_variables(user, "allow the group's label in the stack's policy")
+    with restarting_agents(user):
+        user.type(f"{PLAYBOOK}.site")
+    user.type(ADD_GROUP)
+    user.disturb(stops_database=True, max_outage_s=verdicts.RECOVERY_S)
+    user.begin(DEPLOY)
+    upload = user.expected.upload or f"upload {user.take_serial()}"
+    user.probes.write_upload(user.state.hosts, upload)
+    user.expected.upload = upload
+    user.claim(health.compare_uploads(user.lab))
+    wait_for_standby(user)
+    user.type("swarmctl volume backup notes_uploads")
+    user.state.levels = {}  # the second volume has its own mounts and snapshots
 
 
 def _cut_power(user, number):

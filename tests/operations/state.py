@@ -42,6 +42,7 @@ class RunState(msgspec.Struct):
     deployer_host: int = 0  # of the context ci
     has_deployed_project: bool = False  # the stack's last deployment had the project's files
     swarm_defaults: str = ""  # in the inventory
+    allows_group: bool = False  # in the stack's policy
     has_lists: bool = False  # the inventory has lists of workloads, even if they are empty
     database_id: str = ""  # the system identifier of the first database
     changed_at: float = 0  # the end of the last step

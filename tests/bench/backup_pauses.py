@@ -34,7 +34,7 @@ instant](backup-methods.md). The files are in the page cache.
 - The *pause* is the client's slowest request during a backup: the median and the range of {runs} backups.
   The target is under {target} s for 100 MB, and for any size in a pool.
 - The *memory* is the sum of the highest RSS of the agent and of each Python program that it starts,
-  without restic.
+  without restic. It is sampled every 50 ms, so it varies with the short programs that a sample meets.
 - The *load* is the machine's load average after the last backup.
 
 | store | size | pause | memory | load |

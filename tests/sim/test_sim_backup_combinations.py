@@ -153,3 +153,25 @@ def test_no_writer_runs_during_a_restore_whose_leader_restarts(play, name, step)
         await c.until_running("shop_web", 2, 90)
 
     play(story)
+
+
+def test_volume_starts_empty_beside_a_host_path_that_was_just_restored(play):
+    """The node reports the restored directory only with its next check."""
+
+    async def story(site):
+        c, path = site.cluster, name_path_volume(EXPORTS)
+        c["w1"].paths.add(EXPORTS)
+        backup = {"target": "offsite", "host_paths": [EXPORTS], "volumes": {"cache": False}}
+        await site.deploy({"web": service(f"{EXPORTS}:/e", "cache:/c")}, backup)
+        await site.run("backup", path)
+        await c["w1"].power_cut()
+        await site.until("the loss", lambda: site.record(path).lost_at)
+        use = ("POST", "/swarm-agent/volumes/shop_cache/use", {"Node": "w2", "AllowEmpty": True})
+        with pytest.raises(ApiError, match=f"host path {EXPORTS}"):
+            await c.api(*use)
+        await site.run("restore", path, Force=True)
+        await c.api(*use)
+        await site.until("the start", lambda: any(task.ready for task in c.tasks("shop_web")))
+        assert c["w2"].engine.running()
+
+    play(story)

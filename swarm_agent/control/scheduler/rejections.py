@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import (
@@ -20,7 +20,7 @@ from swarm_agent.control.scheduler.feasibility import (
     wish_refusal,
 )
 from swarm_agent.control.scheduler.feasible_nodes import FeasibleNodes
-from swarm_agent.control.scheduler.host_paths import HOST_PATH
+from swarm_agent.control.scheduler.host_paths import HOST_PATH, build_filter
 from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage, takes_bound_tasks, takes_tasks
 from swarm_agent.objects import ports
 from swarm_agent.objects.spec.constraints import parse_constraint, value_of
@@ -45,13 +45,17 @@ def explain(
     service: Service | None,
     avoid: str = "",
     preset: str = "",
+    restored: Collection[str] = (),
 ) -> Explanation:
     """What would happen to a task of a revision, stored or not. Checks every node and changes nothing.
 
     ``avoid``: id of the node that the task must leave. ``preset``: id of the only node on which it may run.
+    ``restored``: host paths that count as present.
     """
     requirements = demand_of(revision, view)
     preferences = preferences_of(revision, service, view, usage, avoid, preset=bool(preset))
+    if restored:
+        preferences = preferences._replace(paths=build_filter(view, service, revision, restored))
     if preset and preset not in usage.rows:
         return Explanation(0, texts(usage, preferences, {"ready": 1}))
     nodes = (usage.rows[preset],) if preset else usage.rows.values()

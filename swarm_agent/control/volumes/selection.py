@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.control.volumes import claims, location, lookups, managed, operations
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
+from swarm_agent.objects.labels.backup_scope import name_path_volume
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy
@@ -164,9 +166,12 @@ def _check_node(store: Store, usage: ClusterUsage, claim: VolumeClaim, node: Nod
     service = claims.find_service(store, claim)
     revision = store.revisions.get(service.revision_id) if service else None
     placed = {task.node_id for task in claims.list_tasks(store, claim) if at_work(task)}
-    if revision is None or not placed or node.id in placed:
+    if service is None or revision is None or not placed or node.id in placed:
         return
-    found = explain(store, usage, revision, service, preset=node.id)
+    # The node reports a restored directory only with its next check.
+    paths = {path: store.volumes.get(name_path_volume(path)) for path in options_of(service).backed_up_paths}
+    restored = [path for path, volume in paths.items() if volume and volume.owner == node.id]
+    found = explain(store, usage, revision, service, preset=node.id, restored=restored)
     if not found.fits:
         why = "; ".join(reason.best or reason.text for reason in found.reasons)
         raise FailedPrecondition(f"{claim.service} cannot run on {node.description.hostname}: {why}")

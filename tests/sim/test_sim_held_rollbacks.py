@@ -122,6 +122,19 @@ def test_upgrade_that_the_rollback_keeps_does_not_delay_it():
     play(story, db_2=Program(), web_2=CRASHING)
 
 
+@pytest.mark.parametrize("action", ["rollback", "pause"])
+def test_replica_of_the_previous_upgrade_does_not_delay_the_rollback_to_it(action):
+    async def story(c):
+        settings = {"replicas": 2, "update_config": {"failure_action": action, "delay": "10s"}}
+        db = {"volumes": ["data:/var/lib/mysql"], "deploy": settings}
+        assert (await (await begin(c, db=db)))["State"] == "succeeded"
+        release = deploy(c, guarded=action == "pause", db={**db, "image": "db:3"})
+        assert (await asyncio.wait_for(release, 60))["State"] == "rolled back"
+        assert list_ready(c) == ["db:2", "db:2"]
+
+    play(story, db_2=Program(), db_3=CRASHING)
+
+
 @slow
 def test_upgrade_that_begins_after_a_crash_for_lack_of_the_database_is_not_interrupted():
     async def story(c):

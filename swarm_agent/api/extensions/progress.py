@@ -161,7 +161,7 @@ def _is_rollback_held(store: Store, service: Service, tasks: list[Task], now: in
         return False
     has_crashed = any(has_failed(task) and task.revision_id == service.revision_id for task in tasks)
     is_broken = has_crashed or bool(route_errors.describe_failure(service))
-    return is_broken and rollback_hold.find_hold(store, service, now) > 0
+    return is_broken and rollback_hold.find_hold(store, service, now, restored=service.previous_spec) > 0
 
 
 def describe_services(store: Store, stack: Stack | None, services: list[Service], now: int) -> list[Json]:

@@ -142,12 +142,15 @@ def list_interrupted(
     view: View, stack: Stack, plan: StackRestoration, now: int, blamed_id: str = ""
 ) -> list[Service]:
     """Return the services that may be upgrading their data, and whose new image the plan would stop."""
-    images = {one.spec.name: defaults.container(one.spec.task_template).image for one in plan.restored}
+    specs = {one.spec.name: one.spec for one in plan.restored}
+    images = {name: defaults.container(spec.task_template).image for name, spec in specs.items()}
     found = []
     for service in history.list_services(view, stack.id):
         image = defaults.container(service.spec.task_template).image
         is_stopped = service.spec.name in plan.removed or images.get(service.spec.name, image) != image
-        if is_stopped and rollback_hold.find_hold(view, service, now, blamed_id):
+        if is_stopped and rollback_hold.find_hold(
+            view, service, now, blamed_id, specs.get(service.spec.name)
+        ):
             found.append(service)
     return found
 

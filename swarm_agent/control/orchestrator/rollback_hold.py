@@ -3,7 +3,8 @@
 A program that is stopped halfway can leave files that neither image opens. For a task that is an upgrade
 (``scheduler.upgrades``), the first rule decides:
 
-1. It is stopping, is past its deadline, or is blamed for the failure: it holds nothing.
+1. It is stopping, is past its deadline, is blamed for the failure, or has the image that the rollback
+   restores: it holds nothing.
 2. It follows a crash, unless another service was upgrading then: it holds nothing.
 3. It is starting: it holds the rollback, unless its ready path keeps responding with 500.
 4. It is a running database, and neither a health check nor a route shows the upgrade's end: it holds it.
@@ -25,12 +26,18 @@ from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View
 
 
-def find_hold(view: View, service: Service, now: int, blamed_id: str = "") -> int:
-    """Return until when, at the latest, the service's upgrade holds a rollback; 0 if it does not."""
+def find_hold(
+    view: View, service: Service, now: int, blamed_id: str = "", restored: ServiceSpec | None = None
+) -> int:
+    """Return until when, at the latest, the service's upgrade holds a rollback; 0 if it does not.
+
+    ``restored``: the spec to which the rollback returns.
+    """
     ends = (
         _find_end(view, service, task, now)
         for task in view.tasks.by("service", service.id)
         if upgrades.is_upgrade(task) and at_work(task) and task.id != blamed_id
+        if restored is None or not _has_image_of(view, task, restored)
     )
     return max((end for end in ends if end > now), default=0)
 
@@ -39,6 +46,11 @@ def get_allowed_time(spec: ServiceSpec) -> int:
     """A service that allows any time gets the default, so that every wait ends."""
     stated = options(spec.labels).progress_deadline if upgrades.DEADLINE_LABEL in spec.labels else 0
     return stated or upgrades.UPGRADE_DEADLINE
+
+
+def _has_image_of(view: View, task: Task, spec: ServiceSpec) -> bool:
+    revision, image = view.revisions.get(task.revision_id), defaults.container(spec.task_template).image
+    return revision is not None and defaults.container(revision.template).image == image
 
 
 def _find_end(view: View, service: Service, task: Task, now: int) -> int:

@@ -273,7 +273,7 @@ def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, 
             except InvalidSpec as err:
                 note = f", and cannot be rolled back: {err}"
             else:
-                if until := rollback_hold.find_hold(p.view, service, p.now, cause.task_id):
+                if until := rollback_hold.find_hold(p.view, service, p.now, cause.task_id, restored):
                     p.wake(Key(KeyKind.SERVICE, service.id), until)  # another replica is upgrading its data
                 else:
                     _roll_back(p, service, before, cause)

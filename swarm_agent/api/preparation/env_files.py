@@ -34,9 +34,12 @@ def refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, en
 
 
 def list_fallbacks(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> list[Remark]:
-    """Warn of deployed values that defaults replace for lack of a .env. May raise FilesNeeded."""
-    found = blanked_variables.list_fallbacks(sources, project) if _may_lack_file(given, env_file) else []
-    return found if found and _lacks_file(given, env_file) else []
+    """Warn of deployed values that defaults replace for lack of a .env.
+
+    A client before 0.10.0 gets no warning, because it fails if it is asked for a file that it cannot read.
+    """
+    is_missing = env_file == "missing" and _may_lack_file(given, env_file)
+    return blanked_variables.list_fallbacks(sources, project) if is_missing else []
 
 
 def _may_lack_file(given: ComposeRequest, env_file: str) -> bool:

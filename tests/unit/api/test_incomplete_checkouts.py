@@ -213,11 +213,21 @@ def test_default_that_replaces_a_deployed_value_is_named(run, fields, named):
         warning = f"services.web: {FALLS_BACK} {named}. No .env"
         assert warning in await shop.ctl("plan", "shop")
         assert FALLS_BACK not in await shop.ctl("plan", "shop", "--allow-empty", ".env")
-        assert warning in str((await read_as_released_client(shop))[1]["Notes"])
         output = await deploy(shop)
         assert (warning in output, "shop_web updated" in output) == (True, True)
         assert "hush" not in next(line for line in output.splitlines() if FALLS_BACK in line)
         assert FALLS_BACK not in await deploy(shop)
+
+    run(story)
+
+
+def test_released_client_is_not_asked_for_an_env_file_only_for_a_warning(run):
+    """It fails if it cannot read a requested file, such as a virtual environment of that name."""
+
+    async def story(shop):
+        await deploy_and_lose_env_file(shop, {"image": "a:${PW:-latest}"})
+        (shop.folder / ".env").mkdir()
+        assert (await read_as_released_client(shop))[0] == 200
 
     run(story)
 

@@ -112,6 +112,15 @@ def test_rollback_does_not_wait_without_an_upgrade(app, program):
     play(story, app_1=Program(), app_2=program, web_2=CRASHING)
 
 
+@pytest.mark.parametrize(("name", "path"), [("postgres", "/var/lib/postgresql/data"), ("redis", "/data")])
+def test_database_that_converts_no_files_does_not_delay_the_rollback(name, path):
+    async def story(c):
+        outcome = await asyncio.wait_for(await begin(c, web={}, **{name: {"volumes": [f"data:{path}"]}}), 60)
+        assert (outcome["State"], list_ready(c)) == ("rolled back", [f"{name}:1", "web:1"])
+
+    play(story, web_2=CRASHING, **{f"{name}_{number}": Program() for number in (1, 2)})
+
+
 def test_upgrade_that_the_rollback_keeps_does_not_delay_it():
     async def story(c):
         db = {"volumes": ["data:/var/lib/mysql"]}

@@ -31,6 +31,7 @@ from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
 from swarm_agent.control.deployments.failed_releases import find_previous_failure
 from swarm_agent.control.deployments.verdict import MIN_MONITOR
+from swarm_agent.control.orchestrator import rollback_hold
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.scheduler import upgrades
 from swarm_agent.control.tasks import at_work
@@ -351,6 +352,8 @@ def _may_be_upgrading(view: View, service: Service, now: int) -> bool:
     is_built = is_uploaded(defaults.container(spec.task_template).image or "")
     is_observed = upgrades.has_health_check(spec) or options(spec.labels).routes
     if not rolls_back or is_built or is_observed or upgrades.DEADLINE_LABEL in spec.labels:
+        return False
+    if rollback_hold.never_converts(spec):
         return False
     ready = (task for task in view.tasks.by("service", service.id) if task.ready)
     return any(upgrades.is_upgrade(task) and now < upgrades.get_upgrade_deadline(task) for task in ready)

@@ -7,7 +7,8 @@ A program that is stopped halfway can leave files that neither image opens. For 
    restores: it holds nothing.
 2. It follows a crash, unless another service was upgrading then: it holds nothing.
 3. It is starting: it holds the rollback, unless its ready path keeps responding with 500.
-4. It is a running database, and neither a health check nor a route shows the upgrade's end: it holds it.
+4. It is a running database, and neither a health check nor a route shows the upgrade's end: it holds it,
+   unless its image is known to convert no files.
 """
 
 from __future__ import annotations
@@ -24,6 +25,13 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View
+
+# These refuse the files of another major version, or read them as they are.
+_NEVER_CONVERTING = frozenset({"postgres", "redis", "valkey"})
+
+
+def never_converts(spec: ServiceSpec) -> bool:
+    return get_image_name(defaults.container(spec.task_template)) in _NEVER_CONVERTING
 
 
 def find_hold(
@@ -67,7 +75,7 @@ def _find_end(view: View, service: Service, task: Task, now: int) -> int:
 
 
 def _is_unchecked_database(spec: ServiceSpec) -> bool:
-    if upgrades.has_health_check(spec) or options(spec.labels).routes:
+    if upgrades.has_health_check(spec) or options(spec.labels).routes or never_converts(spec):
         return False
     container = defaults.container(spec.task_template)
     written = (mount for mount in container.mounts or () if not mount.read_only)

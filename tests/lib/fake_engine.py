@@ -525,21 +525,26 @@ class FakeEngine:
             container.check = program.config.get("Healthcheck", {}) | container.body.get("Healthcheck", {})
             container.passes_at = asyncio.get_running_loop().time() + program.check_passes_after_s
             container.health = "starting"
-            self._schedule_check(container, container.check)
+            start_period_s = container.check.get("StartPeriod", 0) / 10**9
+            self._schedule_check(
+                container, container.check, asyncio.get_running_loop().time() + start_period_s
+            )
         elif container.body.get("Healthcheck"):
             container.health = "starting"
             after = program.healthy_after_s
             word = "unhealthy" if after is None else "healthy"
             self._later(2.0 if after is None else after, container, lambda: self._judge(container, word))
 
-    def _schedule_check(self, container: Container, check: dict[str, Any]) -> None:
+    def _schedule_check(self, container: Container, check: dict[str, Any], counts_from: float) -> None:
         def run() -> None:
-            passes = asyncio.get_running_loop().time() >= container.passes_at
-            container.failing_streak = 0 if passes else container.failing_streak + 1
+            now = asyncio.get_running_loop().time()
+            passes = now >= container.passes_at
+            is_counted = container.health != "starting" or now >= counts_from
+            container.failing_streak = 0 if passes else container.failing_streak + is_counted
             self._emit(container, "exec_die")
             if passes or container.failing_streak >= check.get("Retries", 3):
                 self._judge(container, "healthy" if passes else "unhealthy")
-            self._schedule_check(container, check)
+            self._schedule_check(container, check, counts_from)
 
         self._later(check.get("Interval", 30 * 10**9) / 10**9, container, run)
 

@@ -183,7 +183,9 @@ def test_timeout_explains_the_time_for_an_upgrade(project):
     assert output.code == 4
     assert "up to 30m to start" in output.err
     assert "run swarmctl stack rollback shop" in output.err
-    assert "upgrading" not in project.succeed("stack rollback shop").err
+    errors = project.succeed("stack rollback shop").err
+    assert "shop_db may still be upgrading its data, which a rollback can damage" in errors
+    assert errors.count("upgrading") == 1  # the former image gets no time for an upgrade
 
 
 def test_worker_that_exits_with_0_after_a_release_gets_a_warning(project):

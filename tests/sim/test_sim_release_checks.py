@@ -46,6 +46,8 @@ def play(story):
 async def send_traffic(c, is_backend_down=lambda: False):
     """Stand in for clients and HAProxy's counters: each ready task gets two requests a second."""
     counts, now = {}, asyncio.get_running_loop().time
+    # The counts reach the leader with the usage samples, so the host must have some.
+    c["m1"].read_usage = lambda _containers: UsageReading(UsageCounters(), {})
     while True:
         await asyncio.sleep(1)
         proxy = c["m1"].process.daemon.member.workload.proxy

@@ -177,3 +177,17 @@ def test_route_may_fail_while_its_backend_upgrades(upgrade):
         assert outcome["State"] == "succeeded"
 
     play(story, app_1=Program(), app_2=upgrade)
+
+
+@pytest.mark.parametrize("name", ["postgres", pytest.param("valkey/valkey", marks=slow)])
+def test_failing_route_does_not_wait_for_a_database_that_converts_no_files(name):
+    async def story(c):
+        web = {"image": "web:1", **ROUTED}
+        await deploy(c, web=web, db={"image": f"{name}:1", **DATA})
+        traffic = asyncio.create_task(send_traffic(c, lambda: f"{name}:2" in list_ready(c)))
+        await asyncio.sleep(30)
+        release = deploy(c, guarded=True, web=web, db={"image": f"{name}:2", **DATA})
+        assert (await asyncio.wait_for(release, 200))["State"] == "rolled back"
+        traffic.cancel()
+
+    play(story, **{f"{name}_{number}": Program() for number in (1, 2)})

@@ -12,6 +12,7 @@ PLACES = {
     "tests/ansible/test_inventory_check.py": "unit-long",
     "tests/ansible/test_inventory_plugin.py::test_playbooks_get_current_roles": "unit-long",
     "tests/ansible/test_keep_settings.py": "unit-long",
+    "tests/ansible/test_keep_settings.py::test_every_variable": "unit",
     "tests/ansible/test_outcomes.py": "unit-long",
     "tests/ansible/test_playbook_hosts.py": "unit-long",
     "tests/ansible/test_readdress_result.py": "unit-long",

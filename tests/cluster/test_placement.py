@@ -378,7 +378,8 @@ def test_a_run_that_is_due_while_the_last_goes_on(lab: Lab) -> None:
     says(lab, "skipped because the previous one was still running", "why", "tick-forbid")
     assert len(lab.history("tick-forbid", "start")) == job(lab, "tick-forbid")["JobIteration"]["Index"]
     count(lab, "tick-forbid", 1)
-    until(lambda: job(lab, "tick-replace")["JobIteration"]["Index"] >= 2, "the run that is due", LIMIT)
+    # A run that is requested at a full minute is replaced before it starts, so the iteration proves nothing.
+    until(lambda: lab.events("tick-replace", "die"), "the end of a replaced run", LIMIT)
 
     def in_its_place() -> bool:
         tasks = lab[1].get("/tasks?filters=%7B%22service%22:%5B%22tick-replace%22%5D%7D")
@@ -386,5 +387,5 @@ def test_a_run_that_is_due_while_the_last_goes_on(lab: Lab) -> None:
         return running == [job(lab, "tick-replace")["JobIteration"]]
 
     until(in_its_place, "the latest run alone to go on", LIMIT)
-    assert lab.events("tick-replace", "die")
+    assert job(lab, "tick-replace")["JobIteration"]["Index"] >= 2
     lab[1].swarm("service", "rm", "tick-forbid", "tick-replace")

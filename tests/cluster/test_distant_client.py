@@ -259,8 +259,8 @@ def test_followed_log_continues_after_silence(laptop, manager, own_master, kind)
     assert read_lines(process, 3) == list_lines("later")
     process.terminate()
     output, errors = process.communicate(timeout=30)
-    assert (output, errors.count("\n"), laptop.link.logins) == ("", 1, 2)
-    assert "reconnecting" in errors
+    assert (output, laptop.link.logins) == ("", 2)
+    assert re.fullmatch(r"note: the log begins at \S+\n.*; reconnecting\n", errors)
 
 
 @pytest.mark.parametrize("kind", ["one session", "forced command", "jump host"])

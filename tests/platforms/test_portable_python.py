@@ -17,6 +17,7 @@ SELECTION = (
 )
 
 
+@pytest.mark.timeout(3600)  # one process runs all unit tests, beside the hosts of other tests
 def test_unit_tests_pass_on_the_portable_python():
     python = build_environment()
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}

@@ -75,10 +75,13 @@ def list_volume_notes(
     specs: Iterable[ServiceSpec],
     fields: Mapping[str, ComposeFields],
     warned: Container[str | None] = (),
+    *,
+    has_homes: bool = True,
 ) -> Iterator[Remark]:
     """Yield the advice on named volumes. Call it once relative folders have become volumes.
 
     ``warned``: the services for which the deployment itself warns of an empty volume.
+    ``has_homes``: whether the feature level lets a stack's new data start on one node.
     """
 
     def note(keys: list[str], text: str) -> Remark:
@@ -87,17 +90,20 @@ def list_volume_notes(
 
     free = {(one.name or "").removeprefix(f"{stack}_"): one for one in specs if not _has_placement(one)}
     users: dict[str, list[str]] = defaultdict(list)
-    unprotected = []
+    unprotected, together = [], set()
     for key, spec in free.items():
-        given = fields[f"service {spec.name}"]
+        stored = fields[f"service {spec.name}"].reading.sources.deployed.get(spec.name or "")
         local = [mount for mount in list_mounts(spec.task_template) if not classify_mount(mount).shared]
         for name in {mount.source or "" for mount in local}:
             users[name].append(key)
-        needs_note = spec.name not in given.reading.sources.deployed and spec.name not in warned
+        if has_homes and table.starts_together(spec) and _will_wait(spec, stored):
+            together.add(key)
+        needs_note = stored is None and spec.name not in warned
         if needs_note and not all(mount.read_only for mount in local) and not _will_wait(spec):
             unprotected.append(key)
     for name, keys in sorted(users.items()):
-        if "{{" not in name and all(defaults.replicas(free[key]) > 1 for key in keys):
+        is_spread = not together.issuperset(keys) and all(defaults.replicas(free[key]) > 1 for key in keys)
+        if "{{" not in name and is_spread:
             yield note(
                 keys,
                 f"each node has its own volume {name}, so replicas may see different files: to share them, "
@@ -111,8 +117,8 @@ def list_volume_notes(
         )
 
 
-def _will_wait(spec: ServiceSpec) -> bool:
-    return options(table.fill(spec, table.ServiceFacts()).labels).volume_affinity == "require"
+def _will_wait(spec: ServiceSpec, stored: ServiceSpec | None = None) -> bool:
+    return options(table.fill(spec, table.ServiceFacts(stored)).labels).volume_affinity == "require"
 
 
 def _has_placement(spec: ServiceSpec) -> bool:

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 from swarm_agent.objects.data_surveys import is_system_path
 from swarm_agent.objects.labels.options import DEFAULTS, PREFIX, options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.project_files import parse_part
+from swarm_agent.objects.spec.project_files import list_data_volumes, parse_part
 from swarm_agent.objects.spec.specs import Labels, Mount, ServiceSpec, TaskTemplate
-from swarm_agent.objects.volumes import TEMPLATED, classify_mount, list_binds, list_mounts
+from swarm_agent.objects.volumes import TEMPLATED, classify_mount, list_binds, list_mounts, needs_several_nodes
 
 AFFINITY = f"{PREFIX}volume-affinity"
 UNREAD_IMAGE = f"{PREFIX}unread-image"
@@ -103,6 +103,18 @@ def add_kept(spec: ServiceSpec, kept: dict[str, Mount]) -> ServiceSpec:
 def list_local_data(spec: ServiceSpec) -> list[Mount]:
     mounts = list_mounts(spec.task_template)
     return [mount for mount in mounts if not mount.read_only and not classify_mount(mount).shared]
+
+
+def shares_local_data(spec: ServiceSpec) -> bool:
+    """Return whether several replicas of this service are meant to write to one copy of a volume."""
+    names = [mount.source or "" for mount in list_local_data(spec)]
+    common = [name for name in names if TEMPLATED not in name]
+    if not common or needs_several_nodes(spec):
+        return False
+    if options(spec.labels).volume is not None or list_data_volumes(spec.task_template):
+        return True  # they keep the replicas together
+    placement = spec.task_template.placement
+    return common == names and not (placement and placement.preferences)
 
 
 def keep_waiting(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:

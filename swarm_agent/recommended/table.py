@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from swarm_agent.objects.kept_volumes import UNREAD_IMAGE, keep_waiting, list_local_data
+from swarm_agent.objects.kept_volumes import UNREAD_IMAGE, keep_waiting, list_local_data, shares_local_data
 from swarm_agent.objects.labels import readiness
 from swarm_agent.objects.labels.options import (
     DEFAULTS,
@@ -64,14 +64,25 @@ def _list_filled(stated: ServiceSpec, filled: ServiceSpec) -> DefaultedValues:
     )
 
 
-def _wait_for_data(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
-    """A replica that alone writes a named volume never starts on an empty one."""
+def _wait_for_data(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
+    """A replica that writes to the only copy of a named volume never starts on an empty one.
+
+    Replicas that are already deployed with data may have a copy on each node, so they keep their affinity.
+    """
     wanted = options(spec.labels)
     if not defaults.is_replicated(spec) or wanted.volume is not None:  # volume labels imply it
         return spec
     is_single = defaults.replicas(spec) <= 1 and wanted.autoscaling is None
     is_only_writer = any(is_single or ".Task.Slot" in (one.source or "") for one in list_local_data(spec))
-    return _add_label(spec, _AFFINITY, "require") if is_only_writer else spec
+    has_new_data = facts.stored is None or not list_local_data(facts.stored)
+    has_one_copy = is_only_writer or (has_new_data and starts_together(spec))
+    return _add_label(spec, _AFFINITY, "require") if has_one_copy else spec
+
+
+def starts_together(spec: ServiceSpec) -> bool:
+    """Return whether the defaults start a new service's replicas on one node, to share its volumes."""
+    is_spread = options(spec.labels).data_placement == "spread"
+    return is_recommended(spec) and not is_spread and shares_local_data(spec)
 
 
 def _rotate_logs(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:

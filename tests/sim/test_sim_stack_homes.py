@@ -39,6 +39,7 @@ DATA = {
     "db": service("data:/d"),
     "redis": service("/data"),
 }
+REPLICAS = {"web": service("uploads:/u", replicas=3)}
 SITE = DATA | {"nginx": service(depends_on=["web"]), "static": service(replicas=2)}
 
 
@@ -83,6 +84,7 @@ class Shop(SimVolumes):
         body = {"Files": list(contents), "Contents": contents, "Name": "shop", "Digests": False}
         while "NeededMounts" in (found := self.api("POST", "/swarm-agent/compose", body, "mounts=1")):
             body["Mounts"] = read_mounts(found["NeededMounts"])
+        self.notes = " ".join(found.get("Notes", ()))
         done = self.api("POST", f"{STACK}/{verb}", {"Spec": found["Spec"]})
         if verb == "deploy":
             self.wait_for(services)
@@ -189,6 +191,47 @@ def test_loss_of_a_node_without_the_data_is_brief(shop):
         shop.sim.run(start(shop.cluster[victim]))
         shop.sim.run(shop.cluster.until("its return", shop.cluster.nodes_trouble, 60))
         shop.sleep(10)
+
+
+@pytest.mark.parametrize("services", [DATA, REPLICAS])
+def test_replicas_keep_their_shared_volume_through_a_power_cut(shop, services):
+    shop.deploy(services)
+    (home,) = shop.find_hosts(*services)
+    shop.sim.run(shop.cluster[home].power_cut())
+    shop.sleep(90)
+    assert not shop.find_hosts(*services)
+    shop.sim.run(start(shop.cluster[home]))
+    shop.wait_for(services)
+    assert shop.find_hosts(*services) == {home}
+    shop.check_rows()
+
+
+@pytest.mark.parametrize(("more", "copies"), [({}, 1), (SPREAD, 3), ({"x-swarm-defaults": "docker"}, 3)])
+def test_notes_about_copies_match_the_placement(shop, more, copies):
+    shop.deploy(REPLICAS, more)
+    assert len(shop.find_hosts("web")) == copies
+    for text in ("each node has its own volume", "start elsewhere with empty volumes"):
+        assert (text in shop.notes) == (copies > 1)
+
+
+def test_new_replicas_that_fit_on_no_single_node_spread(shop):
+    memory = min(node.description.memory_bytes for node in shop.cluster.store.nodes.all())
+    web = service("uploads:/u", replicas=3, depends_on=["db"])
+    web["deploy"]["resources"] = {"reservations": {"memory": memory * 2 // 3}}
+    shop.deploy({"web": web, "db": service("data:/d")})
+    assert len(shop.find_hosts("web")) == 3
+
+
+def test_waiting_replicas_fail_over_once_they_have_a_standby(shop):
+    for more in ({}, BACKUP, BACKUP | {"x-swarm-standbys": 1}):
+        shop.deploy(REPLICAS, more)
+    shop.sleep(60)
+    (home,), rows = shop.find_hosts("web"), shop.history["shop_uploads"][:10]
+    shop.sim.run(shop.cluster[home].power_cut())
+    shop.sleep(150)
+    shop.wait_for(REPLICAS)
+    (successor,) = shop.find_hosts("web")
+    assert shop.storages[successor].read("shop_uploads")[:10] == rows != []
 
 
 def test_restored_site_is_on_one_node(shop):

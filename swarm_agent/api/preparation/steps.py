@@ -181,7 +181,8 @@ class StackPreparation:
             }
             spec = self._record_sources(project)
         labelled = stack_standbys.fill_labels(project.name, stack_labels.fill_labels(spec)).services
-        advice = list_volume_notes(project.name, labelled, project.fields, warned)
+        has_homes = self._is_managing and self._backend.store.feature_level >= features.LEVEL_12
+        advice = list_volume_notes(project.name, labelled, project.fields, warned, has_homes=has_homes)
         notes = [*project.notes, *advice]
         logins = image_digests.collect_logins(spec, self._given.registries)
         concerned = _list_concerned(project, notes)

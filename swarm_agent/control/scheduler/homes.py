@@ -27,15 +27,14 @@ from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage
 from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects import features
-from swarm_agent.objects.kept_volumes import list_local_data
+from swarm_agent.objects.kept_volumes import list_local_data, shares_local_data
 from swarm_agent.objects.labels.backup_scope import is_path_volume
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.data_peers import find_peers
-from swarm_agent.objects.spec.project_files import list_data_volumes
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, VolumeCopy
-from swarm_agent.objects.volumes import TEMPLATED, is_shared, list_binds, needs_several_nodes
+from swarm_agent.objects.volumes import is_shared, list_binds, needs_several_nodes
 from swarm_agent.store import View
 
 MAX_MEMBERS = 32  # a stack with more is spread as usual
@@ -71,12 +70,7 @@ def has_common_data(view: View, service: Service) -> bool:
         return False
     if claims.has_one_slot(service) and wanted.autoscaling is None:
         return has_data(view, service)
-    names = [mount.source or "" for mount in list_local_data(spec)]
-    common = [name for name in names if TEMPLATED not in name]
-    if wanted.volume is not None or list_data_volumes(spec.task_template):  # they keep the replicas together
-        return bool(common)
-    placement = spec.task_template.placement
-    return bool(common) and common == names and not (placement and placement.preferences)
+    return shares_local_data(spec)
 
 
 def _list_paths(view: View, service: Service) -> list[HostPath]:

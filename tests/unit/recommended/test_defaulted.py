@@ -8,7 +8,17 @@ from swarm_agent.objects.kept_volumes import set_mounts
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.specs import STACK_LABEL, DefaultedValues, Mount
 from swarm_agent.recommended import defaulted, table
-from tests.unit.recommended.test_table import AFFINITY, DATA, LOGS, NO_VOLUMES, ROUTE, TWO, build, list_orders
+from tests.unit.recommended.test_table import (
+    AFFINITY,
+    DATA,
+    LOGS,
+    NO_VOLUMES,
+    ROUTE,
+    SPREAD,
+    TWO,
+    build,
+    list_orders,
+)
 
 LEVELS = (features.LEVEL_11, features.LEVEL_12)
 TIMEOUT = "swarm-agent.health.start-timeout"
@@ -66,5 +76,5 @@ def test_export_has_only_stated_values(stated, level):
 
 
 def test_export_keeps_a_default_that_a_new_service_would_not_get():
-    scaled = deploy(build(mounts=[DATA], Mode=TWO), stored=deploy(build(mounts=[DATA])))
+    scaled = deploy(build(SPREAD, [DATA], Mode=TWO), stored=deploy(build(mounts=[DATA])))
     assert defaulted.remove_defaults(scaled).labels[AFFINITY] == "require"

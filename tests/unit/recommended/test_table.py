@@ -13,6 +13,8 @@ ROUTE = {"swarm-agent.http.hosts": "shop.example.com", "swarm-agent.http.port": 
 DATA = {"Type": "volume", "Source": "data", "Target": "/data"}
 NFS = {"DriverConfig": {"Name": "local", "Options": {"type": "nfs", "device": ":/data"}}}
 TWO = {"Replicated": {"Replicas": 2}}
+SPREAD = {"swarm-agent.placement.data": "spread"}
+BY_ZONE = {"Spread": {"SpreadDescriptor": "node.labels.zone"}}
 NO_VOLUMES = ServiceFacts(image_volumes=())
 
 
@@ -40,17 +42,27 @@ def list_orders(spec):
         (build(mounts=[DATA], Mode={"Replicated": {"Replicas": 0}}), "require"),
         (build(mounts=[{**DATA, "Source": "data-{{.Task.Slot}}"}], Mode=TWO), "require"),
         (build({AFFINITY: "ignore"}, [DATA]), "ignore"),
-        (build(mounts=[DATA], Mode=TWO), None),
+        (build(mounts=[DATA], Mode=TWO), "require"),
+        (build(SPREAD, [DATA], Mode=TWO), None),
+        (build(mounts=[DATA], template={"Placement": {"MaxReplicas": 1}}, Mode=TWO), None),
+        (build(mounts=[DATA], template={"Placement": {"Preferences": [BY_ZONE]}}, Mode=TWO), None),
+        (build(mounts=[{**DATA, "Source": "data-{{.Node.ID}}"}], Mode=TWO), None),
         (build(mounts=[DATA], Mode={"Global": {}}), None),
         (build(mounts=[DATA], Mode={"ReplicatedJob": {}}), None),
         (build(mounts=[{**DATA, "ReadOnly": True}]), None),
         (build(mounts=[{**DATA, "VolumeOptions": NFS}]), None),
         (build(mounts=[{"Type": "volume", "Target": "/data"}]), "require"),
-        (build({"swarm-agent.autoscale.max": "3", "swarm-agent.autoscale.cpu": "70%"}, [DATA]), None),
+        (build({"swarm-agent.autoscale.max": "3", "swarm-agent.autoscale.cpu": "70%"}, [DATA]), "require"),
     ],
 )
-def test_only_writer_waits_for_its_data(spec, affinity):
+def test_writer_of_the_only_copy_waits_for_its_data(spec, affinity):
     assert fill(spec).labels.get(AFFINITY) == affinity
+
+
+@pytest.mark.parametrize(("earlier_mounts", "affinity"), [([], "require"), ([DATA], None)])
+def test_deployed_replicas_wait_only_for_new_data(earlier_mounts, affinity):
+    facts = NO_VOLUMES._replace(stored=build(mounts=earlier_mounts, Mode=TWO))
+    assert fill(build(mounts=[DATA], Mode=TWO), facts).labels.get(AFFINITY) == affinity
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,19 @@ def test_node_that_sends_heartbeats_is_refused_as_lost_before_any_change(depart)
     assert depart("inspect", "lost")["msg"].startswith("no node was removed")
 
 
+def test_earlier_failover_is_a_loss_and_no_change(site, depart, tmp_path):
+    settings = {"standbys": "1", "failover": "auto", "failover.max-loss": "5m"}
+    labels = {f"swarm-agent.volume.{name}": value for name, value in settings.items()}
+    site.start({"db": DB | {"deploy": {"labels": labels | {"swarm-agent.singleton": "strict"}}}}, tmp_path)
+    site.volumes.max_loss_s = 300
+    site.sleep(90)
+    site.sim.run(site.cluster["w1"].power_cut())
+    site.sleep(240)
+    predicted = depart("remove", "lost", _ansible_check_mode=True)
+    assert predicted["changes"] == ["remove the node w1"]
+    assert predicted["losses"][0].startswith("shop_data of w1 has continued on w2")
+
+
 def test_timeout_names_the_move_and_a_cancellation_keeps_the_node(site, depart, tmp_path):
     site.start({"db": DB}, tmp_path)
     nodes = depart("remove")["removed"]

@@ -90,6 +90,7 @@ def describe_source(loss: VolumeLoss) -> str:
     return f"{source} of {format_time(loss.saved_at)}, which lacks {period}"
 
 
-def describe(loss: VolumeLoss, host: str) -> str:
+def describe(loss: VolumeLoss, host: str, *, is_done: bool) -> str:
+    verb = "has continued" if is_done else "continues"
     target = f" on {loss.target}" if loss.target else ""
-    return f"{loss.volume} of {host} continues{target} from {describe_source(loss)}"
+    return f"{loss.volume} of {host} {verb}{target} from {describe_source(loss)}"

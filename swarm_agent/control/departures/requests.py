@@ -192,7 +192,7 @@ def _show_loss(node: LostNode, loss: VolumeLoss, *, is_done: bool) -> LossView:
         loss_seconds=losses.compute_period(loss) // SECOND,
         done=is_done,
         removed_at=losses.format_time(node.removed_at) if node.removed_at else None,
-        text=losses.describe(loss, node.hostname),
+        text=losses.describe(loss, node.hostname, is_done=is_done),
     )
 
 

@@ -81,8 +81,8 @@ changes:
   type: list
   elements: str
 losses:
-  description: A line for each volume of a lost node, with what it has lost.
-  returned: when nodes were removed, or O(step=report)
+  description: A line for each volume of a lost node, with what it has lost. In check mode, only past losses.
+  returned: when nodes were removed or would be, or O(step=report)
   type: list
   elements: str
 removed:
@@ -193,9 +193,10 @@ class DepartureModule:
         ids = [*self.absent, *self.lost]
         changes = [transfer["Text"] for transfer in view["Transfers"]]
         described = {name for transfer in view["Transfers"] for name in transfer["Volumes"]}
-        changes += list_losses(view, ids, described)
+        earlier = [one["Text"] for one in view["Losses"] if one["NodeID"] in ids and one["Done"]]
+        changes += [text for text in list_losses(view, ids, described) if text not in earlier]
         changes += [f"remove the node {node['Hostname']}" for node in view["Nodes"] if node["ID"] in ids]
-        return {"changed": True, "changes": changes, "removed": ids}
+        return {"changed": True, "changes": changes, "losses": earlier, "removed": ids}
 
     def wait(self, ids: list[str]) -> Json:
         deadline = time.monotonic() + self.params["wait_timeout"]

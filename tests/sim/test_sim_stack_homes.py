@@ -13,6 +13,7 @@ from swarm_agent.cli import client, doctor
 from swarm_agent.cli.stacks import changes, moves
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.cli.volumes import operations
+from swarm_agent.control.diagnostics import what_if
 from swarm_agent.objects import features
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
@@ -214,6 +215,12 @@ def test_notes_about_copies_match_the_placement(shop, more, copies):
         assert (text in shop.notes) == (copies > 1)
 
 
+def test_rebalance_names_the_volume_as_its_obstacle(shop):
+    shop.deploy(REPLICAS | {"static": service(replicas=3)})
+    result = shop.api("POST", "/swarm-agent/rebalance", {"Services": ["shop_web", "shop_static"]})
+    assert (result["Moves"], list(result["LeftOut"])) == ([], ["shop_web"])
+
+
 def test_new_replicas_that_fit_on_no_single_node_spread(shop):
     memory = min(node.description.memory_bytes for node in shop.cluster.store.nodes.all())
     web = service("uploads:/u", replicas=3, depends_on=["db"])
@@ -232,6 +239,17 @@ def test_waiting_replicas_fail_over_once_they_have_a_standby(shop):
     shop.wait_for(REPLICAS)
     (successor,) = shop.find_hosts("web")
     assert shop.storages[successor].read("shop_uploads")[:10] == rows != []
+
+
+def test_what_if_states_the_loss_of_volumes_that_fail_over_together(shop):
+    shop.deploy(DATA, {"x-swarm-standbys": 1})
+    shop.sleep(40)
+    (home,), store = shop.find_hosts(*DATA), shop.cluster.store
+    paper = what_if.Paper(tuple(store.snapshot()), store.index, store.feature_level, store.now, 4, (), 1)
+    model, question = what_if.model_of(paper), what_if.Supposition(lose=(shop.cluster[home].node_id,))
+    volumes = what_if.answer(model, what_if.present(model.store), question, 4).volumes
+    assert all("it would fail over to" in one.text and one.loss_seconds <= 30 for one in volumes)
+    assert len({one.text for one in volumes}) == VOLUMES
 
 
 def test_restored_site_is_on_one_node(shop):

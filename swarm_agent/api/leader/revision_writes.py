@@ -16,12 +16,14 @@ from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.control.orchestrator.update import going
 from swarm_agent.control.tasks import live, stores_causes
+from swarm_agent.control.volumes.claims import is_tracked
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects import features
 from swarm_agent.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.objects.causes.sentences import PAUSED_ON_REQUEST
 from swarm_agent.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.objects.kept_volumes import shares_local_data
 from swarm_agent.objects.labels.finishing import can_finish
 from swarm_agent.objects.labels.http_routes import list_listeners
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options, wants_discovery
@@ -171,6 +173,10 @@ async def rebalance(backend: Leader, command: Rebalance) -> Response:
     services = named or sorted(store.services.all(), key=lambda s: s.spec.name or "")
     left_out = {s.spec.name: movable(s) for s in services if movable(s)}
     found = suggest(store, backend.controllers.memory, backend.now(), backend.new_id, services)
+    moving = {one.service_id for one in found}
+    for service in named:
+        if service.id not in moving and is_tracked(service) and shares_local_data(service.spec):
+            left_out.setdefault(service.spec.name, "its tasks stay with the volumes that they write to")
     if command.apply:
         for service_id in dict.fromkeys(s.service_id for s in found):
             await _wish(backend, service_id, command.parallel)

@@ -26,7 +26,7 @@ from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, Service, Task, VolumeClaim
-from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeStandby
 from swarm_agent.objects.volumes import has_copy
 from swarm_agent.store import Store
 
@@ -163,6 +163,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     at_risk = [c for c in store.volume_claims.all() if _has_data_on(c, left) and claims.is_active(store, c)]
     at_risk = [claim for claim in at_risk if not (quorum and _is_replaceable(store, claim))]
     owned, now_ns = {volume.id: volume for volume in managed.list_owned_by(store, gone)}, model.now
+    standbys = {name: managed.list_promotable(store, volume) for name, volume in owned.items()}
     delays = _list_grace_periods(store, owned)
     for volume in owned.values():
         model.write(msgspec.structs.replace(volume, lost_at=volume.lost_at or now_ns + int(silence * SECOND)))
@@ -208,7 +209,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         or not quorum
         or any(one.seconds is None for one in interrupted),
         volumes=tuple(
-            _add_recovery(store, _strand_volume(store, c, left), owned.get(c.volume), now_ns)
+            _add_recovery(store, _strand_volume(store, c, left), owned.get(c.volume), standbys, now_ns)
             for c in sorted(at_risk, key=lambda c: c.id)
         ),
     )
@@ -257,12 +258,16 @@ def _complete_volume_operations(model: ClusterModel) -> None:
 
 
 def _add_recovery(
-    store: Store, stranded: StrandedVolume, volume: ManagedVolume | None, now: int
+    store: Store,
+    stranded: StrandedVolume,
+    volume: ManagedVolume | None,
+    promotable: dict[str, list[VolumeStandby]],
+    now: int,
 ) -> StrandedVolume:
-    """What a standby or a backup would save. ``volume``: as it was before the loss."""
+    """What a standby or a backup would save. ``volume``, ``promotable``: as before any failover."""
     if volume is None:
         return stranded
-    if standbys := managed.list_promotable(store, volume):
+    if standbys := promotable[volume.id]:
         seconds = max(0, round(((volume.lost_at or now) - standbys[0].snapshot) / SECOND))
         host = managed.get_hostname(store, standbys[0].node_id)
         then = (

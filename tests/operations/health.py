@@ -51,6 +51,13 @@ def list_findings(lab, via=None):
     return parse_findings(ask(lab, "swarmctl doctor --json", via=via, codes=(0, 3)))
 
 
+def list_pending_releases(lab):
+    """Return the services of the latest deployment that are still undecided. 0.9.0 stores no results."""
+    request = "curl -fsS --unix-socket /run/swarm-agent/docker.sock http://localhost/swarm-agent/stacks/notes"
+    latest = json.loads(lab.hosts.ssh(lab.state.managers[0], request))["Deployments"][-1]
+    return [f"{one['Service']} is pending" for one in latest.get("Results", ()) if one["State"] == "pending"]
+
+
 def compare_nodes(lab, via=None):
     state, template = lab.state, "{{.Hostname}} {{.Status}} {{.Availability}} {{.ManagerStatus}}"
     output = ask(lab, f"docker node ls --format '{template}'", via=via).replace("Leader", "Reachable")

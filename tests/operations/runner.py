@@ -261,6 +261,8 @@ class Runner:
         rows = f"{len(lost)} of {len(acknowledged)} rows lost"
         lab.log(f"    settled: {len(failed)} of {len(requests)} requests failed, {rows}", "\n".join(failed))
         self._check_levels()
+        # A crash soon after a deployment reopens its result, and rollbacks skip one that stays undecided.
+        health.wait_until_empty("the release's result", lambda: health.list_pending_releases(lab))
         lab.save()
 
     def _check_levels(self):

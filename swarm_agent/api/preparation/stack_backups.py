@@ -12,7 +12,7 @@ from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.control.volumes.stores import stack_labels, stack_standbys
 from swarm_agent.objects import features
-from swarm_agent.objects.labels.volume_options import list_targets
+from swarm_agent.objects.labels.volume_options import describe_unknown_target, list_targets
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import StackBackup
 from swarm_agent.policy.lookup import get_policy
@@ -71,6 +71,5 @@ def _find_error(
     if backup.host_paths and (not is_admin or get_policy(store, stack) is not None):
         return "only admins may back up host paths, in stacks without a policy"
     if is_admin and backup.target not in targets:  # the policy decides for others, who may not see targets
-        known = ", ".join(sorted(targets)) or "none"
-        return f"backup target {backup.target} is not in swarm_backup_targets, which has {known}"
+        return describe_unknown_target(backup.target, targets)
     return ""

@@ -196,12 +196,12 @@ CODES: Final[dict[str, Code]] = {
     ),
     "VOLUME_COPY_DIVERGED": Code(
         WARNING,
-        "A former owner has writes that a failover gave up",
-        "the previous owner kept the writes that it had not replicated, and copies are never merged",
+        "A kept copy has writes that a failover or a later restore gave up",
+        "the volume continues without the last writes before the failover or restore, and copies are never merged",
         "on {holder}, export what you need with docker run --rm -it -v {copy}:/kept:ro IMAGE sh, and then "
         "delete the kept copies there: swarmctl volume prune {name} --node {holder} --force. Or return to "
         "it with swarmctl volume restore {name} --copy {copy} --node {holder}, and do not prune: all writes "
-        "since the failover are then only in a kept copy",
+        "since it was replaced are then only in a kept copy",
     ),
     "VOLUME_DATA_OUTSIDE": Code(
         WARNING,

@@ -231,7 +231,10 @@ def _format_diverged(view: View, volume: ManagedVolume) -> str:
     """Return the advice for the newest diverged copy."""
     copy = max(_list_diverged(view, volume), key=lambda one: one.at)
     holder = advice.name_node(view, copy.node_id)
-    return CODES["VOLUME_COPY_DIVERGED"].do.format(name=volume.id, copy=copy.id, holder=holder)
+    steps = CODES["VOLUME_COPY_DIVERGED"].do.format(name=volume.id, copy=copy.id, holder=holder)
+    if not lost_node(view.nodes.get(copy.node_id)):
+        return steps
+    return f"the volume is now on {volume.hostname}. Only if {holder} returns: {steps}"
 
 
 def _find_stuck_installation(view: View, volume: ManagedVolume, now: int) -> str:

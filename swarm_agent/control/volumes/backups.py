@@ -26,6 +26,7 @@ from swarm_agent.objects.labels.volume_options import (
     STATE_SECRET,
     TARGET_LABEL,
     BackupPolicy,
+    describe_unknown_target,
     list_targets,
 )
 from swarm_agent.objects.spec import defaults
@@ -69,10 +70,8 @@ def build_policy(
             swarm_labels = view.cluster.spec.labels
         targets = list_targets(swarm_labels)
         if name not in targets:
-            known = ", ".join(sorted(targets)) or "none"
-            raise InvalidSpec(
-                f"backup target {name} is not in swarm_backup_targets, which has {known}", "Labels"
-            ).with_conflicts(Conflict("missing", "backup target", name))
+            error = InvalidSpec(describe_unknown_target(name, targets), "Labels")
+            raise error.with_conflicts(Conflict("missing", "backup target", name))
         targets[name].pop(STATE_SECRET, None)
         labels = {f"{PREFIX}backup.{key}": value for key, value in targets[name].items()} | dict(own)
         del labels[TARGET_LABEL]

@@ -138,6 +138,14 @@ def list_targets(swarm_labels: Mapping[str, str] | None) -> dict[str, dict[str, 
     return targets
 
 
+def describe_unknown_target(name: str, targets: Mapping[str, object]) -> str:
+    known = ", ".join(sorted(targets)) or "none"
+    return (
+        f"backup target {name} is not in swarm_backup_targets, which has {known} "
+        "(a change of that variable needs a run of site.yml)"
+    )
+
+
 def parse_retention(value: str) -> tuple[tuple[str, int], ...]:
     rules: list[tuple[str, int]] = []
     for part in value.split(","):

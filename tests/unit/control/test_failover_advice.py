@@ -102,6 +102,14 @@ def test_advice_for_a_diverged_copy_names_it_and_its_node(swarm):
     assert "swarmctl volume restore data --copy data --node n1," in advice
 
 
+def test_advice_for_a_copy_on_a_dead_node_names_the_new_owner(swarm):
+    lose_owner(swarm)
+    swarm.advance(120)
+    swarm.complete()
+    found = {one.code: one for one in managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)}
+    assert found["VOLUME_COPY_DIVERGED"].do.startswith("the volume is now on n2. Only if n1 returns: ")
+
+
 def promote(swarm, *names):
     for node in map(swarm.node, names):
         swarm.write(replace(node, role="manager", spec=replace(node.spec, role="manager")))

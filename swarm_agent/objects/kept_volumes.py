@@ -18,7 +18,13 @@ from swarm_agent.objects.labels.options import DEFAULTS, PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.project_files import list_data_volumes, parse_part
 from swarm_agent.objects.spec.specs import Labels, Mount, ServiceSpec, TaskTemplate
-from swarm_agent.objects.volumes import TEMPLATED, classify_mount, list_binds, list_mounts, needs_several_nodes
+from swarm_agent.objects.volumes import (
+    TEMPLATED,
+    classify_mount,
+    list_binds,
+    list_mounts,
+    needs_several_nodes,
+)
 
 AFFINITY = f"{PREFIX}volume-affinity"
 UNREAD_IMAGE = f"{PREFIX}unread-image"

@@ -20,9 +20,11 @@ from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.labels.options import DEFAULTS, options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
+from swarm_agent.objects.spec.constraints import BadConstraint, node_matches
+from swarm_agent.objects.spec.specs import Reservations, ServiceSpec, StackSpec
 from swarm_agent.objects.spec.stack_errors import name_errors
 from swarm_agent.objects.stored.policy_records import StackPolicy
+from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.volumes import list_volume_keys
 from swarm_agent.recommended import choice, defaulted, table
 from swarm_agent.recommended.digests import get_image
@@ -140,8 +142,34 @@ async def gather_facts(
     return found
 
 
+def is_scattered(view: View, spec: ServiceSpec) -> bool:
+    """Return whether several nodes have the replicas' volumes, or no single node can run all on them."""
+    if not defaults.is_replicated(spec) or defaults.replicas(spec) <= 1 or not table.starts_together(spec):
+        return False
+    if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
+        return True
+    names = {mount.source for mount in kept_volumes.list_local_data(spec)}
+    holders = [node for node in view.nodes.all() if not names.isdisjoint(node.description.volumes)]
+    try:
+        return len(holders) > 1 or not any(_suits_all(spec, node) for node in holders or view.nodes.all())
+    except BadConstraint:  # the validation reports it
+        return False
+
+
+def _suits_all(spec: ServiceSpec, node: Node) -> bool:
+    """Other tasks do not count, so that the result does not depend on the moment."""
+    resources, replicas = spec.task_template.resources, defaults.replicas(spec)
+    reserved = (resources and resources.reservations) or Reservations()
+    return (
+        node_matches(defaults.constraints(spec.task_template), node)
+        and replicas * (reserved.nano_cpus or 0) <= node.description.nano_cpus
+        and replicas * (reserved.memory_bytes or 0) <= node.description.memory_bytes
+        and not reserved.generic_resources
+    )
+
+
 def fill_service(view: View, spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
-    filled = table.fill(spec, facts)
+    filled = table.fill(spec, facts._replace(is_scattered=is_scattered(view, spec)))
     check_inheritance(view, filled)
     level = view.cluster.feature_level if view.cluster else features.FIRST
     return defaulted.prepare_write(filled, None, level)

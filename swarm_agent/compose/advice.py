@@ -75,13 +75,12 @@ def list_volume_notes(
     specs: Iterable[ServiceSpec],
     fields: Mapping[str, ComposeFields],
     warned: Container[str | None] = (),
-    *,
-    has_homes: bool = True,
+    scattered: Container[str | None] = (),
 ) -> Iterator[Remark]:
     """Yield the advice on named volumes. Call it once relative folders have become volumes.
 
     ``warned``: the services for which the deployment itself warns of an empty volume.
-    ``has_homes``: whether the feature level lets a stack's new data start on one node.
+    ``scattered``: those whose replicas the swarm cannot keep on one copy.
     """
 
     def note(keys: list[str], text: str) -> Remark:
@@ -96,10 +95,11 @@ def list_volume_notes(
         local = [mount for mount in list_mounts(spec.task_template) if not classify_mount(mount).shared]
         for name in {mount.source or "" for mount in local}:
             users[name].append(key)
-        if has_homes and table.starts_together(spec) and _will_wait(spec, stored):
+        facts = table.ServiceFacts(stored, is_scattered=spec.name in scattered)
+        if not facts.is_scattered and table.starts_together(spec) and _will_wait(spec, facts):
             together.add(key)
         needs_note = stored is None and spec.name not in warned
-        if needs_note and not all(mount.read_only for mount in local) and not _will_wait(spec):
+        if needs_note and not all(mount.read_only for mount in local) and not _will_wait(spec, facts):
             unprotected.append(key)
     for name, keys in sorted(users.items()):
         is_spread = not together.issuperset(keys) and all(defaults.replicas(free[key]) > 1 for key in keys)
@@ -117,8 +117,8 @@ def list_volume_notes(
         )
 
 
-def _will_wait(spec: ServiceSpec, stored: ServiceSpec | None = None) -> bool:
-    return options(table.fill(spec, table.ServiceFacts(stored)).labels).volume_affinity == "require"
+def _will_wait(spec: ServiceSpec, facts: table.ServiceFacts) -> bool:
+    return options(table.fill(spec, facts).labels).volume_affinity == "require"
 
 
 def _has_placement(spec: ServiceSpec) -> bool:

@@ -30,6 +30,7 @@ class ServiceFacts(NamedTuple):
     stored: ServiceSpec | None = None
     image_volumes: tuple[str, ...] | None = None  # the image's VOLUME paths; None: unknown
     image: ImageFacts | None = None
+    is_scattered: bool = False  # the swarm cannot keep its replicas on one copy of their volumes
 
 
 def get_deployed_image(spec: ServiceSpec, stored: ServiceSpec | None) -> str:

@@ -75,13 +75,14 @@ def _wait_for_data(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     is_single = defaults.replicas(spec) <= 1 and wanted.autoscaling is None
     is_only_writer = any(is_single or ".Task.Slot" in (one.source or "") for one in list_local_data(spec))
     has_new_data = facts.stored is None or not list_local_data(facts.stored)
-    has_one_copy = is_only_writer or (has_new_data and starts_together(spec))
+    has_one_copy = is_only_writer or (has_new_data and not facts.is_scattered and starts_together(spec))
     return _add_label(spec, _AFFINITY, "require") if has_one_copy else spec
 
 
 def starts_together(spec: ServiceSpec) -> bool:
     """Return whether the defaults start a new service's replicas on one node, to share its volumes."""
-    is_spread = options(spec.labels).data_placement == "spread"
+    placement = spec.task_template.placement
+    is_spread = options(spec.labels).data_placement == "spread" or (placement and placement.max_replicas)
     return is_recommended(spec) and not is_spread and shares_local_data(spec)
 
 

@@ -15,6 +15,7 @@ from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.cli.volumes import operations
 from swarm_agent.control.diagnostics import what_if
 from swarm_agent.objects import features
+from swarm_agent.objects.kept_volumes import AFFINITY
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
 from tests.lib.sim_volumes import SimVolumes
@@ -221,12 +222,40 @@ def test_rebalance_names_the_volume_as_its_obstacle(shop):
     assert (result["Moves"], list(result["LeftOut"])) == ([], ["shop_web"])
 
 
-def test_new_replicas_that_fit_on_no_single_node_spread(shop):
+@pytest.mark.parametrize(("share", "copies"), [(0.3, 1), (0.6, 3)])
+@pytest.mark.parametrize("earlier", ["data:/d", "uploads:/u"])
+def test_new_replicas_wait_only_if_they_fit_on_one_node(shop, earlier, share, copies):
     memory = min(node.description.memory_bytes for node in shop.cluster.store.nodes.all())
-    web = service("uploads:/u", replicas=3, depends_on=["db"])
-    web["deploy"]["resources"] = {"reservations": {"memory": memory * 2 // 3}}
-    shop.deploy({"web": web, "db": service("data:/d")})
-    assert len(shop.find_hosts("web")) == 3
+    web = service("uploads:/u", replicas=3)
+    web["deploy"]["resources"] = {"reservations": {"memory": int(memory * share)}}
+    shop.deploy({"worker": service(earlier)})
+    shop.deploy({"worker": service(earlier), "web": web})
+    assert len(shop.find_hosts("web")) == copies
+    assert (AFFINITY in shop.cluster.service("shop_web").spec.labels) == (copies == 1)
+    assert ("start elsewhere with empty volumes" in shop.notes) == (copies > 1)
+
+
+@pytest.mark.parametrize(
+    "web", [service("e1:/a", replicas=2, on="m2"), service("e1:/a", "e2:/b", replicas=2)]
+)
+def test_new_replicas_that_cannot_reach_their_volumes_do_not_wait(shop, web):
+    earlier = {"a": service("e1:/a", on="m1"), "b": service("e2:/b", on="m2")}
+    shop.deploy(earlier)
+    shop.deploy(earlier | {"web": web})
+    assert AFFINITY not in shop.cluster.service("shop_web").spec.labels
+
+
+def test_invalid_constraint_of_replicas_is_rejected_after_the_defaults(shop):
+    container = {"Image": "web:1", "Mounts": [{"Type": "volume", "Source": "uploads", "Target": "/u"}]}
+    spec = {
+        "Name": "web",
+        "Labels": {"swarm-agent.defaults": "recommended"},
+        "Mode": {"Replicated": {"Replicas": 2}},
+        "TaskTemplate": {"ContainerSpec": container, "Placement": {"Constraints": ["nonsense"]}},
+    }
+    filled = shop.api("POST", "/swarm-agent/service-defaults", spec)
+    with pytest.raises(ApiError, match="expected one operator"):
+        shop.api("POST", "/services/create", filled)
 
 
 def test_waiting_replicas_fail_over_once_they_have_a_standby(shop):

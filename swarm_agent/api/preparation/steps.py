@@ -20,7 +20,7 @@ from swarm_agent.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.api.preparation.project_mounts import resolve_relative_mounts
 from swarm_agent.api.preparation.stack_backups import check_backup, check_standbys
 from swarm_agent.api.preparation.stack_paths import apply_host_paths
-from swarm_agent.api.recommended_defaults import add_swarm_state
+from swarm_agent.api.recommended_defaults import add_swarm_state, is_scattered
 from swarm_agent.compose import validation
 from swarm_agent.compose.advice import list_volume_notes
 from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
@@ -181,8 +181,8 @@ class StackPreparation:
             }
             spec = self._record_sources(project)
         labelled = stack_standbys.fill_labels(project.name, stack_labels.fill_labels(spec)).services
-        has_homes = self._is_managing and self._backend.store.feature_level >= features.LEVEL_12
-        advice = list_volume_notes(project.name, labelled, project.fields, warned, has_homes=has_homes)
+        scattered = {s.name for s in labelled if self._is_managing and is_scattered(self._backend.store, s)}
+        advice = list_volume_notes(project.name, labelled, project.fields, warned, scattered)
         notes = [*project.notes, *advice]
         logins = image_digests.collect_logins(spec, self._given.registries)
         concerned = _list_concerned(project, notes)

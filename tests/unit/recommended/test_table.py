@@ -44,7 +44,7 @@ def list_orders(spec):
         (build({AFFINITY: "ignore"}, [DATA]), "ignore"),
         (build(mounts=[DATA], Mode=TWO), "require"),
         (build(SPREAD, [DATA], Mode=TWO), None),
-        (build(mounts=[DATA], template={"Placement": {"MaxReplicas": 1}}, Mode=TWO), None),
+        (build(mounts=[DATA], template={"Placement": {"MaxReplicas": 2}}, Mode=TWO), None),
         (build(mounts=[DATA], template={"Placement": {"Preferences": [BY_ZONE]}}, Mode=TWO), None),
         (build(mounts=[{**DATA, "Source": "data-{{.Node.ID}}"}], Mode=TWO), None),
         (build(mounts=[DATA], Mode={"Global": {}}), None),

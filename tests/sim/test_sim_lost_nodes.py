@@ -82,7 +82,10 @@ async def recover(world, labels, method):
     await world.settle()
     for planned in plan["Losses"]:
         done, lost = result[planned["Volume"]], world.lost[planned["Volume"]]
-        assert (done["Text"], done["Target"]) == (planned["Text"], world.owner)
+        assert (done["Text"], done["Target"]) == (
+            planned["Text"].replace("continues", "has continued"),
+            world.owner,
+        )
         assert 0 < lost[-1] - lost[0] <= done["LossSeconds"]
     assert not (await declare(c, node_id))["Changed"]
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sys
 from collections import defaultdict, deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -209,7 +209,9 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         or not quorum
         or any(one.seconds is None for one in interrupted),
         volumes=tuple(
-            _add_recovery(store, _strand_volume(store, c, left), owned.get(c.volume), standbys, now_ns)
+            _add_recovery(
+                store, _strand_volume(store, c, left), owned.get(c.volume), now_ns, standbys.get(c.volume, ())
+            )
             for c in sorted(at_risk, key=lambda c: c.id)
         ),
     )
@@ -261,13 +263,13 @@ def _add_recovery(
     store: Store,
     stranded: StrandedVolume,
     volume: ManagedVolume | None,
-    promotable: dict[str, list[VolumeStandby]],
     now: int,
+    standbys: Sequence[VolumeStandby] = (),
 ) -> StrandedVolume:
-    """What a standby or a backup would save. ``volume``, ``promotable``: as before any failover."""
+    """What a standby or a backup would save. ``volume``, ``standbys``: as before any failover."""
     if volume is None:
         return stranded
-    if standbys := promotable[volume.id]:
+    if standbys:
         seconds = max(0, round(((volume.lost_at or now) - standbys[0].snapshot) / SECOND))
         host = managed.get_hostname(store, standbys[0].node_id)
         then = (

@@ -173,7 +173,7 @@ def replace_host(user):
     new = state.chosen.setdefault("replacement", min({1, 2, 3, 4, 5} - set(state.hosts)))
     has_database = old in state.hosts and user.has_database(old)
     # A lost database also waits for the installation of the new host.
-    outage_s = verdicts.RECOVERY_S * (4 if is_lost else 1)
+    outage_s, start = verdicts.RECOVERY_S * (4 if is_lost else 1), time.time()
     user.disturb([old], stops_database=has_database, is_planned=not is_lost, max_outage_s=outage_s)
     user.effects.append(VOLUME_BUSY)
     if is_lost and lab.is_on(old):
@@ -188,6 +188,8 @@ def replace_host(user):
     lines = [[*map(lab.hosts.name, one)] for one in (state.managers, state.workers)]
     lines[group is state.workers].insert(0, f"'{lab.hosts.name(old)} swarm_node_state={user.option}'")
     user.type(format_inventory_command(*lines, "hosts.ini"))
+    if is_lost:  # the product cannot shorten the time until the user runs the playbook
+        user.amend_disturbance(max_outage_s=outage_s + time.time() - start)
     output = user.begin(f"{PLAYBOOK}.site")
     if is_lost and has_database:
         _accept_loss(user, output)

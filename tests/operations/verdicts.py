@@ -272,7 +272,8 @@ def judge_notification(reports, since, host, alert):
 def _is_explained(report, disturbance, delay):
     if report.code in _DAMAGE or not disturbance.overlaps(report.at - delay, report.at):
         return False
-    if report.code in _DATABASE_AWAY and disturbance.stops_database:
+    is_database_short = report.code == "SERVICE_SHORT" and "service notes_db " in report.text
+    if disturbance.stops_database and (report.code in _DATABASE_AWAY or is_database_short):
         return True
     if report.code == "NODE_DOWN" and not disturbance.can_be_down:
         return False

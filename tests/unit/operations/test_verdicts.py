@@ -154,6 +154,13 @@ def test_fault_needs_a_notification_with_its_host_and_cause(reports, is_notified
         (DOWN._replace(at=99), FAULT, False),
         (DOWN._replace(at=400), FAULT, False),
         (DOWN._replace(code="ROUTE_FAILING", text="all requests fail"), MOVE, True),
+        (DOWN._replace(code="SERVICE_SHORT", text="service notes_db is starting on lab-2"), MOVE, True),
+        (DOWN._replace(code="SERVICE_SHORT", text="service notes_web is starting on lab-2"), MOVE, False),
+        (
+            DOWN._replace(code="SERVICE_SHORT", text="service notes_db is starting on lab-2"),
+            MOVE._replace(stops_database=False),
+            False,
+        ),
         (DOWN._replace(code="MANAGERS_DIFFER", text="their states differ"), REBOOT, False),
         (DOWN._replace(code="MANAGERS_DIFFER", text="lab-1 has another state"), REBOOT, False),
         (DOWN._replace(code="VOLUME_BACKUP_DAMAGED", text="a pack is missing"), FAULT, False),

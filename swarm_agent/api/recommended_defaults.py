@@ -148,7 +148,7 @@ def is_scattered(view: View, spec: ServiceSpec) -> bool:
         return False
     if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
         return True
-    names = {mount.source for mount in kept_volumes.list_local_data(spec)}
+    names = {mount.source for mount in kept_volumes.list_local_mounts(spec)}  # read-only ones bind too
     holders = [node for node in view.nodes.all() if not names.isdisjoint(node.description.volumes)]
     try:
         return len(holders) > 1 or not any(_suits_all(spec, node) for node in holders or view.nodes.all())

@@ -13,11 +13,11 @@ from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.sources import Remark
 from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.kept_volumes import list_local_mounts
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.socket_mounts import USUAL_SOCKETS, normalise_path
 from swarm_agent.objects.spec.specs import ServiceSpec
-from swarm_agent.objects.volumes import classify_mount, list_mounts
 from swarm_agent.recommended import table
 
 # The ends of the paths of fields that applications work without.
@@ -92,11 +92,11 @@ def list_volume_notes(
     unprotected, together = [], set()
     for key, spec in free.items():
         stored = fields[f"service {spec.name}"].reading.sources.deployed.get(spec.name or "")
-        local = [mount for mount in list_mounts(spec.task_template) if not classify_mount(mount).shared]
+        local = list_local_mounts(spec)
         for name in {mount.source or "" for mount in local}:
             users[name].append(key)
         facts = table.ServiceFacts(stored, is_scattered=spec.name in scattered)
-        if not facts.is_scattered and table.starts_together(spec) and _will_wait(spec, facts):
+        if _stays_together(spec, facts):
             together.add(key)
         needs_note = stored is None and spec.name not in warned
         if needs_note and not all(mount.read_only for mount in local) and not _will_wait(spec, facts):
@@ -115,6 +115,15 @@ def list_volume_notes(
             "if a node fails, its tasks start elsewhere with empty volumes: to wait for the data instead, "
             f"write deploy.labels: {{{PREFIX}volume-affinity: require}} in {_join(unprotected)}",
         )
+
+
+def _stays_together(spec: ServiceSpec, facts: table.ServiceFacts) -> bool:
+    """Until the volume exists, a replica whose reservation does not fit starts on another node."""
+    resources = spec.task_template.resources
+    reserved = resources and resources.reservations
+    if facts.stored is None and reserved and (reserved.nano_cpus or reserved.memory_bytes):
+        return False
+    return not facts.is_scattered and table.starts_together(spec) and _will_wait(spec, facts)
 
 
 def _will_wait(spec: ServiceSpec, facts: table.ServiceFacts) -> bool:

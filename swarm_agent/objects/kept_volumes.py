@@ -106,9 +106,12 @@ def add_kept(spec: ServiceSpec, kept: dict[str, Mount]) -> ServiceSpec:
     return set_mounts(spec, [*others, *(kept[path] for path in sorted(kept))])
 
 
+def list_local_mounts(spec: ServiceSpec) -> list[Mount]:
+    return [mount for mount in list_mounts(spec.task_template) if not classify_mount(mount).shared]
+
+
 def list_local_data(spec: ServiceSpec) -> list[Mount]:
-    mounts = list_mounts(spec.task_template)
-    return [mount for mount in mounts if not mount.read_only and not classify_mount(mount).shared]
+    return [mount for mount in list_local_mounts(spec) if not mount.read_only]
 
 
 def shares_local_data(spec: ServiceSpec) -> bool:

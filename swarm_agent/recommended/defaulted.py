@@ -110,13 +110,17 @@ def _derive(spec: ServiceSpec, stored: ServiceSpec | None) -> DefaultedValues:
 
 
 def _infer(spec: ServiceSpec) -> DefaultedValues:
-    return _select_repeatable(spec, _EVERYTHING)
+    """The affinity of several replicas counts as stated, because it is no default below feature level 12."""
+    return _select_repeatable(spec, _EVERYTHING, is_scattered=True)
 
 
-def _select_repeatable(spec: ServiceSpec, values: DefaultedValues) -> DefaultedValues:
+def _select_repeatable(
+    spec: ServiceSpec, values: DefaultedValues, *, is_scattered: bool = False
+) -> DefaultedValues:
     """Return those of the values that the table would choose if the spec omitted them."""
     has_other_volumes = UNREAD_IMAGE in spec.labels or options(spec.labels).ephemeral_volumes
-    filled, facts = _remove(spec, values), table.ServiceFacts(image_volumes=None if has_other_volumes else ())
+    facts = table.ServiceFacts(image_volumes=None if has_other_volumes else (), is_scattered=is_scattered)
+    filled = _remove(spec, values)
     for row in table.ROWS:
         filled = row(filled, facts)
     return _select_equal(values, spec, filled)

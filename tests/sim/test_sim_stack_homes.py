@@ -236,13 +236,28 @@ def test_new_replicas_wait_only_if_they_fit_on_one_node(shop, earlier, share, co
 
 
 @pytest.mark.parametrize(
-    "web", [service("e1:/a", replicas=2, on="m2"), service("e1:/a", "e2:/b", replicas=2)]
+    "web",
+    [
+        service("e1:/a", replicas=2, on="m2"),
+        service("e1:/a", "e2:/b", replicas=2),
+        service("e1:/a", "e2:/b:ro", replicas=2),
+        service("uploads:/u", "e1:/a:ro", replicas=2, on="m2"),
+    ],
 )
 def test_new_replicas_that_cannot_reach_their_volumes_do_not_wait(shop, web):
     earlier = {"a": service("e1:/a", on="m1"), "b": service("e2:/b", on="m2")}
     shop.deploy(earlier)
     shop.deploy(earlier | {"web": web})
     assert AFFINITY not in shop.cluster.service("shop_web").spec.labels
+
+
+def test_replicas_that_other_reservations_separate_get_a_note(shop):
+    memory = min(node.description.memory_bytes for node in shop.cluster.store.nodes.all())
+    web = service("uploads:/u", replicas=2)
+    web["deploy"]["resources"] = {"reservations": {"memory": int(memory * 0.3)}}
+    shop.deploy({"web": web, "worker": web})
+    assert len({*shop.find_hosts("web"), *shop.find_hosts("worker")}) == 2
+    assert "each node has its own volume shop_uploads" in shop.notes
 
 
 def test_invalid_constraint_of_replicas_is_rejected_after_the_defaults(shop):

@@ -43,6 +43,13 @@ def test_default_order_ends_with_a_volume(deployed_at, level):
     assert (written.defaulted is None) == (level < features.LEVEL_12)
 
 
+def test_affinity_that_replicas_stated_before_the_upgrade_stays_stated():
+    spec = build({AFFINITY: "require"}, [DATA], Mode=TWO)
+    stored = deploy(spec, features.LEVEL_11)
+    assert defaulted.remove_defaults(stored).labels[AFFINITY] == "require"
+    assert deploy(spec, stored=stored) == stored
+
+
 def test_stated_order_stays_although_it_equals_the_default():
     stored = update_with_docker(deploy(build(ROUTE, UpdateConfig={"Order": "start-first"})))
     written = update_with_docker(stored, mounts=[Mount(type="volume", source="data", target="/data")])

@@ -37,6 +37,7 @@ class _Target:
     gateway: str
     max_misses: int = MISSES
     responded: bool = False
+    latency_s: float = 0.0  # of the last response
     probing: bool = False
     unanswered: bool = False  # traffic was, since the last response
     unreachable: bool = False
@@ -142,9 +143,11 @@ class PeerMonitor:
                 target.unreachable = True
                 self._publish()
                 await self._await_recovery(target, echoes)
-                target.unreachable, target.gone_s = False, 0.0
+                target.unreachable, target.unanswered, target.gone_s = False, False, 0.0
                 self._publish()
-            target.unanswered = False
+                await self._lower_max_misses(target, echoes)
+            else:
+                target.unanswered = False
             if self._is_suspected(target):
                 await asyncio.sleep(INTERVAL_S)
         target.probing = False
@@ -174,6 +177,17 @@ class PeerMonitor:
                 if target.gone_s >= LOST_S:
                     self._publish()
 
+    async def _lower_max_misses(self, target: _Target, echoes: Echoes) -> None:
+        """Take one extra miss back for each timely response.
+
+        The end of a short outage looks like a late response, but must not delay the next detection.
+        """
+        while target.max_misses > MISSES:
+            target.responded = False
+            if not await self._probe(target, echoes, INTERVAL_S) or target.latency_s > INTERVAL_S:
+                return
+            target.max_misses -= 1
+
     async def _probe(self, target: _Target, echoes: Echoes, timeout_s: float) -> bool:
         echoes.ask(target.gateway)
         self._collect(echoes)  # hundreds of simultaneous probes would overflow the socket
@@ -185,8 +199,8 @@ class PeerMonitor:
         return False
 
     def _collect(self, echoes: Echoes) -> None:
-        for gateway in echoes.answered():
+        for gateway, latency_s in echoes.answered().items():
             if gateway == self._own_gateway:
                 self._own_responses += 1
-            elif gateway in self._targets:
-                self._targets[gateway].responded = True
+            elif target := self._targets.get(gateway):
+                target.responded, target.latency_s = True, latency_s

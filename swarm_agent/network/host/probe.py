@@ -15,6 +15,7 @@ log = logging.getLogger(__name__)
 
 _ECHO, _ECHO_REPLY = 8, 0
 _HEAD = struct.Struct("!BBHHH")
+_SENT = struct.Struct("!Q")  # starts the data, which a response repeats: nanoseconds since the epoch
 _SOL_RAW, _ICMP_FILTER = 255, 1
 _SO_TIMESTAMPNS, _STAMP = 35, struct.calcsize("@ll")
 
@@ -23,10 +24,10 @@ class Echoes(Protocol):
     """Sends echo requests to hosts."""
 
     def ask(self, address: str, size: int = 0) -> None:
-        """Send a request with ``size`` bytes of data. Never blocks; the request may be lost."""
+        """Send a request with ``size`` bytes of data, at least 8. Never blocks; the request may be lost."""
 
     def answered(self) -> dict[str, float]:
-        """The addresses that have answered since the last call, with the time that it took since the last request, in seconds."""
+        """The addresses that have responded since the last call, with the latest round trip in seconds."""
         ...
 
     def close(self) -> None: ...
@@ -44,13 +45,13 @@ class EchoSocket:
         only_replies = struct.pack("=I", 0xFFFFFFFF & ~(1 << _ECHO_REPLY))
         self._socket.setsockopt(_SOL_RAW, _ICMP_FILTER, only_replies)
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
-        self._asked: dict[str, int] = {}  # address -> time of the last request, nanoseconds since the epoch
 
     def ask(self, address: str, size: int = 0) -> None:
         self._sequence = (self._sequence + 1) & 0xFFFF
-        head = _HEAD.pack(_ECHO, 0, 0, self._id, self._sequence)  # data of zeros does not change the sum
-        request = _HEAD.pack(_ECHO, 0, compute_checksum(head), self._id, self._sequence) + bytes(size)
-        self._asked[address] = time.time_ns()
+        sent = _SENT.pack(time.time_ns())
+        head = _HEAD.pack(_ECHO, 0, 0, self._id, self._sequence)
+        checksum = compute_checksum(head + sent)  # padding with zeros does not change the sum
+        request = _HEAD.pack(_ECHO, 0, checksum, self._id, self._sequence) + sent.ljust(size, b"\0")
         try:
             self._socket.sendto(request, (address, 0))
         except OSError as err:  # no route yet, or a full buffer: counts as a lost request
@@ -67,8 +68,9 @@ class EchoSocket:
             came = next((struct.unpack("@ll", data) for *_, data in extra if len(data) == _STAMP), None)
             at_ns = came[0] * 1_000_000_000 + came[1] if came is not None else time.time_ns()
             at = (packet[0] & 0x0F) * 4 if packet else 0
-            if len(packet) >= at + _HEAD.size and _HEAD.unpack_from(packet, at)[3] == self._id:
-                found[address] = max(0, at_ns - self._asked.get(address, at_ns)) / 1e9
+            if len(packet) >= at + _HEAD.size + _SENT.size and _HEAD.unpack_from(packet, at)[3] == self._id:
+                (sent_ns,) = _SENT.unpack_from(packet, at + _HEAD.size)
+                found[address] = max(0, at_ns - sent_ns) / 1e9
 
     def close(self) -> None:
         self._socket.close()

@@ -188,3 +188,47 @@ def test_no_peer_is_avoided_without_the_permission_to_probe(caplog):
     run(monitor.run(None))
     assert changes == []
     assert "cannot probe peers" in caplog.text
+
+
+@pytest.mark.parametrize("outage_s", [0.45, 0.8, 1.5, 10])
+def test_earlier_outages_do_not_delay_the_detection_of_a_loss(outage_s):
+    async def main():
+        async with monitored({}) as network:
+            for _ in range(4):
+                network.latencies[PEER] = math.inf
+                await network.report(0.42)
+                assert network.peers.avoided == {"n2"}
+                await asyncio.sleep(outage_s - 0.42)
+                network.latencies.clear()
+                await asyncio.sleep(5)
+                assert not network.peers.avoided
+
+    run(main())
+
+
+@pytest.mark.parametrize("latency", [0, 0.65])
+def test_probes_end_after_a_recovery(latency):
+    async def main():
+        async with monitored({PEER: math.inf}) as network:
+            await network.report(0.5)
+            network.latencies[PEER] = latency
+            await asyncio.sleep(5)
+            network.probes.clear()
+            await asyncio.sleep(60)
+            assert (network.probes, network.changes) == ([], [{"n2"}, set()])
+
+    run(main())
+
+
+def test_loss_right_after_a_recovery_is_detected():
+    async def main():
+        async with monitored({PEER: math.inf}) as network:
+            await network.report(0.5)
+            network.latencies.clear()
+            await asyncio.sleep(0.3)
+            assert not network.peers.avoided
+            network.latencies[PEER] = math.inf
+            await network.report(1.2)
+            assert network.peers.avoided == {"n2"}
+
+    run(main())

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+import time
+
 import msgspec
 import pytest
 
@@ -130,6 +133,18 @@ def test_real_echoes() -> None:
         assert echoes.answered() == {}
     finally:
         echoes.close()
+
+
+@pytest.mark.host
+@pytest.mark.parametrize("size", [0, 9, 1400])
+def test_latency_counts_from_the_request_that_was_answered(monkeypatch, size):
+    an_hour_ago = time.time_ns() - 3600 * 10**9
+    with contextlib.closing(EchoSocket()) as echoes:
+        with monkeypatch.context() as patch:
+            patch.setattr(time, "time_ns", lambda: an_hour_ago)
+            echoes.ask("127.0.0.1", size)
+        echoes.ask("127.0.0.1", 70_000)  # too large to be sent
+        assert round(echoes.answered()["127.0.0.1"] / 3600) == 1
 
 
 def test_paths_are_measured_with_small_and_with_full_packets() -> None:

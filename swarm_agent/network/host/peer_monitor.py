@@ -3,7 +3,7 @@
 1. A peer is suspected if it leaves this host's traffic unanswered, or if the leader reports it as silent.
    Nothing is sent without a suspicion, and the first kind needs no manager.
 2. A probe is an echo request through the tunnel. After ``MISSES`` in a row the peer is avoided, unless this
-   host's own firewall drops ICMP. A peer whose responses are late is allowed more misses next time.
+   host's own firewall drops ICMP. A distant peer is allowed more misses, and so is one that keeps stalling.
 3. One response ends that. So does the end of the leader's report, if that was the only suspicion.
 """
 
@@ -12,19 +12,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass
 
 from swarm_agent.network.host.avoidance import UnreachablePeers
 from swarm_agent.network.host.probe import Echoes
 from swarm_agent.network.model.contract import NetworkView
-from swarm_agent.system.backoff import generate_backoff
+from swarm_agent.system.backoff import compute_backoff, generate_backoff
 
 log = logging.getLogger(__name__)
 
 INTERVAL_S = 0.1
 MISSES = 4  # probes in a row
-MAX_MISSES = 32  # for a peer whose responses are late
+MAX_MISSES = 32  # for a distant or stalling peer
+STALL_EXPIRY_S = 20.0  # after this long without a stall, earlier ones no longer count
 RECOVERY_S = (0.25, 2.0)  # first and longest interval between probes of an unreachable peer
 LOST_S = 30.0  # then connections are reset also to tasks that nothing replaces
 
@@ -35,13 +37,28 @@ TrafficReports = Callable[[], AsyncGenerator[str, None]]
 class _Target:
     node_id: str
     gateway: str
-    max_misses: int = MISSES
     responded: bool = False
     latency_s: float = 0.0  # of the last response
     probing: bool = False
     unanswered: bool = False  # traffic was, since the last response
     unreachable: bool = False
     gone_s: float = 0.0  # for which it has been both unreachable and silent
+    stalls: int = 0  # times that it was avoided only briefly
+    stalled_at: float = -math.inf
+
+    def count_recent_stalls(self, now: float) -> int:
+        return self.stalls if now - self.stalled_at < STALL_EXPIRY_S else 0
+
+    def record_stall(self, now: float, *, avoided: bool) -> None:
+        self.stalls, self.stalled_at = self.count_recent_stalls(now) + avoided, now
+
+    def compute_max_misses(self, now: float) -> int:
+        """Allow two round trips, or twice the misses for each recent stall but the first.
+
+        A single stall is a short outage, which must not delay the detection of the next one.
+        """
+        for_distance = min(math.ceil(2 * self.latency_s / INTERVAL_S), MAX_MISSES)
+        return max(for_distance, compute_backoff(self.count_recent_stalls(now) - 1, MISSES, MAX_MISSES))
 
 
 class PeerMonitor:
@@ -143,24 +160,24 @@ class PeerMonitor:
                 target.unreachable = True
                 self._publish()
                 await self._await_recovery(target, echoes)
-                target.unreachable, target.unanswered, target.gone_s = False, False, 0.0
+                target.unreachable, target.gone_s = False, 0.0
                 self._publish()
-                await self._lower_max_misses(target, echoes)
-            else:
-                target.unanswered = False
+            if target.responded and target.latency_s > INTERVAL_S:
+                echoes.ask(target.gateway)  # measure again: that probe may have waited for an outage to end
+            target.unanswered = False
             if self._is_suspected(target):
                 await asyncio.sleep(INTERVAL_S)
         target.probing = False
 
     async def _confirm_loss(self, target: _Target, echoes: Echoes) -> bool:
         """Counts probes instead of time, because none is sent while this process is stalled."""
-        own_responses = self._own_responses
-        for misses in range(target.max_misses):
+        own_responses, loop = self._own_responses, asyncio.get_running_loop()
+        for misses in range(target.compute_max_misses(loop.time())):
             if misses == 1:  # if this fails too, the host's firewall drops ICMP and probes prove nothing
                 echoes.ask(self._own_gateway)
             if await self._probe(target, echoes, INTERVAL_S):
-                if not misses:
-                    target.max_misses = max(MISSES, target.max_misses - 1)
+                if misses >= MISSES:
+                    target.record_stall(loop.time(), avoided=False)
                 return False
         return self._own_responses > own_responses
 
@@ -169,24 +186,13 @@ class PeerMonitor:
         while target.unreachable and self._is_suspected(target):
             interval = next(intervals)
             if await self._probe(target, echoes, interval):
-                if interval < RECOVERY_S[1]:  # a distant or congested peer must not flap
-                    target.max_misses = min(2 * target.max_misses, MAX_MISSES)
+                if interval < RECOVERY_S[1]:
+                    target.record_stall(asyncio.get_running_loop().time(), avoided=True)
                 return
             if target.node_id in self._silent and target.gone_s < LOST_S:
                 target.gone_s += interval
                 if target.gone_s >= LOST_S:
                     self._publish()
-
-    async def _lower_max_misses(self, target: _Target, echoes: Echoes) -> None:
-        """Take one extra miss back for each timely response.
-
-        The end of a short outage looks like a late response, but must not delay the next detection.
-        """
-        while target.max_misses > MISSES:
-            target.responded = False
-            if not await self._probe(target, echoes, INTERVAL_S) or target.latency_s > INTERVAL_S:
-                return
-            target.max_misses -= 1
 
     async def _probe(self, target: _Target, echoes: Echoes, timeout_s: float) -> bool:
         echoes.ask(target.gateway)

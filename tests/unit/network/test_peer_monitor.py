@@ -190,18 +190,51 @@ def test_no_peer_is_avoided_without_the_permission_to_probe(caplog):
     assert "cannot probe peers" in caplog.text
 
 
+async def interrupt(network, outage_s, pause_s):
+    """Return whether the peer was avoided after four misses."""
+    latency, network.latencies[PEER] = network.latencies.get(PEER, 0), math.inf
+    await network.report(0.42)
+    avoided = bool(network.peers.avoided)
+    await asyncio.sleep(outage_s - 0.42)
+    network.latencies[PEER] = latency
+    await asyncio.sleep(pause_s)
+    assert not network.peers.avoided
+    return avoided
+
+
+@pytest.mark.parametrize("latency", [0, 0.12])
 @pytest.mark.parametrize("outage_s", [0.45, 0.8, 1.5, 10])
-def test_earlier_outages_do_not_delay_the_detection_of_a_loss(outage_s):
+def test_earlier_outages_do_not_delay_the_detection_of_a_loss(outage_s, latency):
+    async def main():
+        async with monitored({PEER: latency}) as network:
+            for pause_s in (60, 60, 60, 5, 5):
+                assert await interrupt(network, outage_s, pause_s)
+
+    run(main())
+
+
+def test_peer_that_keeps_stalling_is_tolerated_until_the_stalls_end():
     async def main():
         async with monitored({}) as network:
-            for _ in range(4):
-                network.latencies[PEER] = math.inf
-                await network.report(0.42)
-                assert network.peers.avoided == {"n2"}
-                await asyncio.sleep(outage_s - 0.42)
-                network.latencies.clear()
-                await asyncio.sleep(5)
-                assert not network.peers.avoided
+            for _ in range(30):
+                await interrupt(network, 1, 4)
+            assert network.changes.count({"n2"}) == 3
+            await asyncio.sleep(20)
+            assert await interrupt(network, 1, 4)
+
+    run(main())
+
+
+@pytest.mark.parametrize("delay_s", [0.35, 0.9])
+def test_probe_that_waited_in_a_queue_does_not_make_a_peer_distant(delay_s):
+    async def main():
+        async with monitored({PEER: delay_s}) as network:
+            await network.report(0.05)
+            network.latencies[PEER] = math.inf
+            await asyncio.sleep(delay_s - 0.05)
+            network.latencies.clear()
+            await asyncio.sleep(5)
+            assert await interrupt(network, 1, 4)
 
     run(main())
 
@@ -228,7 +261,7 @@ def test_loss_right_after_a_recovery_is_detected():
             await asyncio.sleep(0.3)
             assert not network.peers.avoided
             network.latencies[PEER] = math.inf
-            await network.report(1.2)
+            await network.report(0.45)
             assert network.peers.avoided == {"n2"}
 
     run(main())

@@ -104,7 +104,14 @@ class Room:
         wait_s = 0.0
         if self._result is None:
             result = self._result = queue.SimpleQueue()
-            threading.Thread(target=lambda: result.put(self._probe()), name="test write", daemon=True).start()
+            thread = threading.Thread(
+                target=lambda: result.put(self._probe()), name="test write", daemon=True
+            )
+            try:
+                thread.start()
+            except RuntimeError:  # no free process ids: the next check tries again
+                self._result = None
+                return self.trouble
             wait_s = PROBE_WAIT_S
         try:
             found = self._result.get(timeout=wait_s)

@@ -94,6 +94,21 @@ def test_after_a_failed_write_a_write_has_to_succeed(
     assert not list(tmp_path.iterdir())
 
 
+def test_test_write_is_retried_if_its_thread_cannot_start(tmp_path, disk, monkeypatch):
+    def refuse(thread):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr("swarm_agent.agent.disk_room.PROBE_WAIT_S", 60)
+    room = Room(tmp_path, disk)
+    disk.said["f_bavail"] = 0
+    assert room.failed(OSError(errno.ENOSPC, "No space left on device"))
+    disk.said["f_bavail"] = ENOUGH
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        assert room.look()
+    assert not room.look()
+
+
 def test_hanging_test_write_does_not_block_the_check(tmp_path, disk, monkeypatch):
     released, calls = threading.Event(), []
 

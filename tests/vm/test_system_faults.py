@@ -12,6 +12,8 @@ from tests.vm.vm_swarm import MANAGER, NUMBERS, WORKER
 
 PORT = 8092
 QUICK_RESTART = "--restart-delay 1s --label swarm-agent.restart.max-delay=1s"
+SHORTAGE_S = 60  # so that the agent's periodic checks try to start their programs
+AGENT_PID = "systemctl show --property MainPID swarm-agent"
 THREAD_LIMIT = "/proc/sys/kernel/threads-max"
 # Nothing can fork under the limit, not even sshd, so one process sets it, kills the tasks and restores it.
 EXHAUST = """
@@ -26,7 +28,7 @@ try:
         os.fork() or os._exit(0)
     except BlockingIOError:
         print("exhausted", flush=True)
-        select.select([sys.stdin], [], [], 240)
+        select.select([sys.stdin], [], [], 300)
 finally:
     limit.write_text(before)
 """
@@ -89,7 +91,7 @@ def test_host_without_free_threads_loses_its_crashed_task_and_recovers(swarm):
     wait_until_complete(swarm)
     swarm.create_service("movable", f"{QUICK_RESTART} --replicas 2")
     swarm.expect("a replica on each host", lambda: all(swarm.list_processes("movable", n) for n in NUMBERS))
-    pinned = swarm.list_tasks("pinned")
+    pinned, agent = swarm.list_tasks("pinned"), swarm.ssh(WORKER, AGENT_PID)
     victims = swarm.list_processes("movable", WORKER) | swarm.list_processes("pinned", WORKER)
     try:
         with exhaust_threads(swarm, WORKER, victims):
@@ -99,6 +101,7 @@ def test_host_without_free_threads_loses_its_crashed_task_and_recovers(swarm):
                 timeout=200,
                 every=2,
             )
+            time.sleep(SHORTAGE_S)
     except Failure as failure:  # the worker accepts logins only from here on
         raise AssertionError(f"{failure}\n{swarm.describe()}") from None
     # If the engine crashed meanwhile, systemd has given up on restarting it.
@@ -106,3 +109,4 @@ def test_host_without_free_threads_loses_its_crashed_task_and_recovers(swarm):
     swarm.expect("the worker to run tasks again", lambda: swarm.list_tasks("pinned") - pinned)
     wait_until_complete(swarm)
     crash_and_expect_replacement(swarm, "after the repair")
+    assert swarm.ssh(WORKER, AGENT_PID) == agent, swarm.describe()

@@ -57,3 +57,47 @@ def test_busy_loop_completes_many_calls_per_iteration(tmp_path):
         [sys.executable, "-c", BURST, tmp_path / "none"], capture_output=True, text=True, check=True
     )
     assert int(done.stdout) < 850
+
+
+NO_PROCESSES = """
+import asyncio, os, resource, subprocess
+import swarm_agent.daemon, grpc.aio
+
+async def echo(request, context):
+    return request
+
+async def call(address):
+    async with grpc.aio.insecure_channel(address) as channel:
+        print((await channel.unary_unary("/test/echo")(b"works", timeout=30)).decode())
+
+async def main():
+    swarm_agent.daemon.start_poller()
+    methods = {"echo": grpc.unary_unary_rpc_method_handler(echo)}
+    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("test", methods)])
+    address = f"unix-abstract:{os.urandom(8).hex()}"
+    server.add_insecure_port(address)
+    await server.start()
+    await call(address)
+    if not os.getuid():
+        os.setresuid(65534, 65534, 0)  # the limit does not apply to root
+    limits = resource.getrlimit(resource.RLIMIT_NPROC)
+    resource.setrlimit(resource.RLIMIT_NPROC, (0, limits[1]))
+    try:
+        subprocess.run(["true"])
+    except BlockingIOError:
+        await call(address)
+    resource.setrlimit(resource.RLIMIT_NPROC, limits)
+    os.seteuid(os.getresuid()[2])
+    await call(address)
+    await server.stop(0)
+
+asyncio.run(main())
+"""
+
+
+def test_calls_work_after_a_program_fails_to_start_for_lack_of_process_ids():
+    """Python then tries fork(), around which gRPC would end its threads and fail to start new ones."""
+    done = subprocess.run(
+        [sys.executable, "-c", NO_PROCESSES], capture_output=True, text=True, check=False, timeout=90
+    )
+    assert done.stdout.split() == ["works"] * 3, done.stderr

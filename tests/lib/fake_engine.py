@@ -130,6 +130,7 @@ class Container:
         self.is_exit_lost = False  # the engine reports it as running until it is stopped
         self.is_abandoned = False  # the engine reports it as exited, although its process runs
         self.signals: list[int] = []  # sent without the engine
+        self.engine_signals = 0  # stop signals that the engine has sent
 
     def list_mounts(self) -> list[dict[str, Any]]:
         return self.mounts or (self.body.get("HostConfig") or {}).get("Mounts") or []
@@ -568,7 +569,14 @@ class FakeEngine:
         run = container.run
         stop_s = self.images[_tagged(container.body["Image"])].stop_s
         self._emit(container, "kill")
-        await asyncio.sleep(min(stop_s, grace_s))
+        container.engine_signals += 1
+        ends_at = asyncio.get_running_loop().time() + stop_s
+        try:
+            await asyncio.sleep(min(stop_s, grace_s))
+        except asyncio.CancelledError:  # the client has left, but the process has the signal
+            left_s = ends_at - asyncio.get_running_loop().time()
+            self._later(left_s, container, lambda: self.fail(container, 0))
+            raise
         if container.running and container.run == run:
             self._end(container, 0 if stop_s <= grace_s else 137)
         self._emit(container, "stop")

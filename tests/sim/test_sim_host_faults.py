@@ -411,6 +411,26 @@ def test_exit_code_decides_the_restart_without_the_engine(code):
     run(story)
 
 
+@pytest.mark.parametrize("name", ["engine-stopped", "engine-frozen", "containerd-hung"])
+@pytest.mark.parametrize("is_signalled", [False, True])
+def test_task_gets_one_stop_signal_if_the_engine_fails_during_its_stop(name, is_signalled):
+    async def story(c):
+        await create_on(c, "w1", "web", Container={"StopGracePeriod": 120 * 10**9})
+        ((_, container),) = list_containers(c, "web")
+        c["w1"].engine.images["web:1"] = Program(stop_s=60)
+        if not is_signalled:
+            FAULTS[name].inject(c["w1"])
+        await c.remove("web")
+        if is_signalled:
+            await wait_for(c, "the signal", lambda: container.engine_signals, 10)
+            FAULTS[name].inject(c["w1"])
+        await wait_for(c, "it has ended", lambda: not container.running, 75)
+        assert conditions.ENGINE_UNAVAILABLE in list_types(c, "w1")
+        assert (container.engine_signals + len(container.signals), container.exit_code) == (1, 0)
+
+    run(story)
+
+
 @scripted
 def test_task_that_ignores_its_signal_is_killed_without_the_engine():
     async def story(c):

@@ -2,6 +2,7 @@
 
 1. The engine is asked to stop the container, unless it is unavailable or its report is known to be wrong.
 2. If a process is left in the cgroup, it gets the stop signal once, the grace period, and then SIGKILL.
+   If the engine became unavailable during step 1, a signal that it has reported counts as that one.
 3. The stop succeeds only when the kernel has no process of the container, and its exit is recorded.
 
 A removal and a kill take the same steps without a grace period. Every operation can be repeated and
@@ -15,7 +16,7 @@ import contextlib
 import logging
 import signal
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import Any, NamedTuple
 
 from swarm_agent.agent.containers.exit_watch import ExitWatch
 from swarm_agent.agent.containers.host_containers import HostContainers
@@ -27,15 +28,22 @@ from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.stored.records import ContainerStatus
-from swarm_agent.system.waiting import await_shielded, cancel_tasks, retrieve_error
+from swarm_agent.system.waiting import await_shielded, cancel_tasks, retrieve_error, wait_for_event_until
 
 log = logging.getLogger(__name__)
 
 DEFAULT_GRACE_S = 10  # the engine's
 KILL_S = 5.0
 REMOVE_S = 120.0
+SIGNAL_S = 8.0  # for a slow engine to report its stop signal; without containerd, it kills after about 13 s
 
 _Operation = Coroutine[Any, Any, Any]
+
+
+class _StopRequest(NamedTuple):
+    process: tuple[str, int]  # container id and pid
+    signalled: asyncio.Event
+    deadline: float  # until when the engine may still send the signal
 
 
 class ContainerAdapter:
@@ -63,6 +71,7 @@ class ContainerAdapter:
         self._stop_signal = stop_signal
         self._recorded_id = ""
         self._signalled: tuple[str, int] | None = None  # the id and pid that have had the stop signal
+        self._request: _StopRequest | None = None  # the last one to the engine
         self._begun: asyncio.Task[None] | None = None
         if watch is not None:
             watch.follow(last)
@@ -218,14 +227,26 @@ class ContainerAdapter:
     async def _stop_in_engine(self, grace_s: int) -> None:
         if self._begun is not None:
             await asyncio.wait([self._begun])  # until then, the container cannot be stopped
-        with missing_is_fine():
-            await self._engine.call(
-                "POST", f"{self._path}/stop", query={"t": str(grace_s)}, timeout_s=grace_s + 60
-            )
+        request = self._request = _StopRequest(
+            (self._state.id, self._state.pid),
+            self._containers.expect_signal(self._state.id),
+            asyncio.get_running_loop().time() + min(SIGNAL_S, grace_s),
+        )
+        try:
+            with missing_is_fine():
+                await self._engine.call(
+                    "POST", f"{self._path}/stop", query={"t": str(grace_s)}, timeout_s=grace_s + 60
+                )
+        except EngineUnreachable:
+            self._request = request._replace(deadline=0.0)
+            raise
         await self.inspect()
 
     async def _stop_without_engine(self, grace_s: int) -> ContainerState:
         if self._watch is not None and self._watch.exit is None:
+            request = self._request
+            if request is not None and await wait_for_event_until(request.signalled, request.deadline):
+                self._signalled = request.process
             await self._end_processes(grace_s)
             await self._watch.wait_for_result()
         if self.state.phase is not ContainerPhase.EXIT_MISSED:

@@ -8,6 +8,7 @@ import json
 import logging
 import signal
 from collections.abc import Sequence
+from weakref import WeakValueDictionary
 
 from swarm_agent.agent.containers.host_processes import ContainerProcesses, KernelProcesses
 from swarm_agent.agent.containers.records import ContainerRecords, RecordFolder
@@ -46,6 +47,17 @@ class HostContainers:
         self.records = RecordFolder() if records is None else records
         self.missed_exits: dict[tuple[str, int], ProcessExit] = {}  # by id and pid; see ``exit_watch``
         self.keeps_volumes = False  # the anonymous ones of removed containers
+        self._expected_signals: WeakValueDictionary[str, asyncio.Event] = WeakValueDictionary()  # by id
+
+    def expect_signal(self, container_id: str) -> asyncio.Event:
+        """Return an event that is set when the engine next reports a signal for this container."""
+        expected = self._expected_signals[container_id] = asyncio.Event()
+        return expected
+
+    def record_event(self, event: Json) -> None:
+        expected = self._expected_signals.get(event["Actor"].get("ID", ""))
+        if expected is not None and event.get("Action") == "kill":
+            expected.set()
 
     async def read(
         self, reference: str, previous: ContainerState = _UNKNOWN, timeout_s: float = 60.0

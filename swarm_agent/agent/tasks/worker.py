@@ -33,6 +33,7 @@ from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Repairs, Trouble
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, Task, TaskStatus
 from swarm_agent.rpc.messages import Piece
@@ -392,13 +393,18 @@ class Worker:
             self._engine,
             self.health.record_lost_events,
             self._guard.handle_event,
-            self._shared.exit_causes.record,
+            self._record_event,
         ):
             if task_id is None or not self.owns(task_id):
                 self._look.set()
             runners = self.runners.values() if task_id is None else filter(None, (self.runners.get(task_id),))
             for runner in list(runners):
                 runner.poke()
+
+    def _record_event(self, event: Json | None) -> None:
+        self._shared.exit_causes.record(event)
+        if event is not None:
+            self._shared.containers.record_event(event)
 
     async def _listen_for_networks(self) -> None:
         async for container in network_events(self._engine):

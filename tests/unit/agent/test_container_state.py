@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.agent.containers.adapter import ContainerAdapter
+from swarm_agent.agent.containers.exit_watch import ExitWatch
 from swarm_agent.agent.containers.records import RecordFolder, build_record
 from swarm_agent.agent.containers.state import ABANDONED, ContainerPhase
 from swarm_agent.agent.tasks.lease import Lease
@@ -16,7 +17,7 @@ from swarm_agent.agent.tasks.strays import Strays
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.volumes.engine_volumes import EngineVolume, EngineVolumes
 from swarm_agent.volumes.processes import VolumeError
-from tests.lib.fake_engine import FakeEngine, Program, open_containers
+from tests.lib.fake_engine import FakeEngine, Program, open_containers, watch_engine
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.virtual_loop import run
 
@@ -276,3 +277,27 @@ def test_record_that_cannot_be_written_is_only_logged(tmp_path, caplog):
     (tmp_path / "file").touch()
     RecordFolder(tmp_path / "file/records").write(build_record({"Id": "abc", "Name": "/db"}))
     assert "cannot record container db" in caplog.text
+
+
+@pytest.mark.parametrize(("action", "signals"), [("kill", []), ("exec_die", [signal.SIGINT])])
+def test_signal_of_an_engine_that_seemed_unavailable_is_not_repeated(action, signals):
+    def build_event(host, action):
+        return {"Action": action, "Actor": {"ID": host.process.id}}
+
+    async def story(host):
+        health, _ = watch_engine(host.client, host.engine)
+        watch = ExitWatch(host.containers, health, decisive=False)
+        adapter = ContainerAdapter(host.containers, "db", watch=watch)
+        await adapter.inspect()
+        host.containers.record_event(build_event(host, "kill"))  # a reload, before the stop
+        host.engine.faults.frozen = True
+        stop = asyncio.create_task(adapter.stop())
+        await asyncio.sleep(1)
+        health.set_unavailable("slow")
+        await asyncio.sleep(3)
+        host.containers.record_event(build_event(host, action))
+        await asyncio.sleep(5)
+        assert host.process.signals == signals
+        assert not (await stop).is_alive
+
+    play(story, stop_s=20)

@@ -2,9 +2,11 @@
 
 import os
 import signal
+import time
 
 import pytest
 
+from swarm_agent.agent.containers.adapter import SIGNAL_S
 from tests.cluster.network.lab import run, until
 from tests.cluster.swarm_lab import IMAGE, SHELL, swarm_lab
 from tests.cluster.swarms import join_managers
@@ -126,3 +128,37 @@ def test_frozen_containerd_does_not_fail_a_healthy_task(tmp_path):
                 os.kill(pid, signal.SIGCONT)
         until(lambda: not count_impaired() and all(map(is_healthy, lab.hosts.values())), "the recovery", 60)
         assert {task["ID"] for task in lab[1].get("/tasks")} == before
+
+
+@pytest.mark.part("cluster-faults")
+def test_stop_signal_is_not_repeated_when_the_engine_freezes(tmp_path):
+    """The exit code is the number of stop signals."""
+    script = "n=0; trap 'n=$((n+1))' HUP; trap 'exit $n' USR1; while :; do sleep 999 & wait; done"
+    with swarm_lab(tmp_path) as lab:
+        join_managers(lab)
+        options = ("--name=db", "--mode=global", "--stop-signal=HUP", "--stop-grace-period=5m")
+        lab[1].swarm("service", "create", "-d", "--no-resolve-image", *options, SHELL, "sh", "-c", script)
+        tasks = lab.running(1, "db", 3)
+
+        def has_signalled(host):
+            return host.docker("events", "--since=5m", "--until=0s", "--filter=event=kill")
+
+        def read_ends():
+            statuses = (lab[1].get(f"/tasks/{task['ID']}")["Status"] for task in tasks)
+            return {(status["State"], status["ContainerStatus"]["ExitCode"]) for status in statuses}
+
+        for task in tasks:
+            lab[1].swarm("node", "update", "--availability=drain", task["NodeID"])
+        until(lambda: all(map(has_signalled, lab.hosts.values())), "the signals", 120)
+        try:
+            for host in lab.hosts.values():
+                host.engine.send_signal(signal.SIGSTOP)
+            until(lambda: all(n["Status"].get("Conditions") for n in lab.nodes(1).values()), "outages", 120)
+            time.sleep(SIGNAL_S)  # a second signal would come within this time
+            for task in tasks:
+                os.kill(task["Status"]["ContainerStatus"]["PID"], signal.SIGUSR1)
+            until(lambda: "running" not in dict(read_ends()), "the stops")
+            assert read_ends() == {("shutdown", 1)}
+        finally:
+            for host in lab.hosts.values():
+                host.engine.send_signal(signal.SIGCONT)

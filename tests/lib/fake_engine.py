@@ -23,6 +23,7 @@ import msgspec
 
 from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.containers.host_containers import HostContainers
+from swarm_agent.agent.containers.host_processes import parse_signal
 from swarm_agent.agent.engine.engine_client import (
     Answer,
     ApiVersions,
@@ -568,7 +569,8 @@ class FakeEngine:
             return Answer(204, (), b"")
         run = container.run
         stop_s = self.images[_tagged(container.body["Image"])].stop_s
-        self._emit(container, "kill")
+        number = int(parse_signal(container.body.get("StopSignal") or ""))
+        self._tell("container", "kill", container.id, container.labels | {"signal": str(number)})
         container.engine_signals += 1
         ends_at = asyncio.get_running_loop().time() + stop_s
         try:

@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 DEFAULT_GRACE_S = 10  # the engine's
 KILL_S = 5.0
 REMOVE_S = 120.0
-SIGNAL_S = 8.0  # for a slow engine to report its stop signal; without containerd, it kills after about 13 s
+SIGNAL_S = 5.0  # for a slow engine to report its stop signal; without containerd, it kills after about 13 s
 
 _Operation = Coroutine[Any, Any, Any]
 
@@ -229,7 +229,7 @@ class ContainerAdapter:
             await asyncio.wait([self._begun])  # until then, the container cannot be stopped
         request = self._request = _StopRequest(
             (self._state.id, self._state.pid),
-            self._containers.expect_signal(self._state.id),
+            self._containers.expect_signal(self._state.id, self._read_stop_signal()),
             asyncio.get_running_loop().time() + min(SIGNAL_S, grace_s),
         )
         try:
@@ -256,8 +256,7 @@ class ContainerAdapter:
     async def _end_processes(self, grace_s: int) -> None:
         container_id, pid = self._state.id, self._state.pid
         if self._signalled != (container_id, pid):  # some programs abort at a second stop signal
-            number = parse_signal(self._read_config().get("StopSignal") or self._stop_signal)
-            await self._containers.send_signal(container_id, number)
+            await self._containers.send_signal(container_id, self._read_stop_signal())
             self._signalled = (container_id, pid)
         if await self._containers.wait_until_empty(container_id, grace_s):
             await self._kill_processes(container_id)
@@ -266,6 +265,9 @@ class ContainerAdapter:
         was_alive = await self._containers.send_signal(container_id, signal.SIGKILL)
         if was_alive and (left := await self._containers.wait_until_empty(container_id, KILL_S)):
             raise EngineUnreachable(f"process {left[0]} still runs, although it was killed")
+
+    def _read_stop_signal(self) -> int:
+        return parse_signal(self._read_config().get("StopSignal") or self._stop_signal)
 
     def _read_config(self) -> Json:
         """Return the container's stop signal and timeout, as far as they are known."""

@@ -47,15 +47,16 @@ class HostContainers:
         self.records = RecordFolder() if records is None else records
         self.missed_exits: dict[tuple[str, int], ProcessExit] = {}  # by id and pid; see ``exit_watch``
         self.keeps_volumes = False  # the anonymous ones of removed containers
-        self._expected_signals: WeakValueDictionary[str, asyncio.Event] = WeakValueDictionary()  # by id
+        self._expected_signals: WeakValueDictionary[tuple[str, str], asyncio.Event] = WeakValueDictionary()
 
-    def expect_signal(self, container_id: str) -> asyncio.Event:
-        """Return an event that is set when the engine next reports a signal for this container."""
-        expected = self._expected_signals[container_id] = asyncio.Event()
+    def expect_signal(self, container_id: str, number: int) -> asyncio.Event:
+        """Return an event that is set when the engine next reports this signal for this container."""
+        expected = self._expected_signals[container_id, str(number)] = asyncio.Event()
         return expected
 
     def record_event(self, event: Json) -> None:
-        expected = self._expected_signals.get(event["Actor"].get("ID", ""))
+        actor = event["Actor"]
+        expected = self._expected_signals.get((actor.get("ID", ""), actor["Attributes"].get("signal", "")))
         if expected is not None and event.get("Action") == "kill":
             expected.set()
 

@@ -279,23 +279,23 @@ def test_record_that_cannot_be_written_is_only_logged(tmp_path, caplog):
     assert "cannot record container db" in caplog.text
 
 
-@pytest.mark.parametrize(("action", "signals"), [("kill", []), ("exec_die", [signal.SIGINT])])
-def test_signal_of_an_engine_that_seemed_unavailable_is_not_repeated(action, signals):
-    def build_event(host, action):
-        return {"Action": action, "Actor": {"ID": host.process.id}}
+@pytest.mark.parametrize(("number", "signals"), [("2", []), ("1", [signal.SIGINT])], ids=["stop", "reload"])
+def test_signal_of_an_engine_that_seemed_unavailable_is_not_repeated(number, signals):
+    def build_event(host, number):
+        return {"Action": "kill", "Actor": {"ID": host.process.id, "Attributes": {"signal": number}}}
 
     async def story(host):
         health, _ = watch_engine(host.client, host.engine)
         watch = ExitWatch(host.containers, health, decisive=False)
         adapter = ContainerAdapter(host.containers, "db", watch=watch)
         await adapter.inspect()
-        host.containers.record_event(build_event(host, "kill"))  # a reload, before the stop
+        host.containers.record_event(build_event(host, "2"))  # before the stop, so it does not count
         host.engine.faults.frozen = True
         stop = asyncio.create_task(adapter.stop())
         await asyncio.sleep(1)
         health.set_unavailable("slow")
         await asyncio.sleep(3)
-        host.containers.record_event(build_event(host, action))
+        host.containers.record_event(build_event(host, number))
         await asyncio.sleep(5)
         assert host.process.signals == signals
         assert not (await stop).is_alive

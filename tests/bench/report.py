@@ -19,6 +19,7 @@ Three managers in namespaces, each with its own engine, and no registry. The age
 Median of {runs} runs, with the range.
 
 - **50 replicas**: from the create request until all run. The *floor* starts plain containers, 8 at a time per engine.
+  The floor varies up to twofold between invocations, so a ratio to it can fall below 1.
 - **leader process killed**: from kill -9 to the next acknowledged write. This resets connections, so it is detected
   sooner than a [silent host](#a-silent-host).
 - **worker loss**: from cutting a host's link until all six tasks run on the others.

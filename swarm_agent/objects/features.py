@@ -41,6 +41,7 @@ LEVEL_9 = 9
 LEVEL_10 = 10
 LEVEL_11 = 11
 LEVEL_12 = 12
+LEVEL_13 = 13
 
 
 class Level(NamedTuple):
@@ -203,6 +204,7 @@ LEVELS: dict[int, Level] = {
             "services that finish when they exit with 0 by themselves",
         ),
     ),
+    LEVEL_13: Level(("failovers that depend on the state of the owner's data",)),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))
 

@@ -142,6 +142,7 @@ def assert_new_task_finds_its_data(lab):
             for older in (
                 released.LAST_0_7,
                 released.LAST_0_8,
+                released.LAST_0_9,
                 released.LAST_0_7_1,
                 released.LAST_0_7_0,
                 released.LAST_0_6,

@@ -5,7 +5,7 @@ import lzma
 import msgspec
 import pytest
 
-from devtools.released import STACK_FIXTURES
+from devtools.released import LAST_0_8, LAST_0_9, STACK_FIXTURES
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.image_facts import ImageFacts
@@ -76,7 +76,8 @@ def test_rollback_returns_to_the_deployment_of_a_release(shop, path):
         assert "service shop_proxy updated" in await s.deploy()
         assert list_tasks(s)[1] != revisions
         old, new = (await s.home.get("/swarm-agent/stacks/shop"))["Deployments"]
-        assert (old["Results"], len(new["Results"])) == ([], 7)
+        has_results = not path.name.startswith((LAST_0_8, LAST_0_9))
+        assert (len(old["Results"]), len(new["Results"])) == (7 * has_results, 7)
         plan = (await s.home.ask("POST", "/swarm-agent/stacks/shop/rollback", {}))[1]
         assert (plan["To"], [change["Name"] for change in plan["Changes"]]) == (1, ["shop_proxy"])
         others = {id_: task for id_, task in tasks.items() if task[0] != revisions["shop_proxy"]}

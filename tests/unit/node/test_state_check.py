@@ -17,6 +17,7 @@ from devtools.released import (
     LAST_0_7_0,
     LAST_0_7_1,
     LAST_0_8,
+    LAST_0_9,
     LATEST,
 )
 from swarm_agent.config import AgentConfig, parse_config
@@ -57,7 +58,8 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
         LAST_0_7_1: 9,
         LAST_0_7: 9,
         LAST_0_8: 10,
-        LATEST: 11,
+        LAST_0_9: 11,
+        LATEST: 12,
     }
     assert report.required_level == levels.get(release, 4)
     assert read_files(tmp_path) == before

@@ -218,6 +218,18 @@ class SimHost:
         self.boots += 1
         self.files.reboot()
 
+    async def shut_down(self) -> None:
+        """As ``poweroff``: the daemon stops the tasks first."""
+        await self.process.run(self.daemon.stop_tasks())
+        await self.process.run(self.daemon.stop())
+        await self.power_cut()
+
+    def kill_engine(self) -> None:
+        """End the engine and its containers, but not the daemon. ``engine.come_up`` repairs it."""
+        self.engine.go_down()
+        for container in self.engine.running():
+            self.engine.fail(container, 137)
+
     def readdress(self, addr: str) -> None:
         """Replace the host's address, as a new DHCP lease does."""
         self.net.move(self.addr, addr)
@@ -422,7 +434,7 @@ class Process:
             run_certificate_job=lambda job: host.run_certificate_job(job),  # noqa: PLW0108
             echoes=lambda: SimEchoes(host.path_limits),
             unanswered=report_no_traffic,
-            volume_tools=lambda *_: host.volumes.tools if host.volumes else (),
+            volume_tools=lambda *_: host.volumes.list_tools() if host.volumes else (),
             volume_executor=lambda: host.volumes,
             engine_disks=lambda: host.engine.read_disks,
             containers=lambda engine: open_containers(engine, host.engine),

@@ -22,11 +22,18 @@ from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport
 STEP_S = 0.3
 WRITE_INTERVAL_S = 0.1
 SKEW_S = 0.25  # separate snapshots of data and of wal or uploads are this far apart
+CRASH_S = 0.5  # a task ends within this time if its pool is unusable
+POOL_ERRORS = {"missing": "no btrfs pool is mounted at /pool", "full": "not enough space in /pool"}
 
 
 class Row(NamedTuple):
     at: float
     volume: str
+
+
+def list_written(container):
+    mounts = container.body["HostConfig"].get("Mounts") or ()
+    return [mount["Source"] for mount in mounts if mount["Type"] == "volume" and not mount.get("ReadOnly")]
 
 
 class SimStorage:
@@ -45,6 +52,47 @@ class SimStorage:
         self.taken = set()  # volumes and numbers of the snapshots that were not received
         self.grants = {}
         self.activated = set()
+        self.pool_fault = ""
+
+    def list_tools(self):
+        return tuple(tool for tool in self.tools if (tool, self.pool_fault) != ("btrfs", "missing"))
+
+    def set_pool_fault(self, fault):
+        """Make the pool "missing" or "full", or repair it with "". Its data stays, and its writers crash."""
+        self.pool_fault = fault
+        self._crash_writers()
+
+    def _crash_writers(self):
+        if self.pool_fault:
+            asyncio.get_running_loop().call_later(CRASH_S, self._crash_writers)
+            for container in self.host.engine.running():
+                if any(name in self.pool for name in list_written(container)):
+                    self.host.engine.fail(container)
+
+    def _check_pool(self, step):
+        writes = step.action in ("snapshot", "pull", "clone", "fetch", "stage", "activate", "adopt")
+        reads = step.action in ("check", "serve", "backup", "survey", "reattach", "prune")
+        is_pooled = step.replicated or step.operation == "adopt" or step.action == "survey"
+        if is_pooled and self.pool_fault and (writes or (reads and self.pool_fault == "missing")):
+            raise SwarmError(POOL_ERRORS[self.pool_fault])
+
+    def copy_disk(self):
+        """Return an image of the pool, like a provider's snapshot of a data disk."""
+        live = {name: list(rows) for name, rows in self.pool.items()}
+        return live, {name: dict(kept) for name, kept in self.snapshots.items()}, set(self.taken)
+
+    def restore_disk(self, image):
+        """Replace the pool of a host that is off. Docker volumes go with their subvolumes."""
+        live, snapshots, taken = image
+        attached = self.pool.keys() & self.host.engine.volumes.keys()
+        self.pool = {name: list(rows) for name, rows in live.items()}
+        for name in sorted(attached):
+            if name in live:
+                self.write(name, live[name], pooled=True)
+            else:
+                self.host.engine._drop_volume(name)
+        self.snapshots = defaultdict(dict, {name: dict(kept) for name, kept in snapshots.items()})
+        self.taken = set(taken)
 
     def read(self, name):
         return self.host.engine.volumes[name].setdefault("Rows", [])
@@ -72,6 +120,8 @@ class SimStorage:
         return [n for n in self.snapshots[name] if name not in self.pool or (name, n) not in self.taken]
 
     async def prepare_start(self, name):
+        if name in self.pool and self.pool_fault == "missing":
+            raise SwarmError(POOL_ERRORS["missing"])
         if name in self.pool and name not in self.host.engine.volumes:
             self.write(name, self.pool[name], pooled=True)
         if name not in self.host.engine.volumes:
@@ -81,6 +131,7 @@ class SimStorage:
         pass
 
     async def execute(self, step, progress):
+        self._check_pool(step)
         if step.action == "serve":
             return await self._serve(step)
         progress(1, 2)
@@ -389,9 +440,9 @@ class SimVolumes:
         found = defaultdict(list)
         for storage in self.storages.values():
             for container in storage.host.engine.running():
-                for mount in container.body["HostConfig"].get("Mounts") or ():
-                    if mount["Type"] == "volume" and not mount.get("ReadOnly"):
-                        found[mount["Source"]].append(storage.host.name)
+                for name in list_written(container):
+                    if not (storage.pool_fault and name in storage.pool):
+                        found[name].append(storage.host.name)
         return found
 
     def _tick(self):

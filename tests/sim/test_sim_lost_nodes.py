@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.control.tasks import lost_node
 from tests.lib.sim_host import ApiError
 from tests.sim import test_sim_project_files as project_files
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
@@ -373,6 +374,24 @@ def test_request_is_refused_without_a_quorum():
         others[1].start()
         await c.any_leader()
         assert not (await c.api("GET", ROUTE))["Nodes"]
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("mode", ["Lost", pytest.param("Absent", marks=slow)])
+def test_two_dead_managers_are_removed_after_a_forced_quorum(mode):
+    async def scenario(world):
+        c = world.cluster
+        await c.start(3, 0)
+        *dead, survivor = c.hosts.values()
+        ids = [host.node_id for host in dead]
+        for host in dead:
+            await host.power_cut()
+        await asyncio.sleep(30)
+        await survivor.api("POST", "/swarm/init", {"ListenAddr": "0.0.0.0:2377", "ForceNewCluster": True})
+        await until(c, "both are down", lambda: all(lost_node(c.store.nodes.get(id_)) for id_ in ids))
+        await c.api("POST", ROUTE, {mode: ids})
+        await until(c, "both removals", lambda: len(c.store.nodes) == 1)
 
     simulate(scenario)
 

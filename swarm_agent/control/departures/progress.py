@@ -3,7 +3,7 @@
 1. ``transfer``: the data leaves. The absent nodes take this step and the next together, so an obstacle on one
    keeps them all. A lost node waits for no other.
 2. ``drain``: the remaining tasks move. A node that is down has to be fenced instead.
-3. ``demote``: one manager at a time, those that are down first, and only if the others keep a quorum.
+3. ``demote``: one manager at a time, those that are down first. For any other, the rest must keep a quorum.
    The manager that took the request comes last, so that its client sees the others go.
 4. ``remove``.
 """
@@ -86,9 +86,11 @@ def _find_demotion_obstacle(view: View, node: Node) -> str:
         return "it is leaving Raft"
     if any((other.role, other.spec.role) == ("manager", "worker") for other in others):
         return "another manager is being demoted"
-    # The founder's record has no Raft id. Raft itself refuses a change that would cost the quorum.
+    # The quorum does not rest on a manager that is down, and after --force-new-cluster the records still list
+    # such managers although Raft does not. Raft itself refuses a change that would cost the quorum.
     voters = [other for other in others if other.role == "manager" and other.manager_addr]
-    if 2 * sum(managed.is_ready(voter) and voter.is_working_manager for voter in voters) <= len(voters):
+    working = sum(managed.is_ready(voter) and voter.is_working_manager for voter in voters)
+    if not lost_node(node) and 2 * working <= len(voters):
         return "the other managers would have no quorum"
     if not _is_absent(node):
         return ""

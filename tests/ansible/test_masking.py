@@ -5,6 +5,9 @@ import itertools
 from ansible.module_utils.common.parameters import remove_values
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 
+from swarm_agent.agent.tasks.container_words import health_of
+from swarm_agent.api.log_tail import shorten_line
+
 
 def test_secrets_are_masked_as_ansible_masks_them():
     result = {"hush": ["hush", "a hush-hush b", ("shop_hush", {"n": 312}), 1.5, 7, True, None, "", "é*"]}
@@ -15,3 +18,15 @@ def test_secrets_are_masked_as_ansible_masks_them():
 def test_stripped_secrets_and_their_lines_are_masked():
     secrets = expand_secrets({"pw\n", "{\r\n  first\r\n  second\r\n}", "\n"})
     assert mask_secrets("{pw, first and second}", secrets) == "{********, ******** and ********}"
+
+
+def test_secret_is_masked_on_either_side_of_a_cut():
+    secret = "".join(f"{number}." for number in range(400))
+    for blanks in (1, 2, 3, 4, 480):
+        assert mask_secrets(shorten_line(" " * blanks + secret), {secret}).strip() == "********"
+        state = {"Health": {"Log": [{"ExitCode": 1, "Output": f"{secret} {'x' * (blanks % 200)}"}]}}
+        assert mask_secrets(health_of(state), {secret}).rstrip("x ").endswith("(exit code 1): ********")
+
+
+def test_part_of_a_secret_stays_where_nothing_was_cut():
+    assert mask_secrets("postgres is starting...", {"postgres://app:hush@db"}) == "postgres is starting..."

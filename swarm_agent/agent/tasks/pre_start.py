@@ -129,7 +129,9 @@ class PreStartStep:
         except (EngineError, EngineUnreachable):
             return ""
         lines = " | ".join(text(raw).split("\n")).strip(" |")
-        return f": {lines[-LOG_CHARACTERS:]}" if lines else ""
+        if len(lines) > LOG_CHARACTERS:  # the mark lets the modules mask the rest of a secret
+            lines = f"...{lines[-LOG_CHARACTERS:]}"
+        return f": {lines}" if lines else ""
 
 
 def text(raw: bytes) -> str:

@@ -267,3 +267,12 @@ def framed(stream: int, line: bytes) -> bytes:
 )
 def test_the_words_of_a_log(raw: bytes, said: str) -> None:
     assert text(raw) == said
+
+
+def test_shortened_log_is_marked(monkeypatch) -> None:
+    async def story(w: World, runner: Runner) -> None:
+        await w.until(lambda: runner.status.err)
+        assert runner.status.err.endswith(f"(3): ...{STEP[-5:]}")
+
+    monkeypatch.setattr("swarm_agent.agent.tasks.pre_start.LOG_CHARACTERS", 5)
+    play(World(Program(runs_s=1, exit_code=3)), story)

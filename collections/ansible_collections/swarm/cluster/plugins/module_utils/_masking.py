@@ -5,12 +5,14 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
 _WHOLE = "VALUE_SPECIFIED_IN_NO_LOG_PARAMETER"
 _PART = "********"
 _MIN_LINE = 4  # a shorter line, such as a brace, would be masked everywhere
+_CUT = re.compile(r"(?=(\u2026|\.\.\.))")  # marks of shortened output; they overlap beside a secret's dot
 
 
 def expand_secrets(secrets: Collection[str]) -> set[str]:
@@ -29,6 +31,29 @@ def decode_secrets(secrets: Collection[str]) -> set[str]:
     return found - {""}
 
 
+def find_cut_secrets(value: Any, secrets: Collection[str]) -> set[str]:
+    """Return the parts of secrets that remain where the agent has shortened a text of JSON data.
+
+    Each includes the mark of its cut, so that the same characters are not masked elsewhere.
+    """
+    if isinstance(value, (Mapping, list, tuple)):
+        items = value.values() if isinstance(value, Mapping) else value
+        return {part for item in items for part in find_cut_secrets(item, secrets)}
+    found = set()
+    for cut in _CUT.finditer(value) if isinstance(value, str) else ():
+        start, end = cut.span(1)
+        first, last = start - _MIN_LINE, end + _MIN_LINE
+        while first >= 0 and any(value[first:start] in secret for secret in secrets):
+            first -= 1
+        while last <= len(value) and any(value[end:last] in secret for secret in secrets):
+            last += 1
+        if first < start - _MIN_LINE:
+            found.add(value[first + 1 : end])
+        if last > end + _MIN_LINE:
+            found.add(value[start : last - 1])
+    return found
+
+
 def mask_secrets(value: Any, secrets: Collection[str]) -> Any:
     """Return a copy of JSON data with the placeholders of ansible-core 2.21 for secrets. Keys stay."""
     if isinstance(value, Mapping):
@@ -38,7 +63,7 @@ def mask_secrets(value: Any, secrets: Collection[str]) -> Any:
     if value is None or isinstance(value, bool):
         return value
     text = str(value)
-    found = [secret for secret in secrets if secret in text]
+    found = [*(secret for secret in secrets if secret in text), *find_cut_secrets(text, secrets)]
     if not found:
         return value
     if text in found or not isinstance(value, str):

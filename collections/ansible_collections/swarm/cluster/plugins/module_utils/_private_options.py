@@ -9,7 +9,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils._hidden_values import HIDDEN
-from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets
+from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, find_cut_secrets
 
 
 def _is_binary(value: Any) -> bool:
@@ -50,4 +50,5 @@ class PrivateOptionsModule(AnsibleModule):
         if hasattr(self, "params"):  # the constructor fails, too
             result["invocation"] = {"module_args": self._hide_options()}
             self.no_log_values.update(expand_secrets(self.no_log_values))  # an error may quote a log
+            self.no_log_values.update(find_cut_secrets([msg, result], self.no_log_values))
         super().fail_json(msg, **result)

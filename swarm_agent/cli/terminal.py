@@ -65,7 +65,7 @@ def break_lines(text: str, width: int, indent: str = "") -> str:
             lines.append(line)
             continue
         margin = line[: len(line) - len(line.lstrip())] + indent
-        first, *words = _WORD.findall(line) or [line]
+        first, *words = _WORD.findall(line.rstrip()) or [line]
         lines.append(first)
         for word in words:
             fits_nowhere = len(margin + word.lstrip()) > width and " " not in word.lstrip()  # as a long path

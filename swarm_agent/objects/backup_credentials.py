@@ -11,7 +11,7 @@ _PREFIXES = ("AWS_", "AZURE_", "B2_", "GOOGLE_", "MINIO_", "OS_", "ST_", "RCLONE
 _NAMES = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "GOMAXPROCS", "GOGC", "TMPDIR")
 _RESERVED = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
 _ASSIGNMENT = re.compile(r"(?:export\s+)?(\w+)=(['\"]?)(.*)\2", re.ASCII)
-_COMMENTED = re.compile(r"""(?:export\s+)?(\w+)\s*=(?:\s*(['"]))?(.*?)(?(2)\2)(?:\s+#.*)?""", re.ASCII)
+_COMMENTED = re.compile(r"""(?:export\s+)?(\w+)\s*=(?:\s*(['"]))?(.*?)(?(2)\2)(?:(?<!\s)\s+#.*)?""", re.ASCII)
 _SENSITIVE = re.compile("KEY|PASS|SECRET|TOKEN|SAS")
 _RECOGNIZABLE = 8  # characters of a truncated secret
 

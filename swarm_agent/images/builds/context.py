@@ -22,7 +22,7 @@ _UNSUPPORTED = re.compile(r"[\[\]\\^]|[^/]\*\*|\*\*[^/]")
 
 
 class _Rule(NamedTuple):
-    """``leading``: the patterns of its segments before any ``**``."""
+    """``pattern`` matches a path with a final slash, and ``leading`` the segments before any ``**``."""
 
     pattern: re.Pattern[str]
     leading: list[re.Pattern[str]]
@@ -77,14 +77,25 @@ def _read_rules(file: Path) -> list[_Rule]:
 
 
 def _compile(segments: list[str], *, is_exception: bool) -> _Rule:
-    parts = [re.escape(one).replace(r"\*", "[^/]*").replace(r"\?", "[^/]") for one in segments]
-    whole = "".join(
-        "(?:.*/)?" if one == "**" else f"{part}/" for one, part in zip(segments[:-1], parts, strict=False)
-    )
-    whole += ".*" if segments[-1] == "**" else parts[-1]
+    runs = [""]  # of the segments between the double stars
+    for segment in [*segments, "*"] if segments[-1] == "**" else segments:
+        if segment == "**":
+            runs.append("")
+        else:
+            runs[-1] += f"{_translate(segment)}/"
     count = segments.index("**") if "**" in segments else len(segments)
-    leading = [re.compile(part) for part in parts[:count]]
-    return _Rule(re.compile(whole, re.DOTALL), leading, "**" in segments, is_exception)
+    leading = [re.compile(_translate(segment)) for segment in segments[:count]]
+    return _Rule(re.compile(_join(runs, "(?:[^/]*/)*")), leading, "**" in segments, is_exception)
+
+
+def _translate(segment: str) -> str:
+    return _join([re.escape(part).replace(r"\?", "[^/]") for part in segment.split("*")], "[^/]*")
+
+
+def _join(parts: list[str], wildcard: str) -> str:
+    """Join patterns with a wildcard. Inner parts keep their first match, which avoids exponential time."""
+    inner = "".join(f"(?>{wildcard}?{part})" for part in parts[1:-1])
+    return f"{parts[0]}{inner}{wildcard}{parts[-1]}" if parts[1:] else parts[0]
 
 
 def _walk(context: Path, rules: Sequence[_Rule]) -> Iterator[tuple[str, os.stat_result]]:
@@ -99,7 +110,7 @@ def _walk(context: Path, rules: Sequence[_Rule]) -> Iterator[tuple[str, os.stat_
         for entry in list(os.scandir(context / folder)):
             path, inner, is_excluded = posixpath.join(folder, entry.name), rules, is_folder_excluded
             for index, rule in enumerate(rules):
-                if rule.pattern.fullmatch(path):
+                if rule.pattern.fullmatch(f"{path}/"):
                     is_excluded = not rule.is_exception
                     inner = rules[index:] if rule.is_exception else inner
             is_entered = entry.is_dir(follow_symlinks=False) and (

@@ -18,9 +18,9 @@ _ESCAPE = re.compile(r"(?:#[^=\n]*=.*\n)*?#\s*escape\s*=\s*`", re.IGNORECASE)
 _HEREDOC = re.compile(r"(?<!\S)\d*<<-?([\"']?)([A-Za-z_][\w.-]*)\1")
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?:(:?)([-+?])([^{}]*))?\})")
 _MAX_NESTING = 4
-_FROM_LINE = re.compile(r"^\s*FROM\s", re.IGNORECASE | re.MULTILINE)
+_FROM_LINE = re.compile(r"^[^\S\n]*FROM\s", re.IGNORECASE | re.MULTILINE)
 _FROM_FLAG = re.compile(r"""(?:--|[=,"'])from=["']?([^\s,"']*)""", re.IGNORECASE)
-_OTHER_SYNTAX = re.compile(r"(?im)^\s*#\s*syntax\s*=(?!\s*(docker\.io/)?docker/dockerfile\b)")
+_OTHER_SYNTAX = re.compile(r"(?im)^[^\S\n]*#\s*syntax\s*=(?!\s*(docker\.io/)?docker/dockerfile\b)")
 _REMOTE = re.compile(r"://|@|\$")
 
 

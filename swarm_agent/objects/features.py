@@ -184,7 +184,6 @@ LEVELS: dict[int, Level] = {
             "host names that stay with the data of a slot",
             "leases for all tasks that write to a volume with automatic failover",
             "the result of each service of a deployment, and automatic rollbacks to the last good deployment",
-            "the permission shared-volumes in stack policies",
             "services that record which of their values are defaults",
             "plans of several services, and writes that replace other services",
             "new volumes that wait for an unmounted backup directory",

@@ -6,7 +6,8 @@ from swarm_agent.objects.errors import PermissionDenied
 from swarm_agent.policy.lookup import get_policy
 from swarm_agent.store import View
 
-SHARED_VOLUMES = "shared-volumes"  # feature level 12; see ``control.volumes.stores.other_stacks``
+# See ``control.volumes.stores.other_stacks``. Releases before 0.10 store and ignore it, so it needs no level.
+SHARED_VOLUMES = "shared-volumes"
 PERMISSIONS = ("backup", "exec", "run", SHARED_VOLUMES)
 
 

@@ -18,7 +18,6 @@ from swarm_agent.objects.spec.normalise import parse_json
 from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.policy import quota, settings
 from swarm_agent.policy.certificate_orders import list_recent_orders
-from swarm_agent.policy.permissions import SHARED_VOLUMES
 
 PolicyDocument = dict[str, Any]
 _LEVEL_10_COUNTS = ("max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")
@@ -95,9 +94,6 @@ async def parse_set(backend: Reader, request: Request) -> SetPolicies:
         for key in (*_LEVEL_10_COUNTS, "allow") if backend.store.feature_level < features.LEVEL_10 else ():
             if getattr(policies[stack], key, 0):
                 raise HttpError(501, f"{key} needs feature level 10: upgrade all managers")
-    is_sharing = any(spec and SHARED_VOLUMES in spec.allow for spec in policies.values())
-    if is_sharing and backend.store.feature_level < features.LEVEL_12:
-        raise HttpError(501, f"allow: {SHARED_VOLUMES} needs feature level 12: upgrade all managers")
     return SetPolicies(policies, given.replace)
 
 

@@ -198,7 +198,6 @@ def test_backup_covers_only_own_volumes_and_settings(tmp_path):
     ("level", "path", "body", "error"),
     [
         (10, "policies", {"Policies": {"shop": {"allow": "shell"}}}, "not one of backup, exec, run"),
-        (11, "policies", {"Policies": {"shop": {"allow": "shared-volumes"}}}, "needs feature level 12"),
         (9, "policies", {"Policies": {"shop": {"allow": "run"}}}, "needs feature level 10"),
         (9, "services/web/runs", COMMAND, "need feature level 10"),
         (10, "services/web/runs", {"Cmd": []}, "the command is empty"),

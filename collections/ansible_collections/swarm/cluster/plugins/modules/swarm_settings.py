@@ -120,7 +120,7 @@ options:
       - Each may have the lists C(images), C(hosts), C(ports), C(networks), C(secrets), C(configs), C(volumes), C(bind_mounts), C(backup_targets)
         and C(constraints), the dictionary C(labels), and the quota C(max_tasks), C(max_memory) and C(max_cpus).
       - The list C(allow) lets the stack's deployers use V(run), V(exec) and V(backup). It needs feature level 10.
-      - With V(shared-volumes) in C(allow), the stack's labels may act on volumes that other stacks use. It needs feature level 12.
+      - With V(shared-volumes) in C(allow), the stack's labels may act on volumes that other stacks use.
       - The quotas C(max_pids), C(max_networks), C(max_addresses), C(max_routes) and C(max_certificates) need feature level 10.
       - Nothing is changed if an existing object would violate a policy. Needs feature level 8.
     type: dict

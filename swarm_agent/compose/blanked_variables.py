@@ -48,6 +48,12 @@ def list_blanked(sources: Sources, project: Project) -> dict[str, list[_Field]]:
     return {name: fields for name, fields in found.items() if fields}
 
 
+def list_warnings(sources: Sources, project: Project) -> list[Remark]:
+    """Return a warning for each service with blanked fields."""
+    text = f"unset variables blank the deployed values of {{}}, and no {ENV_FILE} was read"
+    return _describe(project, list_blanked(sources, project), text)
+
+
 def list_fallbacks(sources: Sources, project: Project) -> list[Remark]:
     """Return a warning for each service whose deployed values would fall back to defaults."""
     changed = {

@@ -169,7 +169,6 @@ class StackDraft:
             services=tuple(given),
             origins=None,
             standbys=None,
-            env_file="read" if stored is not None and stored.spec.env_file == "read" else spec.env_file,
             secrets=tuple(msgspec.structs.replace(s, data=None) for s in spec.secrets),
             configs=tuple(msgspec.structs.replace(c, data=None) for c in spec.configs),
         )

@@ -20,10 +20,10 @@ def classify_env_file(given: ComposeRequest, reported: str) -> str | None:
     return "missing" if reported else None
 
 
-def is_without_env_file(backend: Reader, name: str) -> bool:
-    """Return whether a stack is known to get its variables from elsewhere, so that no .env can be missing."""
+def get_previous(backend: Reader, name: str) -> str | None:
+    """Return the ``StackSpec.env_file`` of a stack's previous deployment; None if it is unknown."""
     stack = backend.store.stacks.get(name) if readiness.is_managing(backend) else None
-    return stack is not None and stack.spec.env_file == "missing"
+    return stack.spec.env_file if stack is not None else None
 
 
 def refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> None:
@@ -33,13 +33,19 @@ def refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, en
         raise blanked_variables.build_refusal(project, blanked)
 
 
-def list_fallbacks(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> list[Remark]:
-    """Warn of deployed values that defaults replace for lack of a .env.
+def list_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> list[Remark]:
+    """Warn of deployed values that are lost, in a stack that may take its variables from the shell."""
+    return blanked_variables.list_warnings(sources, project) if _is_reported_missing(given, env_file) else []
 
-    A client before 0.10.0 gets no warning, because it fails if it is asked for a file that it cannot read.
-    """
-    is_missing = env_file == "missing" and _may_lack_file(given, env_file)
-    return blanked_variables.list_fallbacks(sources, project) if is_missing else []
+
+def list_fallbacks(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> list[Remark]:
+    """Warn of deployed values that defaults replace for lack of a .env."""
+    return blanked_variables.list_fallbacks(sources, project) if _is_reported_missing(given, env_file) else []
+
+
+def _is_reported_missing(given: ComposeRequest, env_file: str) -> bool:
+    """A client before 0.10.0 gets no warning, because it fails if asked for a file that it cannot read."""
+    return env_file == "missing" and _may_lack_file(given, env_file)
 
 
 def _may_lack_file(given: ComposeRequest, env_file: str) -> bool:

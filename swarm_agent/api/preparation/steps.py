@@ -64,13 +64,13 @@ class StackPreparation:
     async def prepare(self) -> PreparedStack | NeededMounts:
         sources = await self._gather_sources()
         project = await self._read_project(sources)
-        await self._check_variables(sources, project)
+        blanked = await self._check_variables(sources, project)
         await self._validate(project)
         mounted = await self._resolve_mounts(project)
         if isinstance(mounted, NeededMounts):
             return mounted
         fallbacks = await self._list_fallbacks(sources, mounted)
-        project = self._assign_platforms(replace(mounted, cautions=(*mounted.cautions, *fallbacks)))
+        project = self._assign_platforms(replace(mounted, cautions=(*mounted.cautions, *blanked, *fallbacks)))
         project = await self._apply_backup_and_host_paths(project)
         project, lookups = await self._pin_images(sources, project)
         return self._review(project, lookups)._replace(falls_back=bool(fallbacks))
@@ -112,14 +112,17 @@ class StackPreparation:
         sources = replace(sources, absent_images=frozenset(absent))
         return await asyncio.to_thread(read_stack, sources, given.name) if absent else project
 
-    async def _check_variables(self, sources: Sources, project: Project) -> None:
-        if not env_files.is_without_env_file(self._backend, project.name):
-            reported = self._options.env_file
-            await asyncio.to_thread(env_files.refuse_blanked, sources, project, self._given, reported)
+    async def _check_variables(self, sources: Sources, project: Project) -> list[Remark]:
+        """Refuse to blank deployed values if the previous deployment read an env file, and otherwise warn."""
+        reported = self._options.env_file
+        if env_files.get_previous(self._backend, project.name) != "read":
+            return await asyncio.to_thread(env_files.list_blanked, sources, project, self._given, reported)
+        await asyncio.to_thread(env_files.refuse_blanked, sources, project, self._given, reported)
+        return []
 
     async def _list_fallbacks(self, sources: Sources, project: Project) -> list[Remark]:
         """Follows the mounts, because the deployed services have volumes in place of relative paths."""
-        if env_files.is_without_env_file(self._backend, project.name):
+        if env_files.get_previous(self._backend, project.name) == "missing":
             return []
         reported = self._options.env_file
         return await asyncio.to_thread(env_files.list_fallbacks, sources, project, self._given, reported)

@@ -21,6 +21,7 @@ from swarm_agent.cli.stacks import file_choice, older_agents
 from swarm_agent.cli.stacks.notes import ProjectNote, print_or_hold
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.cli.stacks.second_stack import confirm_second_stack
+from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.nodes import ComposeError, Place
@@ -59,7 +60,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
             body["Registries"] = find_logins(images, warnings, Failed)
         answer = _read_files(path, target, body)
     except Failed as err:
-        err.args = (_shorten_positions(str(err)),)
+        err.args = (_format_remarks(str(err)),)
         raise
     finally:  # an error may come from a file that the user did not name
         _print_files(body, env_files)
@@ -76,11 +77,11 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     of_used, of_unused = _split_by_use(surprises, body, env_files)
     given = zip_longest(answer.get("Notes", ()), answer.get("NoteServices", ()), fillvalue=())
     found = [*((text, ()) for text in of_unused), *given]
-    notes = [ProjectNote(_shorten_positions(str(text)), services) for text, services in found]
+    notes = [ProjectNote(_format_remarks(str(text)), services) for text, services in found]
     answer["Notes"] = print_or_hold(notes, arguments)
     warnings = [*of_used, *warnings, *answer["Warnings"]]
     for warning in (*warnings, *answer.get("Cautions", ())):
-        print(f"warning: {_shorten_positions(warning)}", file=sys.stderr)
+        print(f"warning: {_format_remarks(warning)}", file=sys.stderr)
     if warnings and arguments.strict:
         raise Failed("nothing was changed, because there are warnings and --strict was given")
     build_images(path, arguments, answer, body["Environment"])
@@ -108,7 +109,7 @@ def _print_files(body: Json, env_files: list[Path]) -> None:
     ordered = dict.fromkeys([*(name for name in found if name in body["Files"]), *variables, *found])
     names = ["standard input" if name == str(_standard_input()) else _relative(name) for name in ordered]
     if names:
-        print(f"files read: {', '.join(names)}", file=sys.stderr)
+        print(escape_controls(f"files read: {', '.join(names)}"), file=sys.stderr)
 
 
 def _read_files(path: str, target: str, body: Json) -> Json:
@@ -246,6 +247,10 @@ def _relative(name: str) -> str:
     return name.removeprefix(f"{Path.cwd()}/")
 
 
-def _shorten_positions(text: str) -> str:
-    """Make the ``FILE:LINE`` that starts a line relative. Other paths may be advice, and must stay whole."""
-    return re.sub(r"(?m)^/[^\n]*?:\d+:", lambda position: _relative(position[0]), text)
+def _format_remarks(text: str) -> str:
+    """Make the ``FILE:LINE`` that starts a line relative, and escape the control characters of file names.
+
+    Other paths may be advice, and must stay whole.
+    """
+    text = re.sub(r"(?m)^/[^\n]*?:\d+:", lambda position: _relative(position[0]), text)
+    return "\n".join(map(escape_controls, text.split("\n")))

@@ -1,7 +1,7 @@
 """Compares the files that a stack was deployed with to what the client has now. Pure.
 
 A checkout without its build output must not empty a site. So a path is refused if a service has its files,
-and the client would send none. The exceptions:
+and the client would send none. An empty file counts as one. The exceptions:
 
 1. The client allows that path to be empty.
 2. The path is a writable file that is missing, or a writable path with a local database. Its volume has the
@@ -11,9 +11,11 @@ and the client would send none. The exceptions:
 from __future__ import annotations
 
 import contextlib
+import json
 import re
+import shlex
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath
@@ -67,7 +69,7 @@ class SentFiles:
 def describe_absence(path: MountedPath, found: LocalPath) -> str:
     """Return why the client sends no contents; "" if it does, or if exception 2 applies."""
     if found.kind == "files":
-        return "" if _has_contents(found.entries) else "is empty"
+        return "" if any(entry.kind != "folder" for entry in found.entries) else "is empty"
     if path.is_seeded and path.is_writable and (path.is_file or found.kind == "database"):
         return ""
     return "is empty" if found.kind in ("empty", "folders") else _STATES.get(found.kind, "")
@@ -85,17 +87,16 @@ def format_refusal(path: MountedPath, found: LocalPath, holders: str) -> str:
 
 def format_option(name: str, value: str) -> str:
     """Name the version too, because an older client shows this text but lacks the option."""
-    return f"use --{name} {value} ({name.replace('-', '_')}: [{value}] in Ansible; clients since 0.10.0)"
+    item = value if re.fullmatch(r"[\w./-]+", value) else json.dumps(value, ensure_ascii=False)
+    in_ansible = f"{name.replace('-', '_')}: [{item}] in Ansible"
+    return f"use --{name} {shlex.quote(value)} ({in_ansible}; clients since 0.10.0)"
 
 
 def _holds_contents(parts: Mapping[int, bytes]) -> bool:
     if 0 in parts:
         return bool(parts[0])
     try:
-        return _has_contents(project_files.unpack([parts[number] for number in sorted(parts)]))
+        entries = project_files.unpack([parts[number] for number in sorted(parts)])
     except InvalidSpec:  # no task can start with it
         return False
-
-
-def _has_contents(entries: Sequence[ArchiveEntry]) -> bool:
     return any(entry.kind != "folder" and (entry.path or entry.data) for entry in entries)

@@ -384,7 +384,7 @@ class StackSpec(Spec, frozen=True, kw_only=True):
     # For errors, and never stored: "FILE:LINE" by "KIND NAME". Feature level 10.
     origins: dict[str, str] | None = None
     backup: StackBackup | None = None  # becomes labels, and is never stored. Feature level 11.
-    # Whether the variables came with an env file: "read" or "missing". A stored "read" stays. Feature level 12.
+    # Whether the variables came with an env file: "read" or "missing". Feature level 12.
     env_file: str | None = None
     standbys: StackStandbys | None = None  # becomes labels, and is never stored. Feature level 12.
 

@@ -71,14 +71,33 @@ def test_missing_or_empty_folder_is_refused_until_it_is_allowed(run, mode, is_re
 
 
 @pytest.mark.parametrize("size", [0, 3, 1_100_000])
-def test_file_is_refused_only_if_it_loses_contents(run, size):
+def test_missing_file_is_refused_but_an_emptied_one_is_deployed(run, size):
     async def story(shop):
         shop.put("app.conf", b"x" * size)
         await shop.mount("./app.conf:/app.conf:ro")
-        shop.put("app.conf", b"")
-        assert ("./app.conf is empty, but" in await deploy(shop)) == bool(size)
         (shop.folder / "app.conf").unlink()
         assert ("./app.conf does not exist, but" in await deploy(shop)) == bool(size)
+        shop.put("app.conf", b"")
+        assert "shop_web updated" in await deploy(shop)
+
+    run(story)
+
+
+def test_advised_path_is_quoted(run):
+    async def story(shop):
+        shop.put("my site/index.html")
+        await shop.mount("./my site:/html:ro")
+        shutil.rmtree(shop.folder / "my site")
+        assert """--allow-empty './my site' (allow_empty: ["./my site"] in Ansible""" in await deploy(shop)
+
+    run(story)
+
+
+def test_control_characters_of_file_names_are_escaped(run):
+    async def story(shop):
+        await shop.mount("./uploads:/uploads")
+        shop.put("uploads/a\x1b]0;title\x07")
+        assert r"are not sent (a\x1b]0;title\x07)" in await deploy(shop)
 
     run(story)
 
@@ -301,9 +320,9 @@ def test_project_that_never_had_an_env_file_is_not_refused(run, monkeypatch):
 
 
 @pytest.mark.parametrize("case", ["env file earlier", "released client", "level 11"])
-def test_stack_that_may_have_an_env_file_stays_protected(run, monkeypatch, case):
+def test_variable_from_the_shell_may_be_left_out_with_a_warning(run, monkeypatch, case):
     async def story(shop):
-        backend, more = shop.home.backend, "environment: {PW: '$PW'}"
+        backend, more = shop.home.backend, "environment: [PW]"
         if case == "level 11":
             backend.put(replace(backend.store.cluster, feature_level=features.LEVEL_11))
         elif case == "env file earlier":
@@ -317,6 +336,8 @@ def test_stack_that_may_have_an_env_file_stays_protected(run, monkeypatch, case)
             body = {"Spec": msgspec.to_builtins(spec)}
             assert (await shop.home.ask("POST", "/swarm-agent/stacks/shop/deploy", body))[0] == 200
         monkeypatch.delenv("PW")
-        assert BLANKED in await deploy(shop)
+        output = await deploy(shop, "--strict")
+        assert "unset variables blank the deployed values of PW" in output
+        assert "shop_web updated" in output
 
     run(story)

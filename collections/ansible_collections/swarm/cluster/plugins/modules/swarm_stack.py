@@ -159,8 +159,8 @@ options:
     default: false
   allow_empty:
     description:
-      - Relative mounts, such as V(./dist), that may be missing or empty although their contents are deployed. The module fails otherwise.
-      - V(.env) allows unset variables to blank deployed values. That is refused otherwise, unless O(env_files) is given.
+      - Relative mounts, such as V(./dist), that may be missing or an empty folder although their contents are deployed. The module fails otherwise.
+      - V(.env) allows unset variables to blank deployed values. Without O(env_files), that is refused if the previous deployment read an env file.
       - Paths begin at the first Compose file's directory. Needs swarm-agent 0.10.0 on the managers.
     type: list
     elements: str

@@ -10,6 +10,7 @@ from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.volumes import managed
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.recommended.successors import get_repository
@@ -26,11 +27,19 @@ def find_problems(view: View, service: Service) -> Iterator[Finding]:
         for node_id, users in _group_by_files(view, name):
             if len(users) > 1 and any(user.service.id == service.id for user in users):
                 host = managed.get_hostname(view, node_id)
-                names = " and ".join([user.name for user in users[:2]] + (["others"] if users[2:] else []))
+                names = _join_names(service, users)
                 text = f'{names} are database servers on the same files of volume "{name}" on {host}'
                 yield finding(
                     "VOLUME_SECOND_SERVER", host, f"volume {name}", text, service=service.spec.name or ""
                 )
+
+
+def _join_names(service: Service, users: list[managed.VolumeUser]) -> str:
+    """Name only the tasks of the service's stack, because its viewers read the finding."""
+    stack = service.spec.labels.get(STACK_LABEL)
+    own = [user.name for user in users if user.service.spec.labels.get(STACK_LABEL) == stack]
+    names = own + ["a task of another stack"] * (len(users) - len(own))
+    return " and ".join(names[:2] + (["others"] if names[2:] else []))
 
 
 def _list_data(service: Service) -> set[ServerData]:

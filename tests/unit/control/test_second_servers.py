@@ -1,9 +1,11 @@
 """The doctor reports two database servers on the same files, and no other writers."""
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import doctor
 from swarm_agent.objects.spec.specs import (
+    STACK_LABEL,
     ContainerSpec,
     Mount,
     Placement,
@@ -65,3 +67,11 @@ def test_second_server_is_reported(specs, names):
 )
 def test_other_user_is_not_reported(other):
     assert list_findings(declare("db"), other) == set()
+
+
+def test_server_of_another_stack_is_not_named():
+    specs = (replace(declare(f"{stack}_db"), labels={STACK_LABEL: stack}) for stack in ("shop", "blog"))
+    assert {text.partition(" are ")[0] for text in list_findings(*specs)} == {
+        "shop_db.1 and a task of another stack",
+        "blog_db.1 and a task of another stack",
+    }

@@ -391,3 +391,27 @@ def test_modules_stop_start_restart_and_scale(project):
         "services: needs state" in project.apply("swarm_stack", name="shop", services=["web"], **files)["msg"]
     )
     assert "not found" in project.apply("swarm_stack", name="shop", state="stopped", services=["x"])["msg"]
+
+
+def test_scaling_beyond_the_subnet_gets_a_warning(project):
+    project.up({"web": WEB, "api": web(2)})
+    assert "warning" not in project.succeed("scale --dry-run web=200").err
+    warning = "network shop_default has 253 addresses, and the stack's services and tasks need 254"
+    assert warning in project.succeed("scale --dry-run web=250").err
+
+
+def test_progress_evaluates_a_repeated_service_once(project):
+    project.up({"web": WEB})
+    names = ["shop_web", project.call("GET", "/services/shop_web")["ID"]] * 2
+    body = {"Change": "restart-1-1", "Services": names}
+    assert len(project.call("POST", "/swarm-agent/services/control/progress", body)["Services"]) == 1
+    assert len(project.call("GET", f"/swarm-agent/progress?services={','.join(names)}")) == 1
+
+
+def test_piped_stack_ps_has_the_state_and_the_progress(project):
+    project.up({"web": WEB})
+    assert [line.split() for line in project.succeed("stack ps").out.splitlines()] == [
+        ["SERVICE", "STATE", "TASKS", "NODES", "PROGRESS", "URLS"],
+        ["shop_web", "healthy", "1/1", "m1", "converged"],
+    ]
+    assert "converged" not in project.succeed("ps").out

@@ -69,7 +69,8 @@ async def of_services(backend: Reader, request: Request) -> Response:
     if not names:
         raise HttpError(400, "name services: /swarm-agent/progress?services=web,db")
     store, now = backend.store, backend.now()
-    services = [resolve(store, Service, name) for name in names]
+    listed = (resolve(store, Service, name) for name in dict.fromkeys(names))
+    services = list({one.id: one for one in listed}.values())
     found = [progress_of(store, service, now) for service in services]
     if (revision := request.query.get("revision")) is not None:
         if len(services) > 1 or not re.fullmatch(r"[0-9]{1,9}", revision):

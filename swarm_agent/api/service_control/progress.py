@@ -38,7 +38,8 @@ async def show_progress(backend: Reader, request: Request) -> Response:
     if match is None or not given.services:
         raise HttpError(400, "Change must be that of the action's response, and Services must not be empty")
     store, now = backend.store, backend.now()
-    services = select_services(store, ControlServices("start", services=given.services))
+    listed = select_services(store, ControlServices("start", services=given.services))
+    services = list({one.id: one for one in listed}.values())
     is_applied = store.index >= int(match[2])
     outcome = judge_control(store, services, match[1], int(match[3]), now, is_applied=is_applied)
     return json_response(

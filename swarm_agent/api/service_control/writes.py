@@ -27,6 +27,7 @@ from swarm_agent.api.service_control.requests import (
 from swarm_agent.api.service_images.discards import list_discards
 from swarm_agent.control import takeover_guard
 from swarm_agent.control.deployments.restoration import list_awaited, runs_once
+from swarm_agent.control.deployments.stack_warnings import list_full_networks
 from swarm_agent.control.diagnostics.service_state import ServiceState, classify_service
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.names import named_service
@@ -39,7 +40,7 @@ from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.service_control import ControlServices
-from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import PendingView, View
 
@@ -96,6 +97,7 @@ class _ControlDraft:
             counts = {one.id: count for one, count in zip(listed, command.replicas, strict=True)}
             for service in services:
                 self._scale(service, counts[service.id])
+            self._warn_of_addresses([one for one in services if counts[one.id] > defaults.replicas(one.spec)])
             services = [one for one in services if counts[one.id]]
         else:
             for service in services:
@@ -200,6 +202,13 @@ class _ControlDraft:
         self.view.put(stopping.resume(changed, self.now) if service.stopped_at else changed)
         self.warnings += notices + service_rows.warnings(self.view, self._backend.controllers.usage, changed)
         self._note(service, "scale")
+
+    def _warn_of_addresses(self, grown: list[Service]) -> None:
+        """Count the whole stack of each service, as a plan does."""
+        for stack in sorted({one.spec.labels.get(STACK_LABEL, "") for one in grown}):
+            specs = (one.spec for one in self.view.services.all())
+            members = tuple(spec for spec in specs if spec.labels.get(STACK_LABEL, "") == stack)
+            self.warnings += list_full_networks(self.view, StackSpec(services=members))
 
     def _update(self, service: Service, spec: ServiceSpec) -> Service:
         changed, revision = service_rows.updated(self._backend, self.view, service, spec, "")

@@ -12,7 +12,7 @@ from swarm_agent.cli.progress import count_old, summarize
 from swarm_agent.cli.projects.short_names import find_stack
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.tasks import build_stack_filter
-from swarm_agent.cli.terminal import plain, print_table, wrap
+from swarm_agent.cli.terminal import is_terminal, plain, print_table, wrap
 from swarm_agent.objects.json_types import Json
 
 _MAX_NODES = 3
@@ -60,7 +60,11 @@ def list_services(path: str, arguments: argparse.Namespace, names: Sequence[str]
     if arguments.json:
         print(json.dumps(services, indent=2))
         return
-    print_table(("SERVICE", "STATE", "TASKS", "NODES", "URLS"), map(_format_row, services))
+    headers, rows = ["SERVICE", "STATE", "TASKS", "NODES", "URLS"], list(map(_format_row, services))
+    if arguments.run is list_services and not is_terminal():  # scripts search stack ps for "converged"
+        headers.insert(-1, "PROGRESS")
+        rows = [(*row[:-1], summarize(one)[0], row[-1]) for row, one in zip(rows, services, strict=True)]
+    print_table(headers, rows)
     for service in services:
         for text in _list_problems(service):
             print(wrap(plain(f"{service['Name']}: {text}"), "  "))

@@ -37,7 +37,7 @@ def list_unmet(view: View, stack: StackSpec) -> list[str]:
     declared = {(spec.name or "").lower() for spec in stack.services}
     for spec in stack.services:
         found += name_service(spec, _list_in_service(view, Service(id="", spec=spec), declared))
-    return [*found, *_list_full_networks(view, stack)]
+    return [*found, *list_full_networks(view, stack)]
 
 
 def name_service(spec: ServiceSpec, warnings: Iterable[str]) -> list[str]:
@@ -59,12 +59,15 @@ def _list_in_service(view: View, service: Service, declared: set[str]) -> Iterat
             )
 
 
-def _list_full_networks(view: View, stack: StackSpec) -> Iterator[str]:
+def list_full_networks(view: View, stack: StackSpec) -> Iterator[str]:
+    """Warn of networks with too few addresses. The specs may have their names or their ids."""
     needed: Counter[str] = Counter()
     for spec in stack.services:
         has_virtual_ip = defaults.endpoint_mode(spec.endpoint_spec) != "dnsrr"
         for attached in spec.task_template.networks or ():
-            needed[attached.target or ""] += has_virtual_ip + _count_lasting_tasks(view, spec)
+            stored = view.networks.get(attached.target or "")
+            name = (stored.spec.name if stored else attached.target) or ""
+            needed[name] += has_virtual_ip + _count_lasting_tasks(view, spec)
     for name, count in needed.items():
         room = networks.count_addresses(view, name, stack)
         if room is not None and count >= room:

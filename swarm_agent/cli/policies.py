@@ -64,6 +64,8 @@ def _change(path: str, target: str, policies: dict[str, Any]) -> None:
 def _read_document(name: str) -> dict[str, Any]:
     import yaml  # noqa: PLC0415 - most commands do not need it
 
+    from swarm_agent.compose.nodes import YAML_ERRORS  # noqa: PLC0415
+
     class Loader(yaml.BaseLoader):
         def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> Any:
             mapping, seen = super().construct_mapping(node, deep), set()
@@ -75,7 +77,7 @@ def _read_document(name: str) -> dict[str, Any]:
 
     try:
         document = yaml.load(read_text(name), Loader)  # noqa: S506 - it builds only text
-    except (yaml.YAMLError, RecursionError) as error:
+    except YAML_ERRORS as error:
         raise Failed(f"{name} is not YAML: {error}") from error
     if not isinstance(document, dict):
         raise Failed(f"{name} must have keys such as images and ports; write {{}} for a policy without any")

@@ -175,7 +175,7 @@ class ComposeFields:
         for name, part in node.value.items():
             path = f"{self._path(key)}.{name}"
             out[name] = None if part.value is None else self._parsed(part, path, scalar_text)
-            if part.written and out[name] != part.written:
+            if part.value is not None and part.written and out[name] != part.written:
                 self.reading.warn(
                     part.place,
                     path,

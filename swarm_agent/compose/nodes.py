@@ -21,6 +21,8 @@ _DOCUMENT_VALUES = 16  # each document is merged on its own
 
 # libyaml's parser delivers events without recursion, so that no document can exhaust the stack
 _LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+# PyYAML's own scanner passes an escape beyond Unicode to chr().
+YAML_ERRORS = (yaml.YAMLError, RecursionError, ValueError, OverflowError)
 _WORDS: dict[str, Scalar] = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),
     **dict.fromkeys(("true", "True", "TRUE"), True),
@@ -75,13 +77,15 @@ def parse_documents(text: str, file: str, budget: ExpansionBudget) -> list[YamlN
     try:
         _measure(file, yaml.parse(text, Loader=_LOADER), budget)
         return list(_Builder(file, yaml.parse(text, Loader=_LOADER)).documents())
+    except ComposeError:
+        raise
     except yaml.MarkedYAMLError as err:
         mark = err.problem_mark or err.context_mark
         problem = " ".join(filter(None, (err.context, err.problem)))
         if mark and text[mark.index : mark.index + 1] == "\t":
             problem = "indent with spaces, not tabs"
         raise ComposeError(Place(file, mark.line + 1 if mark else 1), f"not valid YAML: {problem}") from err
-    except yaml.YAMLError as err:
+    except YAML_ERRORS as err:
         raise ComposeError(Place(file, 1), f"not valid YAML: {err}") from err
 
 

@@ -33,9 +33,11 @@ def find_stack() -> str:
     has_files = not stack and ("COMPOSE_FILE" in os.environ or any(map(os.path.exists, _COMPOSE_FILES)))
     if not (has_files or _may_set_variable()):
         return stack
-    from swarm_agent.cli.projects.stack_name import find_project_name  # noqa: PLC0415 - slow to import
+    from swarm_agent.cli.projects import stack_name  # noqa: PLC0415 - slow to import
 
-    return find_project_name() or stack
+    if stack and VARIABLE not in os.environ and VARIABLE not in stack_name.read_env_file():
+        return stack  # the file only mentions it, as in a comment
+    return stack_name.find_project_name() or stack
 
 
 def _may_set_variable() -> bool:

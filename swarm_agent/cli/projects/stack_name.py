@@ -15,14 +15,14 @@ from swarm_agent.cli.projects.project_file import VARIABLE, read_small_file
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.interpolation import VariableScope, substitute
-from swarm_agent.compose.nodes import ComposeError, Place
+from swarm_agent.compose.nodes import YAML_ERRORS, ComposeError, Place
 
 
 def find_declared_name(files: Iterable[bytes | str]) -> str:
     """Return the last top-level ``name:``, without interpolation. The agent reports invalid files."""
     name = ""
     for content in files:
-        with contextlib.suppress(yaml.YAMLError, RecursionError):
+        with contextlib.suppress(*YAML_ERRORS):
             for root in yaml.compose_all(content, yaml.SafeLoader):
                 for key, value in root.value if isinstance(root, yaml.MappingNode) else ():
                     if key.value == "name" and isinstance(value, yaml.ScalarNode):
@@ -44,14 +44,20 @@ def suggest_name() -> str:
     return find_project_name() or folder or "app"
 
 
+def read_env_file() -> dict[str, str | None]:
+    """Return the variables of .env; none if it is missing or invalid, which a deployment reports."""
+    try:
+        text = read_small_file(".env")
+        return parse_env_file(text, ".env", dict(os.environ), lambda *_: None, ExpansionBudget())
+    except (Failed, ComposeError, ProjectTooLarge):
+        return {}
+
+
 def find_project_name() -> str:
     """Return the name that a deployment would take from the files or the variables; "" if there is none."""
     from swarm_agent.cli.stacks.file_choice import list_compose_files  # noqa: PLC0415 - it imports this
 
-    variables = dict(os.environ)
-    with contextlib.suppress(Failed, ComposeError, ProjectTooLarge):
-        found = parse_env_file(read_small_file(".env"), ".env", variables, lambda *_: None, ExpansionBudget())
-        variables = {key: value for key, value in found.items() if value} | variables
+    variables = {key: value for key, value in read_env_file().items() if value} | dict(os.environ)
     files = []
     for file in list_compose_files(variables):
         with contextlib.suppress(Failed):

@@ -33,9 +33,11 @@ def parse_variable_file(path: str, text: str) -> Variables:
     """Return the variables whose values are scalars. An encrypted or invalid file has none."""
     import yaml  # noqa: PLC0415 - slow to import, and few inventories need it
 
+    from swarm_agent.compose.nodes import YAML_ERRORS  # noqa: PLC0415
+
     try:
         root = yaml.compose(text, yaml.BaseLoader)
-    except (yaml.YAMLError, RecursionError):
+    except YAML_ERRORS:
         return {}
     return {
         key.value: InventoryValue(value.value, f"{path}:{key.start_mark.line + 1}")

@@ -274,6 +274,14 @@ def complete(monkeypatch, command):
     return arguments
 
 
+@pytest.mark.parametrize("line", ["# COMPOSE_PROJECT_NAME=demo", "OLD_COMPOSE_PROJECT_NAME=demo"])
+def test_mention_of_the_variable_keeps_the_stack(line):
+    Path(FILE).write_text('stack = "shop"')
+    Path("compose.yaml").write_text("name: staging")
+    Path(".env").write_text(line)
+    assert short_names.find_stack() == "shop"
+
+
 def test_commands_use_the_stack_that_the_variable_deploys(monkeypatch):
     Path(FILE).write_text('stack = "shop"')
     Path(".env").write_text("# COMPOSE_PROJECT_NAME=staging\n")

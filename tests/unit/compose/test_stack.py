@@ -345,6 +345,10 @@ def test_a_number_that_loses_its_form_is_pointed_out() -> None:
     ]
 
 
+def test_null_variable_gets_no_warning() -> None:
+    assert not read("services: {web: {image: a, environment: {A: null, B: ~, C: }}}").warnings
+
+
 def test_variables_without_a_value_in_env_files_are_pointed_out() -> None:
     text = "services: {web: {image: a, env_file: e_env}}".replace("e_env", "e.env")
     project = read(text, e_env="A=1\nPW=pa$word\nB='pa$word'\nC=${A}${D:-}\n")

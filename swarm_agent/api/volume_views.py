@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from swarm_agent.api.answers import ApiAnswer, BackupResultView, Maybe
 from swarm_agent.api.views import time_text
+from swarm_agent.control.data import data_map
 from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.host_names.slots import has_own_name
@@ -398,7 +399,7 @@ def _show_newer_copy(store: Store, volume: ManagedVolume) -> NewerCopyView | Non
 def _add_record(
     store: Store, view: SwarmVolumeView, volume: ManagedVolume, live: LiveVolumes, now: int
 ) -> SwarmVolumeView:
-    policy, backup = managed.find_policy(store, volume.id), managed.find_backup(store, volume.id)
+    policy, backup = data_map.find_policy(store, volume.id), managed.find_backup(store, volume.id)
     if reading := volume.verification:
         progress = live.progress.get(verification.make_step_id(reading))
         view = replace(view, verification=_show_operation(store, reading, progress))
@@ -419,7 +420,7 @@ def _add_record(
         owner_available=not managed.is_lost(store, volume),
         epoch=volume.epoch,
         replicated=volume.replicated,
-        on_drain=policy.on_drain if policy else "wait" if managed.is_pinned(store, volume) else "",
+        on_drain=policy.on_drain if policy else "wait" if data_map.is_pinned(store, volume) else "",
         standbys=tuple(_show_standby(store, volume, standby, now) for standby in volume.standbys),
         kept=tuple(
             KeptCopyView(

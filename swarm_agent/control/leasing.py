@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.tasks import lost_node, runs_under_lease
 from swarm_agent.control.transaction import Transaction
 from swarm_agent.control.volumes import claims, managed
@@ -66,7 +67,7 @@ def _has_leased_task(view: View, node_id: str) -> bool:
 
 
 def _fails_over(view: View, name: str) -> bool:
-    policy = managed.find_policy(view, name)
+    policy = data_map.find_policy(view, name)
     return policy is not None and policy.failover == "auto"
 
 

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import invalid_node, live
 from swarm_agent.control.volumes import claims, managed
@@ -97,7 +98,7 @@ def describe_wait(view: View, task: Task) -> str:
 
 def _choose_slot(view: View, source: Service, wanted: int) -> Task:
     """Return a sketch of the service's task whose data the command gets."""
-    slots = [user.slot for user in managed.list_slots(view, source)]
+    slots = [user.slot for user in data_map.list_slots(view, source)]
     if defaults.mode(source.spec) != "replicated":
         slots = [0]
     if wanted and wanted not in slots:
@@ -107,16 +108,16 @@ def _choose_slot(view: View, source: Service, wanted: int) -> Task:
 
 def _list_managed(view: View, slot: Task) -> list[ManagedVolume]:
     """Only its service may create a managed volume, because that first looks for backups and a pool."""
-    found = [one for one in managed.list_mounted(view, slot) if one.epoch and managed.is_pinned(view, one)]
+    found = [one for one in managed.list_mounted(view, slot) if one.epoch and data_map.is_pinned(view, one)]
     for name in sorted(claims.get_mounts(view, slot).keys() - {volume.id for volume in found}):
-        if managed.find_policy(view, name) is not None:
+        if data_map.find_policy(view, name) is not None:
             raise FailedPrecondition(f"volume {name} does not exist yet: start its service once")
     return found
 
 
 def _has_writer(view: View, name: str) -> bool:
     """A writer that is merely stopping does not count, because the scheduler waits for it."""
-    return any(map(live, managed.list_slot_tasks(view, managed.list_writers(view, name))))
+    return any(map(live, data_map.list_slot_tasks(view, data_map.list_writers(view, name))))
 
 
 def _find_node(view: View, source: Service, slot: Task) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from swarm_agent.ca.join_server import ManagerAddress
+from swarm_agent.control.data import data_map
 from swarm_agent.control.deployments.failed_releases import follows_failed_check
 from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
 from swarm_agent.control.scheduler.host_paths import HOST_PATH
@@ -210,11 +211,11 @@ def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:
         for volume in managed.list_mounted(store, task)
         if volume.owner == task.node_id
         and not is_path_volume(volume.id)
-        and not managed.is_unplaced(store, volume)
+        and not data_map.is_unplaced(store, volume)
         and (
             volume.replicated
             or not managed.is_missing(store, volume)
-            or (managed.is_pinned(store, volume) and not managed.may_start_empty(store, volume))
+            or (data_map.is_pinned(store, volume) and not managed.may_start_empty(store, volume))
         )
     )
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import ARCHITECTURES
-from swarm_agent.control.volumes import managed
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import Conflict, NotFound
@@ -145,5 +145,7 @@ def _list_assigned(view: View, node_id: str) -> Iterator[str]:
     for volume in view.volumes.all():
         operation = volume.operation
         if operation and operation.target == node_id and operation.kind in ("move", "failover", "restore"):
-            writers = managed.list_writers(view, volume.id) or managed.list_writers(view, operation.backup_of)
+            writers = data_map.list_writers(view, volume.id) or data_map.list_writers(
+                view, operation.backup_of
+            )
             yield from (defaults.container(user.service.spec.task_template).image or "" for user in writers)

@@ -7,6 +7,7 @@ import itertools
 
 import pytest
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.volumes import managed
 from swarm_agent.dispatcher.volume_steps import list_steps
 from tests.lib.sim_host import ApiError
@@ -19,7 +20,7 @@ ONE_PER_NODE = {"Placement": {"Constraints": ["node.role==worker"], "MaxReplicas
 
 
 def list_group(world, name="data"):
-    return sorted(managed.list_group(world.cluster.store, name))
+    return sorted(data_map.list_group(world.cluster.store, name))
 
 
 async def move_uploads(world, node):

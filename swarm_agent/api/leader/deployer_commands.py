@@ -16,6 +16,7 @@ from swarm_agent.access.scoped_store import get_scoped_store
 from swarm_agent.access.visibility import ReadScope
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.service_control.requests import select_services
+from swarm_agent.control.data import data_map
 from swarm_agent.control.volumes import managed
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import commands
@@ -112,12 +113,12 @@ def _by_volume(
     if given is not None and (given.repository or given.secret or given.env_secret):
         require(identity, RouteClass.ADMIN, "choosing a repository or its secrets")
     stack = name.partition("_")[0]
-    writers = managed.list_writers(store, name) if "_" in name and stack in identity.stacks else []
+    writers = data_map.list_writers(store, name) if "_" in name and stack in identity.stacks else []
     if {user.service.spec.labels.get(STACK_LABEL) for user in writers} != {stack}:
         raise HttpError(
             404, f"volume {name} not found among the stack's own volumes that a service writes to"
         )
-    for other in managed.list_siblings(store, name) if given is None else ():
+    for other in data_map.list_siblings(store, name) if given is None else ():
         if not other.startswith(f"{stack}_") and managed.find_backup(store, other):
             require(identity, RouteClass.ADMIN, f"a backup that includes the shared volume {other}")
     return stack

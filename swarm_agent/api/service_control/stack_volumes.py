@@ -19,7 +19,9 @@ import msgspec
 from swarm_agent.api.answers import ApiAnswer
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.views import time_text
-from swarm_agent.control.volumes import claims, managed, planning
+from swarm_agent.control.data import data_map, other_copies
+from swarm_agent.control.data.data_map import PlaceEvidence
+from swarm_agent.control.volumes import claims, planning
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import features, kept_volumes, volumes
 from swarm_agent.objects.errors import FailedPrecondition
@@ -60,43 +62,37 @@ async def list_(backend: Reader, request: Request, wanted: str) -> Response:  # 
         raise HttpError(501, "deleting a stack's volumes needs feature level 12: upgrade all managers")
     members = [one for one in list_members(store, Service, wanted) if isinstance(one, Service)]
     services = [one for one in members if one.one_off is None]
-    holders = _map_holders(store)
+    existing = other_copies.list_existing(store)
     reasons: dict[str, str] = {}
     for service in services:
         for name, mount in _list_mounted(store, service):
-            reasons[name] = reasons.get(name) or _find_reason(store, service, name, mount, holders)
+            reasons[name] = reasons.get(name) or _find_reason(store, service, name, mount)
     for name in (one for one, reason in reasons.items() if not reason and not one.startswith(f"{wanted}_")):
-        reasons[name] = _describe_foreign_copy(store, services, name, holders.get(name, []))
-    for name in holders:
-        if name.startswith(f"{wanted}_") and name not in reasons and not managed.list_users(store, name):
+        reasons[name] = _describe_foreign_copy(store, services, name, _list_holders(store, name))
+    for name in existing:
+        if name.startswith(f"{wanted}_") and name not in reasons and not data_map.list_users(store, name):
             reasons[name] = "no service of the stack mounts it, so it may belong to something else"
     binds = (one for service in services for one in volumes.list_binds(service.spec.task_template))
     kept = {one.source or "": "it is a host path" for one in binds if not one.read_only}
-    kept |= {name: reason for name, reason in reasons.items() if reason and name in holders}
-    own = sorted(name for name, reason in reasons.items() if not reason and name in holders)
+    kept |= {name: reason for name, reason in reasons.items() if reason and name in existing}
+    own = sorted(name for name, reason in reasons.items() if not reason and name in existing)
     return json_response(
         StackVolumesView(
-            volumes=[_describe(store, name, holders[name]) for name in own],
+            volumes=[_describe(store, name, _list_holders(store, name)) for name in own],
             kept=[SparedDataView(name=name, reason=reason) for name, reason in sorted(kept.items())],
             service_ids=[one.id for one in members],
         )
     )
 
 
-def _map_holders(store: Store) -> dict[str, list[Node]]:
-    """Return the nodes with data of each volume. A standby or a kept copy has another name there, or none."""
-    found: dict[str, dict[str, Node]] = {}
-    for node in store.nodes.all():
-        for name in node.description.volumes:
-            found.setdefault(name, {})[node.id] = node
-    for volume in store.volumes.all():
-        ids = (volume.owner, *(s.node_id for s in volume.standbys), *(c.node_id for c in volume.copies))
-        found.setdefault(volume.id, {}).update((n.id, n) for n in filter(None, map(store.nodes.get, ids)))
-    for volume in store.volumes.all():
-        for copy in volume.copies:
-            if copy.name != volume.id:
-                found.pop(copy.name, None)
-    return {name: list(nodes.values()) for name, nodes in found.items()}
+def _list_holders(store: Store, name: str) -> list[Node]:
+    """Return the nodes with any data of a volume."""
+    ids = [
+        *data_map.locate(store, name, PlaceEvidence.RECORD | PlaceEvidence.REPORT),
+        *data_map.locate_arrival(store, name),
+    ]
+    ids += (one.source.node_id for one in other_copies.list_all(store, name))
+    return list(filter(None, map(store.nodes.get, dict.fromkeys(ids))))
 
 
 def _list_mounted(store: Store, service: Service) -> Iterator[tuple[str, Mount]]:
@@ -115,15 +111,13 @@ def _list_mounted(store: Store, service: Service) -> Iterator[tuple[str, Mount]]
                     )
 
 
-def _find_reason(
-    store: Store, service: Service, name: str, mount: Mount, holders: dict[str, list[Node]]
-) -> str:
+def _find_reason(store: Store, service: Service, name: str, mount: Mount) -> str:
     """Return why the volume is kept; "" if it is not."""
     stack = service.spec.labels[STACK_LABEL]
     labels = (mount.volume_options and mount.volume_options.labels) or {}
     if labels.get(STACK_LABEL) != stack and not kept_volumes.is_kept(service.spec.name or "", mount):
         return "it is external"
-    existing = filter(None, (volumes.find_details(node, name) for node in holders.get(name, ())))
+    existing = filter(None, (volumes.find_details(node, name) for node in _list_holders(store, name)))
     if any(one.digest or one.shared for one in (volumes.classify_mount(mount), *existing)):
         return "its driver or options keep the data elsewhere"
     if name.startswith(stack + DATA_INFIX):
@@ -148,7 +142,7 @@ def _describe_foreign_copy(store: Store, services: list[Service], name: str, nod
 
 
 def _list_other_users(store: Store, stack: str, name: str) -> Iterator[str]:
-    users = [user.service for user in managed.list_users(store, name)]
+    users = [user.service for user in data_map.list_users(store, name)]
     users += (
         one
         for one in store.services.by("volume", volumes.TEMPLATED)

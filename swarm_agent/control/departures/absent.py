@@ -12,10 +12,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.departures import data
 from swarm_agent.control.departures.data import NeededVolume, join_names
 from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
@@ -25,15 +24,13 @@ from swarm_agent.control.volumes import arrival, managed, operations
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects.errors import FailedPrecondition, UserError
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.data_peers import find_peers
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.objects.stored.departure_records import LOST
 from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
-from swarm_agent.objects.volumes import TEMPLATED, has_copy
-from swarm_agent.store import View
+from swarm_agent.objects.volumes import has_copy
 
 MAX_REASONS = 3  # in an obstacle
 RETRY_AFTER_STOP = MINUTE
@@ -99,7 +96,7 @@ class _AbsentNode:
             last, operation = volume.results.get("move"), volume.operation
             if volume.id in self._planned:
                 continue
-            if operation and managed.is_busy(volume) and node.id in (volume.owner, operation.target):
+            if operation and data_map.is_busy(volume) and node.id in (volume.owner, operation.target):
                 self._busy[volume.id] = operation.kind
                 self._waiting.append(f"volume {volume.id} has an operation in progress ({operation.kind})")
                 view.put(replace(volume, operations=()))  # so that the plan shows what follows
@@ -154,7 +151,7 @@ class _AbsentNode:
             owner = view.nodes.get(volume.owner)
             if owner is None or owner.id == self._node.id or not lost_node(owner):
                 continue
-            if not self._has_last_copy(volume) or not managed.list_users(view, volume.id):
+            if not self._has_last_copy(volume) or not data_map.list_users(view, volume.id):
                 continue
             host = owner.description.hostname
             text = f"{host} is down, and {self._host} has the last other copy of volume {volume.id}"
@@ -244,7 +241,7 @@ class _AbsentNode:
             return []
         errors: dict[str, None] = {}
         failure = self._find_failure(names)
-        for target in self._rank_targets(bundle, failure.target if failure else ""):
+        for target in self._list_targets([one.name for one in bundle], failure.target if failure else ""):
             try:
                 members = self._plan_move(names, target)
             except UserError as err:
@@ -286,7 +283,7 @@ class _AbsentNode:
     def _describe(self, members: list[ManagedVolume], target_id: str) -> DataTransfer:
         names = tuple(sorted(volume.id for volume in members))
         self._planned.update(names)
-        users = [user.service for name in names for user in managed.list_users(self._view, name)]
+        users = [user.service for name in names for user in data_map.list_users(self._view, name)]
         services = sorted({one.spec.name or "" for one in users if not defaults.is_global(one.spec)})
         stack = min(filter(None, (service.spec.labels.get(STACK_LABEL) for service in users)), default="")
         text = f"move {join_names(names)} from {self._host} to {managed.get_hostname(self._view, target_id)}"
@@ -299,20 +296,13 @@ class _AbsentNode:
         failed = [r for r in results if r and r.error and r.steps and r.finished_at >= self._departure.since]
         return max(failed, key=lambda result: result.finished_at, default=None)
 
-    def _rank_targets(self, bundle: list[NeededVolume], failed: str) -> list[Node]:
+    def _list_targets(self, names: list[str], failed: str) -> list[Node]:
         """Return the staying nodes. Those that are no candidates come last, and supply the reasons."""
-        view, usage = self._view, self._scope.usage
-        pooled = [one.name for one in bundle if (volume := view.volumes.get(one.name)) and volume.replicated]
-        lead, tool = (pooled[0], "btrfs") if pooled else (bundle[0].name, "rsync")
-        candidates = self._scope.planner().list_candidates(lead, tool, [volume.name for volume in bundle])
-        order = {node.id: rank for rank, node in enumerate(candidates)}
-        peers = set(_list_peers(view, bundle))
-
-        def rank(node: Node) -> tuple[bool, bool, int, int]:
-            crowded = sum(node.id in usage.hosting.get(service_id, ()) for service_id in peers)
-            return node.id not in order, node.id == failed, crowded, order.get(node.id, 0)
-
-        return sorted(self._scope.list_staying(), key=rank)
+        is_pooled = any(volume and volume.replicated for volume in map(self._view.volumes.get, names))
+        tool = "btrfs" if is_pooled else "rsync"
+        ranked = self._scope.planner().list_candidates(names[0], tool, names, failed=failed)
+        nodes = {node.id: node for node in (*ranked, *self._scope.list_staying())}
+        return [node for node in nodes.values() if node.id not in self._scope.leaving]
 
 
 def _compute_delay(failure: VolumeOperation) -> int:
@@ -320,15 +310,3 @@ def _compute_delay(failure: VolumeOperation) -> int:
     if operations.has_moved(failure) or failure.error == operations.CANCELLED:
         first = RETRY_AFTER_START
     return compute_retry_delay(failure.failures, first)
-
-
-def _list_peers(view: View, bundle: list[NeededVolume]) -> Iterator[str]:
-    """Yield the ids of the services whose tasks have the other replicas of this data."""
-    users = [(user, user.mounts[volume.name]) for volume in bundle for user in volume.users]
-    yield from (user.service.id for user, mount in users if TEMPLATED in (mount.source or ""))
-    stacks = {stack for volume in bundle for stack in volume.stacks}
-    related = {
-        one.spec.name: one for one in view.services.all() if one.spec.labels.get(STACK_LABEL) in stacks
-    }
-    peers = find_peers(service.spec for service in related.values())
-    yield from (related[name].id for user, _ in users for name in peers.get(user.service.spec.name or "", ()))

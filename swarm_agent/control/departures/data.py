@@ -15,9 +15,10 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.tasks import at_work, group_by_slot, live
-from swarm_agent.control.volumes import claims, location, managed
+from swarm_agent.control.volumes import claims, location
 from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.image_facts import ImageFacts
@@ -33,7 +34,7 @@ from swarm_agent.store import View
 
 class NeededVolume(NamedTuple):
     name: str
-    users: tuple[managed.VolumeUser, ...]  # without global services; empty for a slot that was scaled away
+    users: tuple[data_map.VolumeUser, ...]  # without global services; empty for a slot that was scaled away
     services: tuple[Service, ...]
     is_awaited: bool  # its tasks would wait for the node instead of starting without the data
 
@@ -51,11 +52,11 @@ def list_needed(view: View, node: Node) -> list[NeededVolume]:
 
 
 def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
-    volume, everybody = view.volumes.get(name), managed.list_users(view, name)
+    volume, everybody = view.volumes.get(name), data_map.list_users(view, name)
     users = tuple(user for user in everybody if _follows(user.service))
     services = [user.service for user in users]
     own = _list_own_claims(view, node, name)
-    is_pinned = volume is not None and managed.is_pinned(view, volume) and bool(volume.epoch)
+    is_pinned = volume is not None and data_map.is_pinned(view, volume) and bool(volume.epoch)
     if own:
         services += filter(None, (claims.find_service(view, claim) for claim in own))
     elif volume is not None:
@@ -112,7 +113,7 @@ def find_new_data(view: View, node: Node) -> str:
 def list_global_volumes(view: View, node: Node, needed: Container[str]) -> Iterator[tuple[str, Service]]:
     """Yield the node's volumes that a global service writes to."""
     for name in node.description.volumes:
-        writers = () if name in needed or is_shared(node, name) else managed.list_writers(view, name)
+        writers = () if name in needed or is_shared(node, name) else data_map.list_writers(view, name)
         if service := next((one.service for one in writers if defaults.is_global(one.service.spec)), None):
             yield name, service
 
@@ -184,21 +185,15 @@ def _is_standby(view: View, node: Node, name: str) -> bool:
 
 def list_bundles(volumes: list[NeededVolume]) -> list[list[NeededVolume]]:
     """Join the volumes of a stack, and those that share a service."""
-    bundles: list[tuple[set[str], list[NeededVolume]]] = []
-    for volume in volumes:
-        keys, members = volume.stacks | {service.id for service in volume.services}, [volume]
-        for other in [bundle for bundle in bundles if bundle[0] & keys]:
-            bundles.remove(other)
-            keys, members = keys | other[0], other[1] + members
-        bundles.append((keys, members))
-    return [members for _, members in bundles]
+    parts = data_map.partition({one.name: [*one.stacks, *(s.id for s in one.services)] for one in volumes})
+    return [[volume for volume in volumes if volume.name in part] for part in parts]
 
 
 def list_slots(view: View, members: Sequence[ManagedVolume]) -> list[tuple[Service, int]]:
     """Return the slots whose tasks move with the volumes."""
     owners, slots = {volume.owner for volume in members}, {}
-    for user in (user for volume in members for user in managed.list_users(view, volume.id)):
-        tasks = managed.list_slot_tasks(view, [user]) if defaults.is_replicated(user.service.spec) else ()
+    for user in (user for volume in members for user in data_map.list_users(view, volume.id)):
+        tasks = data_map.list_slot_tasks(view, [user]) if defaults.is_replicated(user.service.spec) else ()
         if any(live(task) and task.node_id in ("", *owners) for task in tasks):
             slots[user.name] = (user.service, user.slot)
     return list(slots.values())

@@ -17,15 +17,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.departures import data, losses
 from swarm_agent.control.departures.data import NeededVolume, join_names
 from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
 from swarm_agent.control.restore import project_files
-from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import advice, location, managed, operations
+from swarm_agent.control.volumes import advice, managed, operations
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
-from swarm_agent.control.volumes.stores import fit
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.errors import FailedPrecondition, UserError
 from swarm_agent.objects.images import is_uploaded
@@ -118,7 +117,7 @@ class _LostNode:
             if operation and operation.kind in _RECOVERIES and operation.target != volume.owner:
                 running.setdefault(f"{operation.id}/{operation.target}", []).append(volume)
                 continue
-            if operation and managed.is_busy(volume):
+            if operation and data_map.is_busy(volume):
                 self._busy[volume.id] = volume
                 self._waiting.append(f"volume {volume.id} has an operation in progress ({operation.kind})")
             if volume.id in self._busy or (volume.epoch and not volume.lost_at):  # plan what follows
@@ -249,7 +248,7 @@ class _LostNode:
         """None is the planner's choice. After a failure, others come first unless other data binds it."""
         view, name = self._view, members[0].id
         failure = self._find_failure(members, "restore")
-        if failure is None or location.list_holders(view, managed.list_group(view, name, "readers")):
+        if failure is None or data_map.list_holders(view, data_map.list_group(view, name, "readers")):
             return [None]
         candidates = self._scope.planner().list_candidates(name, "restic")
         return [*(node for node in candidates if node.id != failure.target), None]
@@ -263,7 +262,7 @@ class _LostNode:
     def _add_planned(self, members: list[ManagedVolume]) -> None:
         view, kind = self._view, _get_operation(members[0]).kind
         # Its target is certain only once the failover of its tasks' other volumes has succeeded.
-        group = managed.list_group(view, members[0].id, "readers") if kind == "restore" else []
+        group = data_map.list_group(view, members[0].id, "readers") if kind == "restore" else []
         follows = any(self._planned.get(name) == "failover" for name in group)
         transfer = self._describe(members)
         if failure := self._find_failure(members, kind):
@@ -291,7 +290,7 @@ class _LostNode:
         self._planned |= dict.fromkeys(names, operation.kind)
         found = [losses.estimate(view, self._node, volume, _get_operation(volume)) for volume in members]
         self._losses += found
-        users = [user.service for user in managed.list_group_users(view, names)]
+        users = [user.service for user in data_map.list_group_users(view, names)]
         services = tuple(sorted({one.spec.name or "" for one in users if not defaults.is_global(one.spec)}))
         stack = min(filter(None, (service.spec.labels.get(STACK_LABEL) for service in users)), default="")
         sources: dict[str, list[str]] = {}
@@ -317,7 +316,7 @@ class _LostNode:
         services = join_names([service.spec.name or "" for service in volume.services])
         text = f"volume {name} of {services} is on {self._host}, and has neither a standby nor a backup"
         record = view.volumes.get(name)
-        if record is not None and record.epoch and managed.is_pinned(view, record):
+        if record is not None and record.epoch and data_map.is_pinned(view, record):
             text += f": {advice.format_recovery(view, record)}"
             text += "" if "--allow-empty" in text else f"; {self._offer_empty(name)}"
         elif any(view.volume_claims.by("volume", name)):
@@ -326,13 +325,10 @@ class _LostNode:
 
     def _offer_empty(self, name: str) -> str:
         view = self._view
-        group = managed.list_group(view, name, "readers")
-        users, staying = (
-            managed.list_group_users(view, group),
-            filter(takes_tasks, self._scope.list_staying()),
+        group = data_map.list_group(view, name, "readers")
+        nodes = data_map.list_holders(view, group[1:]) + self._scope.planner().list_candidates(
+            name, "", group
         )
-        nodes = location.list_holders(view, group[1:])
-        nodes += [node for node in staying if not fit.find_misfit(view, self._scope.usage, users, node)]
         host = nodes[0].description.hostname if nodes else "NODE"
         stored = list(view.volume_claims.by("volume", name))
         own = [claim for claim in stored if claim.current.node_id == self._node.id]

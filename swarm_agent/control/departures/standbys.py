@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.departures.data import join_names
 from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import managed
 from swarm_agent.control.volumes.stores import standby_needs
 from swarm_agent.control.volumes.stores.standby_needs import ProtectedGroup
 from swarm_agent.objects.stored.records import Node
@@ -46,7 +46,7 @@ def _list_groups(scope: DepartureScope, node: Node) -> Iterator[tuple[ProtectedG
         for volume in view.volumes.all()
         if volume.replicated and node.id in (volume.owner, *(standby.node_id for standby in volume.standbys))
     }
-    writers = {user.service.id: user.service for name in held for user in managed.list_writers(view, name)}
+    writers = {user.service.id: user.service for name in held for user in data_map.list_writers(view, name)}
     for group in standby_needs.list_groups(view, writers.values()):
         if volume := next(filter(None, map(held.get, group.volumes)), None):
             yield group, volume

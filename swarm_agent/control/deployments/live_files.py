@@ -11,11 +11,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from swarm_agent.control.data import data_map
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.deployments import archives, history
 from swarm_agent.control.deployments.archives import VolumeArchive
 from swarm_agent.objects import features
 from swarm_agent.objects.data_surveys import DataQuery, DataReport, SeedTarget
-from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import defaults, project_files
 from swarm_agent.objects.spec.project_files import DATA_KEY, FILE_SUFFIX, MAX_ENTRIES, REPLACED
@@ -138,7 +140,7 @@ def _list_changes(
     for volume, archive in sorted(wanted.items()):
         old = deployed.get(volume)
         is_same = old is not None and old.version == archive.version and volume not in former_data
-        if is_same or not (nodes := _list_holders(store, services, volume)):
+        if is_same or not (nodes := _list_holders(store, volume)):
             continue
         target = SeedTarget(
             digests=archive.read_digests(draft), version=archive.version, is_rollback=is_rollback
@@ -146,18 +148,15 @@ def _list_changes(
         yield _VolumeChange(volume, archive.target, target, old.read_digests(store) if old else {}, nodes)
 
 
-def _list_holders(store: View, services: Sequence[Service], volume: str) -> list[Node]:
-    """Prefer the nodes on which tasks use the volume, because others may have an outdated copy."""
-    ids = {
-        task.node_id
-        for service in services
-        for task in store.tasks.by("service", service.id)
-        if task.status.state == TaskState.RUNNING
-        and (revision := store.revisions.get(task.revision_id))
-        and volume in project_files.list_data_volumes(revision.template)
+def _list_holders(store: View, volume: str) -> list[Node]:
+    """Return the nodes with the copies that tasks use, or else with any copy."""
+    used = {
+        id_
+        for user in data_map.list_users(store, volume)
+        for id_ in data_map.locate_slot(store, volume, user)
     }
-    nodes = sorted(store.nodes.all(), key=lambda one: one.description.hostname)
-    return [one for one in nodes if (one.id in ids if ids else volume in one.description.volumes)]
+    nodes = filter(None, map(store.nodes.get, used or data_map.locate(store, volume, PlaceEvidence.REPORT)))
+    return sorted(nodes, key=lambda one: one.description.hostname)
 
 
 def _find_obstacle(store: View, node: Node) -> str:

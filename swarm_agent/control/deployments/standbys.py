@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics.managed_volumes import list_group_gaps
 from swarm_agent.control.scheduler.feasibility import options_of
@@ -24,7 +25,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount
 from swarm_agent.objects.stored.records import Service
-from swarm_agent.objects.volumes import has_copy, list_binds
+from swarm_agent.objects.volumes import list_binds
 from swarm_agent.store import View
 
 _MAX_GROUPS = 100  # in a report; each replica may have its own
@@ -123,17 +124,8 @@ def _join_services(services: Sequence[Service]) -> str:
     return join_names([one.spec.name or "" for one in services])
 
 
-def _find_node(view: View, name: str) -> str:
-    """Return the id of the node with a volume's data; "" if it has none yet."""
-    if (volume := view.volumes.get(name)) and volume.epoch:
-        return volume.owner
-    claimed = (claim.current.node_id for claim in view.volume_claims.by("volume", name))
-    return next(claimed, "") or next((node.id for node in view.nodes.all() if has_copy(node, name)), "")
-
-
 def _describe_group(view: View, group: ProtectedGroup, now: int) -> StandbyGroupState:
-    node_id = next(filter(None, (_find_node(view, name) for name in group.volumes)), "")
-    host = managed.get_hostname(view, node_id) if node_id else ""
+    host = next((host for name in group.volumes for host in data_map.locate(view, name).values()), "")
     records = list(filter(None, map(view.volumes.get, group.volumes)))
     current = managed.list_current_standbys(view, records[0]) if records else []
     hosts = [managed.get_hostname(view, standby.node_id) for standby in current]
@@ -145,7 +137,7 @@ def _describe_group(view: View, group: ProtectedGroup, now: int) -> StandbyGroup
     elif lasting := [gap.text for gap in gaps if not gap.is_first]:
         state, text = "unprotected", f"NOT protected: {'; '.join(lasting)}"
     elif sum(volume.replicated for volume in records) < len(group.volumes):
-        step = "the copy into the pool" if node_id else "the data to be created"
+        step = "the copy into the pool" if host else "the data to be created"
         state, text = "waiting", f"not protected yet: waiting for {step}, and then for the first snapshot"
     elif gaps or not current:
         state, text = "waiting", f"not protected yet: {'; '.join(g.text for g in gaps) or 'no snapshot'}"
@@ -179,7 +171,7 @@ def _list_restart(view: View, groups: Sequence[ProtectedGroup]) -> Iterator[str]
         name
         for group in groups
         for name in group.volumes
-        if not ((volume := view.volumes.get(name)) and volume.replicated) and _find_node(view, name)
+        if not ((volume := view.volumes.get(name)) and volume.replicated) and data_map.locate(view, name)
     ]
     if plain:
         yield f"the data of {join_names(plain)} is copied into the pool, which restarts its services once"
@@ -192,11 +184,11 @@ def _list_volumes(
     obstacles = stack_standbys.list_obstacles([one.spec for one in services])
     members = {one.id for group in groups for one in group.services}
     for service in services:
-        spec, slots = service.spec, managed.list_slots(view, service)
+        spec, slots = service.spec, data_map.list_slots(view, service)
         for mount in list_local_data(spec):
             names = [n for user in slots for n, one in user.mounts.items() if one.source == mount.source]
             name = names[0] if len(names) == 1 else mount.source or ""
-            if names and managed.wants_standbys(view, names[0]):
+            if names and data_map.wants_standbys(view, names[0]):
                 continue
             if _has_opted_out(view, service, names[0] if names else name, mount):
                 yield f"volume {name} has opted out of standbys, so {_describe_loss(service, members)}", True
@@ -211,7 +203,7 @@ def _has_opted_out(view: View, service: Service, name: str, mount: Mount) -> boo
     """A job has no label, so the volume's other writers count too."""
     uses = (
         (service, mount),
-        *((user.service, user.mounts[name]) for user in managed.list_writers(view, name)),
+        *((user.service, user.mounts[name]) for user in data_map.list_writers(view, name)),
     )
     return any(backups.has_no_standby(one, name, own) for one, own in uses)
 
@@ -265,8 +257,8 @@ def _list_scattered(
     stack = next((one.spec.labels.get(STACK_LABEL) for one in services), None)
     command = f"swarmctl stack move {stack}" if stack else "swarmctl volume move"
     for group in groups:
-        names = sorted({group.volumes[0], *managed.list_labelled(view, group.volumes[0])})
-        nodes = {node_id for name in names if (node_id := _find_node(view, name))}
+        names = sorted({group.volumes[0], *data_map.list_labelled(view, group.volumes[0])})
+        nodes = {node_id for name in names for node_id in list(data_map.locate(view, name))[:1]}
         if len(nodes) > 1:
             hosts = join_names(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
             yield (

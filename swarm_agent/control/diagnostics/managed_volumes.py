@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.backup_methods.instant_limits import describe_approach
 from swarm_agent.control import leasing, rehearsal
+from swarm_agent.control.data import data_map
 from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.scheduler.feasibility import state_of
 from swarm_agent.control.tasks import lost_node
@@ -49,7 +50,7 @@ class ReplicationGap(NamedTuple):
 def list_written(view: View, service: Service) -> list[ManagedVolume]:
     if not len(view.volumes) or not uses_volumes(service, service.spec.task_template):
         return []
-    names = dict.fromkeys(name for user in managed.list_slots(view, service) for name in user.written)
+    names = dict.fromkeys(name for user in data_map.list_slots(view, service) for name in user.written)
     return list(filter(None, map(view.volumes.get, names)))
 
 
@@ -100,7 +101,7 @@ def _is_first_replication(view: View, volume: ManagedVolume, code: str, now: int
 
 
 def _list_own_gaps(view: View, volume: ManagedVolume, now: int) -> list[ReplicationGap]:
-    policy = managed.find_policy(view, volume.id) or VolumePolicy()
+    policy = data_map.find_policy(view, volume.id) or VolumePolicy()
     return list_group_gaps(view, _list_members(view, volume, policy), policy, now)
 
 
@@ -185,15 +186,15 @@ def list_notes(view: View, service: Service, now: int) -> list[str]:
 
 
 def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:
-    policy = managed.find_policy(view, volume.id) or VolumePolicy()
+    policy = data_map.find_policy(view, volume.id) or VolumePolicy()
     name, move = f'volume "{volume.id}"', volume.results.get("move")
-    if lookups.is_waiting(volume) or managed.is_unplaced(view, volume):
+    if lookups.is_waiting(volume) or data_map.is_unplaced(view, volume):
         return  # it has no data yet
     yield from () if rehearsal.is_active(view) else _list_backup_problems(view, volume, now)
     if text := _find_stuck_installation(view, volume, now):
         yield "VOLUME_OPERATION_STUCK", text
     if volume.lost_at:
-        if managed.is_pinned(view, volume):
+        if data_map.is_pinned(view, volume):
             yield (
                 "VOLUME_UNAVAILABLE",
                 f"{managed.format_location(view, volume)}: {advice.format_recovery(view, volume)}",
@@ -208,7 +209,7 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
         yield "VOLUME_DRAIN_BLOCKED", f"{name} cannot leave drained node {volume.hostname}: {move.error}"
     if policy.standbys and (text := _describe_replication(view, volume, policy, now)):
         yield "VOLUME_REPLICATION_DEGRADED", text
-    if managed.is_pinned(view, volume) and (tasks := managed.list_misplaced(view, volume)):
+    if data_map.is_pinned(view, volume) and (tasks := managed.list_misplaced(view, volume)):
         where = ", ".join(
             f"{t.service_name}.{t.slot} on {managed.get_hostname(view, t.node_id)}" for t in tasks[:10]
         )

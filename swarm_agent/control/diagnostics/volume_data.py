@@ -7,6 +7,7 @@ from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.diagnostics import unsaved_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.diagnostics.managed_volumes import list_reported, list_written
@@ -24,7 +25,7 @@ from swarm_agent.store import View
 def find_in_volume(view: View, volume: ManagedVolume, service: str = "") -> Iterator[Finding]:
     for code, text in lookups.list_problems(volume):
         yield finding(code, volume.hostname, f"volume {volume.id}", text, service=service, name=volume.id)
-    for place in outside_data.list_places(view, volume) if managed.is_pinned(view, volume) else ():
+    for place in outside_data.list_places(view, volume) if data_map.is_pinned(view, volume) else ():
         yield finding(
             "VOLUME_DATA_OUTSIDE",
             volume.hostname,
@@ -83,7 +84,7 @@ def _list_anonymous(view: View, service: Service) -> Iterator[str]:
 def _list_renamed(view: View, service: Service) -> list[str]:
     """Warn if a backed-up volume is about to be created, while one that the service has used is dropped."""
     used = list(view.volume_claims.by("service", service.spec.name))
-    slots = managed.list_slots(view, service) if used else []
+    slots = data_map.list_slots(view, service) if used else []
     warnings = []
     for user in slots:
         own = {claim.volume for claim in used if claim.slot == user.slot}

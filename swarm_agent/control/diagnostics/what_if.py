@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.model import ClusterModel
 from swarm_agent.control.restore import project_files
 from swarm_agent.control.scheduler.feasibility import options_of
@@ -192,7 +193,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     stuck = [
         c
         for c in at_risk
-        if (v := store.volumes.get(c.volume)) is None or v.owner in left or not managed.is_pinned(store, v)
+        if (v := store.volumes.get(c.volume)) is None or v.owner in left or not data_map.is_pinned(store, v)
     ]
     at_risk = [claim for claim in at_risk if claim in stuck or claim.volume in owned]
     return Outcome(
@@ -233,8 +234,8 @@ def _list_grace_periods(store: Store, names: Iterable[str]) -> dict[str, float]:
     return {
         user.service.id: policy.grace_period / SECOND
         for name in names
-        if (policy := managed.find_policy(store, name)) and policy.failover == "auto"
-        for user in managed.list_users(store, name)
+        if (policy := data_map.find_policy(store, name)) and policy.failover == "auto"
+        for user in data_map.list_users(store, name)
     }
 
 

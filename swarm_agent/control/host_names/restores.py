@@ -18,10 +18,11 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from swarm_agent.backup_methods import servers
+from swarm_agent.control.data import data_map
+from swarm_agent.control.data.data_map import VolumeUser
 from swarm_agent.control.host_names import slots
 from swarm_agent.control.host_names.slots import NamedSlot
 from swarm_agent.control.volumes import claims, managed
-from swarm_agent.control.volumes.managed import VolumeUser
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.host_name_records import SlotHostName
@@ -44,7 +45,7 @@ def list_for_backup(view: View, volume: ManagedVolume) -> dict[str, str]:
     """Return the names of the volume's writers by ``SERVICE.SLOT``."""
     if not any(view.tables[SlotHostName].by("data", volume.id)):
         return {}
-    writers = (_identify(view, user, volume.owner) for user in managed.list_writers(view, volume.id))
+    writers = (_identify(view, user, volume.owner) for user in data_map.list_writers(view, volume.id))
     return {_make_key(s): one.name for s in writers for one in slots.list_records(view, s, [volume.id])}
 
 
@@ -52,7 +53,7 @@ def list_restored(view: View, name: str, operation: VolumeOperation, now: int) -
     """Return the records to store when a restore has installed its data."""
     if not slots.is_stored(view):
         return []
-    users = (u for u in managed.list_writers(view, name) if not defaults.is_job(u.service.spec))
+    users = (u for u in data_map.list_writers(view, name) if not defaults.is_job(u.service.spec))
     writers = {_identify(view, user, operation.target): user for user in users}
     if writers:
         found = _list_past(view, name, operation, writers) | _match(operation.host_names, writers)
@@ -119,7 +120,7 @@ def _has_other_data(view: View, user: VolumeUser, name: str) -> bool:
 def _find_running(view: View, user: VolumeUser, operation: VolumeOperation, at: int) -> str:
     ran = [
         task
-        for task in managed.list_slot_tasks(view, [user])
+        for task in data_map.list_slot_tasks(view, [user])
         if task.preset in ("", operation.target)
         and 0 < task.status.started_at <= at <= (task.status.finished_at or at)
     ]

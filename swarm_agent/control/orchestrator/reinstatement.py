@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.orchestrator.restart import restart
 from swarm_agent.control.tasks import aim
 from swarm_agent.control.transaction import Transaction
@@ -46,5 +47,5 @@ def _find_survivor(p: Transaction, service: Service, new: Task, others: list[Tas
     volumes = managed.list_mounted(p.view, old)
     if any(map(managed.is_held, volumes)) or restart(service, old, others, p.now) is None:
         return None
-    is_pinned = any(managed.is_pinned(p.view, volume) for volume in volumes)
+    is_pinned = any(data_map.is_pinned(p.view, volume) for volume in volumes)
     return old if is_pinned or options(service.spec.labels).volume_affinity == "require" else None

@@ -5,6 +5,7 @@ Going back would not help, because the old revision needs the same volume, and i
 
 from __future__ import annotations
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.scheduler.host_paths import lacks_path
 from swarm_agent.control.tasks import lost_node
@@ -19,12 +20,12 @@ from swarm_agent.store import View
 
 def lacks_volume(view: View, service: Service) -> bool:
     """Whether a volume that a slot needs is lost, missing or held, or a host path is unavailable."""
-    for user in managed.list_slots(view, service):
+    for user in data_map.list_slots(view, service):
         own = view.volume_claims.by("slot", (service.spec.name, user.slot))
         copies = {claim.volume: claim.current for claim in own}
         for name in user.mounts:
             volume = view.volumes.get(name)
-            if volume is None or not managed.is_pinned(view, volume):
+            if volume is None or not data_map.is_pinned(view, volume):
                 copy = copies.get(name) if claims.is_tracked(service) else None
                 if copy is not None and (copy.deleted or lost_node(view.nodes.get(copy.node_id))):
                     return True
@@ -33,7 +34,7 @@ def lacks_volume(view: View, service: Service) -> bool:
                 or managed.is_held(volume)
                 or (
                     managed.is_lost(view, volume)
-                    and not (managed.may_start_empty(view, volume) or managed.is_unplaced(view, volume))
+                    and not (managed.may_start_empty(view, volume) or data_map.is_unplaced(view, volume))
                 )
             ):
                 return True
@@ -57,7 +58,7 @@ def may_resume(view: View, service: Service) -> bool:
         return not lacks_volume(view, service)
     if status is None or not list_mounts(service.spec.task_template):
         return False
-    names = (name for user in managed.list_slots(view, service) for name in user.mounts)
+    names = (name for user in data_map.list_slots(view, service) for name in user.mounts)
     unrecorded = dependencies.is_unplaceable(service) and any(map(view.volumes.get, names))
     return (status.awaits_volume or unrecorded) and not lacks_volume(view, service)
 

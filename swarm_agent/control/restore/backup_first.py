@@ -18,6 +18,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.control import rehearsal
+from swarm_agent.control.data import data_map
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.tasks import at_work
@@ -95,7 +96,7 @@ def _judge_volume(view: View, name: str, since: int, created: int) -> BackupGate
     volume, waiting = view.volumes.get(name), BackupGate(f'waits for a backup of volume "{name}"')
     if volume is None or not volume.epoch:
         return waiting if _list_writing(view, name) else BackupGate()
-    if managed.is_busy(volume):
+    if data_map.is_busy(volume):
         return waiting
     last, stored = volume.results.get("backup"), volume.last_backup
     if last and last.started_at >= since and (not last.error or (stored and stored.at >= since)):
@@ -108,5 +109,5 @@ def _judge_volume(view: View, name: str, since: int, created: int) -> BackupGate
 
 def _list_writing(view: View, name: str) -> list[Task]:
     """Return the writers' tasks that run or are starting. A prepared one may wait for the migration."""
-    tasks = managed.list_slot_tasks(view, managed.list_writers(view, name))
+    tasks = data_map.list_slot_tasks(view, data_map.list_writers(view, name))
     return [task for task in tasks if at_work(task) and task.desired_state != TaskState.READY]

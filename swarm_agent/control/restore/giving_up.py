@@ -7,16 +7,17 @@ path on every node.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map, node_ranking
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.restore import inventory
-from swarm_agent.control.scheduler import homes, host_paths
+from swarm_agent.control.scheduler import host_paths
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
-from swarm_agent.control.volumes import claims, managed, selection
+from swarm_agent.control.volumes import claims, selection
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
@@ -30,20 +31,19 @@ SYSTEM_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")
 
 def give_up(store: Store, names: Sequence[str]) -> list[ManagedVolume | VolumeClaim | HostPath]:
     """Return the changed records. Data that is not lost stays as it is. Raises FailedPrecondition."""
-    lost = [
-        item
+    lost = {
+        item.name: item
         for item in inventory.list_data(store)
         if item.name in names and item.state in ("missing", "restorable")
-    ]
+    }
     rows: list[ManagedVolume | VolumeClaim | HostPath] = []
-    load = Counter(task.node_id for task in store.tasks.all() if task.ready)
     view, usage = PendingView(store), ClusterUsage(store)
-    for group in _group(lost):
-        users = {name for item in group for name in item.services}
+    for group in data_map.partition({name: item.services for name, item in lost.items()}):
+        users = {user for name in group for user in lost[name].services}
         services = [one for one in store.services.all() if one.spec.name in users]
-        node = _choose_node(view, usage, services, load, group[0].name)
-        load[node.id] += len(services)
-        for item in group:
+        node = _choose_node(view, usage, services, group[0])
+        usage.nodes[node.id].active += len(services)
+        for item in (lost[name] for name in group):
             rows += _empty_volume(store, item.volume, node) if item.volume else []
             rows += _create_path(store, item.name, node) if item.kind == "host path" else []
         for row in rows:  # the stack's next group follows this one
@@ -51,36 +51,23 @@ def give_up(store: Store, names: Sequence[str]) -> list[ManagedVolume | VolumeCl
     return rows
 
 
-def _group(items: list[inventory.DataItem]) -> Iterator[list[inventory.DataItem]]:
-    left = list(items)
-    while left:
-        group = [left.pop(0)]
-        for item in group:
-            joined = [other for other in left if not set(item.services).isdisjoint(other.services)]
-            left = [other for other in left if other not in joined]
-            group += joined
-        yield group
-
-
 def _suits(store: Store, service: Service, node: Node) -> bool:
     revision = store.revisions.get(service.revision_id)
     return takes_tasks(node) and not (revision and static_refusal(demand_of(revision, store), node))
 
 
-def _choose_node(
-    view: PendingView, usage: ClusterUsage, services: list[Service], load: Counter[str], subject: str
-) -> Node:
+def _choose_node(view: PendingView, usage: ClusterUsage, services: list[Service], subject: str) -> Node:
     store = view.base
     placed = [one for one in services if not defaults.is_global(one.spec)]
-    names = {name for one in placed for user in managed.list_slots(store, one) for name in user.mounts}
-    holders = {volume.owner for volume in map(store.volumes.get, names) if volume and volume.epoch}
-    holders |= {claim.current.node_id for name in names for claim in store.volume_claims.by("volume", name)}
+    names = {name for one in placed for user in data_map.list_slots(store, one) for name in user.mounts}
+    holders = {node_id for name in names for node_id in data_map.locate(store, name, PlaceEvidence.STORED)}
     nodes = [n for n in store.nodes.all() if takes_tasks(n) and all(_suits(store, one, n) for one in placed)]
     if not nodes:
         users = ", ".join(sorted(one.spec.name or "" for one in placed))
         raise FailedPrecondition(f"no active node suits all users of {subject} ({users}): see swarmctl why")
-    nodes = homes.select_nodes(view, usage, placed, [node for node in nodes if node.id in holders] or nodes)
-    return min(nodes, key=lambda node: (load[node.id], node.id))
+    return node_ranking.rank_nodes(
+        view, usage, nodes, services=placed, penalty=lambda n: (n.id not in holders,)
+    )[0]
 
 
 def _empty_volume(store: Store, name: str, node: Node) -> list[ManagedVolume | VolumeClaim]:

@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler import host_paths
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import backups, claims, lookups, managed
@@ -58,7 +59,7 @@ def list_lost_claims(view: View, name: str) -> list[VolumeClaim]:
 
 def _list_volumes(view: View) -> Iterator[DataItem]:
     for name in sorted(managed.list_names(view)):
-        users = managed.list_users(view, name)
+        users = data_map.list_users(view, name)
         services = tuple(sorted({user.service.spec.name or "" for user in users}))
         if (services or managed.find_backup(view, name)) and (state := _judge_volume(view, name)):
             volume = view.volumes.get(name)
@@ -83,7 +84,7 @@ def _list_unused(view: View, name: str) -> Iterator[DataItem]:
 def _judge_volume(view: View, name: str) -> DataState | None:
     """Return None for a volume that no task has created yet."""
     volume, own = view.volumes.get(name), list(view.volume_claims.by("volume", name))
-    is_owned = volume is not None and volume.epoch and managed.is_pinned(view, volume)
+    is_owned = volume is not None and volume.epoch and data_map.is_pinned(view, volume)
     is_lost = lost_node(view.nodes.get(volume.owner)) if volume and is_owned else list_lost_claims(view, name)
     if is_lost or (volume and lookups.get_state(volume) in ("found", "unmounted")):
         return "restorable" if managed.find_backup(view, name) else "missing"

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import NamedTuple
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.names import named_service
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.restart import ended_at
@@ -55,7 +56,7 @@ def format_time(at: int) -> str:
 
 
 def _list_written(view: View, services: Iterable[Service]) -> set[str]:
-    users = (user for service in services for user in managed.list_slots(view, service))
+    users = (user for service in services for user in data_map.list_slots(view, service))
     names = {name for user in users for name, mount in user.mounts.items() if not mount.read_only}
     return {name for name in names if not managed.is_only_read(view, name)}
 

@@ -17,12 +17,11 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from swarm_agent.control.scheduler import homes
-from swarm_agent.control.scheduler.usage import takes_tasks
+from swarm_agent.control.data import data_map, node_ranking
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.tasks import at_work, invalid_node, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import claims, managed, selection
-from swarm_agent.control.volumes.stores import fit
 from swarm_agent.objects.spec import project_files
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, VolumeClaim, VolumeCopy
@@ -40,19 +39,19 @@ def is_unchanged(view: View, name: str, node: Node) -> bool:
     is_unused = all(claim.unchanged and claim.pending and not claim.confirmed for claim in own)
     if not node.description.unchanged_files.get(name, is_unused):
         return False
-    volume, policy = view.volumes.get(name), managed.find_policy(view, name)
+    volume, policy = view.volumes.get(name), data_map.find_policy(view, name)
     if volume is not None and (volume.replicated or volume.owner != node.id):
         return False
     if policy is not None and (policy.standbys or (policy.on_drain == "move" and not lost_node(node))):
         return False
-    return all(_carries_files(user, name) for user in managed.list_users(view, name))
+    return all(_carries_files(user, name) for user in data_map.list_users(view, name))
 
 
 def _list_claims(view: View, name: str) -> list[VolumeClaim]:
     return [claim for claim in view.volume_claims.by("volume", name) if claims.is_active(view, claim)]
 
 
-def _carries_files(user: managed.VolumeUser, name: str) -> bool:
+def _carries_files(user: data_map.VolumeUser, name: str) -> bool:
     spec = user.service.spec
     is_carried = name in project_files.list_writable_archives(spec.task_template).values()
     is_data = name in project_files.list_declared_data(spec.labels)
@@ -69,7 +68,13 @@ def _leave(tx: Transaction, name: str) -> bool:
     source = next((store.nodes.get(claim.current.node_id) for claim in _list_claims(store, name)), None)
     if source is None or not invalid_node(source) or not is_unchanged(store, name, source):
         return False
-    names, needed = _list_mounted(store, name, source)
+
+    def list_leaving(member: str) -> Iterable[str]:
+        return (one for one in data_map.list_beside(store, member) if is_unchanged(store, one, source))
+
+    names = list(data_map.connect(name, list_leaving))
+    beside = {other for one in names for other in data_map.list_beside(store, one)}
+    needed = [one for one in beside if one not in names and not is_shared(source, one)]
     if name != min(names):
         return False
     records = filter(None, map(store.volumes.get, (*names, *needed)))
@@ -91,41 +96,20 @@ def _note_left(view: View, claim: VolumeClaim, source: Node) -> VolumeClaim:
     return replace(claim, previous=stored.previous, unchanged=tuple(copies[-claims.MAX_PREVIOUS :]))
 
 
-def _list_mounted(view: View, name: str, source: Node) -> tuple[list[str], set[str]]:
-    """Return the unchanged volumes that leave together, and the other volumes that their tasks mount."""
-    names, needed = [name], set()
-    for member in names:
-        for other in {one for user in managed.list_users(view, member) for one in user.mounts} - {*names}:
-            if is_unchanged(view, other, source):
-                names.append(other)
-            elif not is_shared(source, other):
-                needed.add(other)
-    return names, needed
-
-
-def _list_holders(view: View, name: str) -> set[str]:
-    if (volume := view.volumes.get(name)) and volume.epoch:
-        return {volume.owner}
-    claimed = {claim.current.node_id for claim in _list_claims(view, name)}
-    return claimed or {node.id for node in view.nodes.all() if has_copy(node, name)}
-
-
 def _choose_target(tx: Transaction, names: list[str], needed: Iterable[str]) -> Node | None:
+    """Apply rule 4. A node on which the tasks already run comes first."""
     store, usage = tx.view.base, tx.usage
-    users = managed.list_group_users(store, names)
-    holders = list(filter(None, (_list_holders(store, name) for name in needed)))
-    placed = {task.node_id for task in managed.list_slot_tasks(store, users) if at_work(task)}
-    nodes = (
+    places = [data_map.locate(store, name, PlaceEvidence.IN_USE | PlaceEvidence.REPORT) for name in needed]
+    tasks = data_map.list_slot_tasks(store, data_map.list_group_users(store, names))
+    placed = {task.node_id for task in tasks if at_work(task)}
+    nodes = [
         node
-        for node in usage.rows.values()
-        if takes_tasks(node)
-        and all(node.id in ids for ids in holders)
+        for node in node_ranking.list_fitting(store, usage, names)
+        if all(node.id in place for place in places if place)
         and all(node.description.unchanged_files.get(name, not has_copy(node, name)) for name in names)
-    )
-    fitting = [node for node in nodes if not fit.find_misfit(store, usage, users, node)]
-    fitting = [node for node in fitting if node.id in placed] or fitting
-    best = homes.select_nodes(store, usage, list({u.service.id: u.service for u in users}.values()), fitting)
-    return min(best, key=lambda node: (usage.nodes[node.id].active, node.id), default=None)
+    ]
+    ranked = node_ranking.rank_nodes(store, usage, nodes, names, penalty=lambda n: (n.id not in placed,))
+    return next(iter(ranked), None)
 
 
 def _review_left(tx: Transaction, name: str) -> bool:

@@ -12,9 +12,10 @@ import msgspec
 
 from swarm_agent.control import leasing, rehearsal
 from swarm_agent.control.allocator import allocate_task
+from swarm_agent.control.data import homes
 from swarm_agent.control.host_names.assignment import name_task
 from swarm_agent.control.names import names_itself
-from swarm_agent.control.scheduler import homes, host_paths, predecessors, volume_affinity
+from swarm_agent.control.scheduler import host_paths, predecessors, volume_affinity
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,

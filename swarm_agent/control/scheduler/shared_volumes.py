@@ -9,34 +9,28 @@ Once a node reports the volume, claims and the preference for that node take ove
 2. The task goes to a node where a task has its new data folder, else to one that has a volume of the group,
    else to one with a task of the group.
 3. The first task goes to the node that suits most services of the group, then to their stack's home
-   (``homes``), and then to the node with the fewest tasks. It waits until the nodes have checked the group's
-   host paths.
+   (``node_ranking``). It waits until the nodes have checked the group's host paths.
 """
 
 from __future__ import annotations
 
-from swarm_agent.control.scheduler import homes
+from swarm_agent.control.data import homes, node_ranking
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
     demand_of,
     local_volumes,
-    options_of,
     static_refusal,
     unmet,
 )
 from swarm_agent.control.scheduler.host_paths import PathFilter, build_filter
 from swarm_agent.control.scheduler.rejections import refusal_of
 from swarm_agent.control.scheduler.usage import FAILURES_THAT_COUNT, ClusterUsage
-from swarm_agent.control.volumes import claims, managed
-from swarm_agent.control.volumes.stores import groups, sharing
-from swarm_agent.objects.spec.project_files import DATA_INFIX, list_data_volumes
+from swarm_agent.control.volumes import claims
+from swarm_agent.objects.spec.project_files import list_data_volumes
 from swarm_agent.objects.spec.specs import STACK_LABEL
-from swarm_agent.objects.stored.records import Node, Revision, Service, Task
-from swarm_agent.objects.volumes import resolve_path_mounts
+from swarm_agent.objects.stored.records import Node, Revision, Task
 from swarm_agent.store import View
-
-MAX_GROUP = 32  # services; larger groups are spread as usual
 
 
 def choose_common_node(
@@ -52,61 +46,34 @@ def choose_common_node(
     folders |= {name for name in list_data_volumes(own.template) if name not in usage.volumes}
     if not folders and (preferences.held or preferences.preferred):
         return None
-    if len(group := _list_group(view, stack, own)) == 1 and not folders and not has_home:
+    if len(group := homes.list_sharing(view, stack, own)) == 1 and not folders and not has_home:
         return None
     holders = {id_ for one in group for name in local_volumes(one) for id_ in usage.volumes.get(name, ())}
     if first := _find_placed(
-        view, usage, [one for one in group if folders.intersection(_list_names(view, one))]
+        view, usage, [one for one in group if folders.intersection(homes.list_volume_names(view, one))]
     ):
         holders = set()
     if not first and (group[1:] or folders):
         first = _find_placed(view, usage, group)
     nodes = (usage.rows[id_] for id_ in holders or ([first] if first else usage.up))
     feasible = [node for node in nodes if not refusal_of(usage, requirements, preferences, node)]
-    return _choose_best(view, usage, task, group, preferences, feasible) if feasible else None
+    if len(feasible) <= 1:
+        return next(iter(feasible), None)
+    demands, paths = [demand_of(one, view) for one in group], _list_filters(view, group)
 
-
-def _choose_best(
-    view: View,
-    usage: ClusterUsage,
-    task: Task,
-    group: list[Revision],
-    preferences: Preferences,
-    nodes: list[Node],
-) -> Node:
-    demands = [demand_of(one, view) for one in group]
-    paths = _list_filters(view, group)
-
-    def rank(node: Node) -> tuple[int, int, int]:
+    def penalize(node: Node) -> tuple[int, int, int]:
         unsuited = sum(bool(static_refusal(demand, node)) for demand in demands)
         unsuited += sum(node.id not in one.nodes for one in paths)
         failures = usage.failures(node.id, task.revision_id, task.created_at)
         return unsuited, failures, unmet(preferences, node.id, usage)
 
-    ranks = {node.id: rank(node) for node in nodes}
-    best = min(ranks.values())
-    users = [service for one in group if (service := view.services.get(one.service_id))]
-    nodes = homes.select_nodes(view, usage, users, [node for node in nodes if ranks[node.id] == best])
-    return min(nodes, key=lambda node: (use.active if (use := usage.nodes.get(node.id)) else 0, node.id))
+    services = [service for one in group if (service := view.services.get(one.service_id))]
+    return node_ranking.rank_nodes(view, usage, feasible, services=services, penalty=penalize)[0]
 
 
 def list_backed_up(view: View, task: Task) -> set[str]:
     """Return the task's volumes whose several writers must use one copy, for its backups or moves."""
-    return {name for name in claims.get_mounts(view, task) if _is_backed_up(view, name)}
-
-
-def _is_backed_up(view: View, name: str) -> bool:
-    if not any(options_of(service).volume for service in view.services.by("volume", name)):
-        return False
-    return len(managed.list_writers(view, name)) > 1 and (
-        managed.find_backup(view, name) is not None or groups.is_moving(managed.find_policy(view, name))
-    )
-
-
-def _list_names(view: View, revision: Revision) -> list[str]:
-    service = view.services.get(revision.service_id)
-    paths = resolve_path_mounts(service.spec.labels if service else {}, revision.template)
-    return [*local_volumes(revision), *paths]
+    return {name for name in claims.get_mounts(view, task) if homes.needs_one_copy(view, name)}
 
 
 def _find_placed(view: View, usage: ClusterUsage, group: list[Revision]) -> str:
@@ -120,38 +87,8 @@ def awaits_paths(view: View, task: Task, preferences: Preferences) -> bool:
     stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
     if own is None or view.stacks.get(stack) is None or preferences.held or preferences.preferred:
         return False
-    return any(one.is_checking for one in _list_filters(view, _list_group(view, stack, own)[1:]))
+    return any(one.is_checking for one in _list_filters(view, homes.list_sharing(view, stack, own)[1:]))
 
 
 def _list_filters(view: View, group: list[Revision]) -> list[PathFilter]:
     return [found for one in group if (found := build_filter(view, view.services.get(one.service_id), one))]
-
-
-def _list_group(view: View, stack: str, own: Revision) -> list[Revision]:
-    group, seen = {own.service_id: own}, set()
-    pending = _list_names(view, own)
-    while pending:
-        if (name := pending.pop()) in seen:
-            continue
-        seen.add(name)
-        is_backed_up = _is_backed_up(view, name)
-        users = [
-            one for one in view.services.by("volume", name) if is_backed_up or _may_join(view, one, stack)
-        ]
-        is_joining = (
-            is_backed_up or name.startswith(stack + DATA_INFIX) or any(map(claims.has_one_slot, users))
-        )
-        for service in users if is_joining else ():
-            # The record of a managed volume decides where its users run.
-            if sharing.demands_one_writer(view, service.spec) or len(group) > MAX_GROUP:
-                return [own]
-            if service.id not in group and (revision := view.revisions.get(service.revision_id)):
-                group[service.id] = revision
-                pending += _list_names(view, revision)
-    return list(group.values())
-
-
-def _may_join(view: View, service: Service, stack: str) -> bool:
-    if service.spec.labels.get(STACK_LABEL, "") != stack or not claims.is_tracked(service):
-        return False
-    return bool(stack) or homes.is_member(view, service)

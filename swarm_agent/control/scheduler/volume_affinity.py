@@ -23,6 +23,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.control import impairment
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler import predecessors
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
@@ -88,7 +89,7 @@ def confirm(view: View, usage: ClusterUsage, task: Task) -> tuple[Reason, ...]:
         return _wait(usage, text).wait
     mounts = claims.get_mounts(view, task)
     writes = [
-        name for name, mount in mounts.items() if not mount.read_only and managed.find_policy(view, name)
+        name for name, mount in mounts.items() if not mount.read_only and data_map.find_policy(view, name)
     ]
     if writes and (obstacle := lookups.find_obstacle(view, store, usage, service, task)):
         return _wait(usage, obstacle.text, cause_code=obstacle.cause_code).wait
@@ -121,7 +122,7 @@ def find_uncreated(view: View, usage: ClusterUsage, task: Task) -> str:
     """The name of the task's replicated volume if no node has been chosen for it; otherwise ""."""
     for name in claims.get_mounts(view, task) if groups.is_in_use(view) else ():
         exists = name in usage.volumes or any(view.volume_claims.by("volume", name))
-        if not (exists or _get_committed(view).volumes.get(name)) and managed.wants_standbys(view, name):
+        if not (exists or _get_committed(view).volumes.get(name)) and data_map.wants_standbys(view, name):
             return name
     return ""
 
@@ -130,11 +131,11 @@ def list_binding(view: View, service: Service, task: Task) -> list[ManagedVolume
     """The task's volumes whose records decide where it runs."""
     store = _get_committed(view)
     mounted = managed.list_mounted(store, task) if len(store.volumes) else []
-    mounted = [volume for volume in mounted if not managed.is_unplaced(view, volume)]
+    mounted = [volume for volume in mounted if not data_map.is_unplaced(view, volume)]
     return [
         volume
         for volume in mounted
-        if managed.is_pinned(view, volume)
+        if data_map.is_pinned(view, volume)
         or _is_unused(view, service, volume)
         or (service.one_off is not None and _has_moved_since(volume, task.created_at))
     ]

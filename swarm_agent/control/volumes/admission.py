@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarm_agent.backup_methods.server_data import ServerData, list_server_data
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, claims, managed, state_backups
 from swarm_agent.control.volumes.stores import groups, other_stacks, sharing
@@ -32,7 +33,7 @@ def check_service(view: View, service: Service) -> None:
     _check_scope(view, service)
     if policy is None and not list_mounts(service.spec.task_template):
         return
-    slots = managed.list_slots(view, service)
+    slots = data_map.list_slots(view, service)
     if policy is not None and (problem := _find_problem(view, service, policy, slots[0])):
         raise InvalidSpec(f"labels {PREFIX}*: {problem}", "Labels")
     written = {name for user in slots for name in user.written if not is_path_volume(name)}
@@ -43,7 +44,7 @@ def check_service(view: View, service: Service) -> None:
             sharing.demands_one_writer(view, service.spec) or sharing.demands_one_writer(view, other.spec)
         ):
             continue
-        if shared := written & {name for user in managed.list_slots(view, other) for name in user.written}:
+        if shared := written & {name for user in data_map.list_slots(view, other) for name in user.written}:
             writer = describe_outsider(view, service.spec.labels, other) or other.spec.name
             raise InvalidSpec(
                 f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, "
@@ -55,14 +56,14 @@ def check_service(view: View, service: Service) -> None:
     _check_restricted_members(view, service, slots)
 
 
-def _check_restricted_members(view: View, service: Service, slots: list[managed.VolumeUser]) -> None:
+def _check_restricted_members(view: View, service: Service, slots: list[data_map.VolumeUser]) -> None:
     """A group has one policy and fails over as a whole, so a restricted stack may not join another's."""
     policy = options_of(service).volume
     if not any(view.tables[StackPolicy].all()) or not (groups.is_moving(policy) or groups.is_in_use(view)):
         return
     written = {name for user in slots for name in user.written}
-    names = sorted({one for name in written for one in managed.list_group(view, name, "writers")})
-    users = [u for u in managed.list_group_users(view, names) if u.service.id != service.id] + slots
+    names = sorted({one for name in written for one in data_map.list_group(view, name, "writers")})
+    users = [u for u in data_map.list_group_users(view, names) if u.service.id != service.id] + slots
     writers = {user.service.id: user.service for user in users if set(user.written) & set(names)}
     if len(writers) <= 1 or groups.combine_policies(writers.values()) is None:
         return
@@ -78,12 +79,12 @@ def _check_restricted_members(view: View, service: Service, slots: list[managed.
             )
 
 
-def _check_writers(view: View, service: Service, slots: list[managed.VolumeUser], name: str) -> None:
+def _check_writers(view: View, service: Service, slots: list[data_map.VolumeUser], name: str) -> None:
     """The writers of a volume that moves or fails over must all use one copy, and follow it."""
-    stored = managed.list_writers(view, name)
+    stored = data_map.list_writers(view, name)
     writers = [user for user in stored if user.service.id != service.id]
     writers += [user for user in slots if name in user.written]
-    was_moving = groups.is_moving(managed.find_policy(view, name))
+    was_moving = groups.is_moving(data_map.find_policy(view, name))
     services = list({user.service.id: user.service for user in writers}.values())
     if not any(groups.is_moving(options_of(one).volume) for one in services) and not (
         was_moving and all(user.service.id != service.id for user in stored)
@@ -109,7 +110,7 @@ def _list_database_data(service: Service) -> set[ServerData]:
     return set() if defaults.is_job(spec) else list_server_data(defaults.container(spec.task_template))
 
 
-def _check_one_server(view: View, service: Service, name: str, writers: list[managed.VolumeUser]) -> None:
+def _check_one_server(view: View, service: Service, name: str, writers: list[data_map.VolumeUser]) -> None:
     """An unknown image may be a database's helper, so only recognized servers count."""
     found = {
         user.service.id: {
@@ -152,19 +153,21 @@ def _find_straggler(services: list[Service]) -> str:
     return ""
 
 
-def _list_other_users(view: View, service: Service, slots: list[managed.VolumeUser]) -> list[Service]:
+def _list_other_users(view: View, service: Service, slots: list[data_map.VolumeUser]) -> list[Service]:
     """Return the other services with named volumes that may mount what these slots write to."""
     names = sorted({name for user in slots for name in user.written})
     found = {other.id: other for name in names for other, _ in list_candidates(view, name)}
     return [one for one in found.values() if one.id != service.id and list_mounts(one.spec.task_template)]
 
 
-def _check_other_stack(view: View, service: Service, slots: list[managed.VolumeUser], other: Service) -> None:
+def _check_other_stack(
+    view: View, service: Service, slots: list[data_map.VolumeUser], other: Service
+) -> None:
     """Only one writer's settings apply to a volume, so no stack may divert or reduce another's backups."""
     labels = (service.spec.labels, other.spec.labels)
     if labels[0].get(STACK_LABEL) == labels[1].get(STACK_LABEL) or options(labels[1]).volume is None:
         return
-    own, theirs = _list_repositories(view, slots), _list_repositories(view, managed.list_slots(view, other))
+    own, theirs = _list_repositories(view, slots), _list_repositories(view, data_map.list_slots(view, other))
     is_restricted = any(find_policy(view, one) for one in labels)
     for name in sorted(own.keys() & theirs.keys()):
         if is_restricted or own[name] != theirs[name]:
@@ -176,7 +179,7 @@ def _check_other_stack(view: View, service: Service, slots: list[managed.VolumeU
             )
 
 
-def _list_repositories(view: View, slots: list[managed.VolumeUser]) -> dict[str, str]:
+def _list_repositories(view: View, slots: list[data_map.VolumeUser]) -> dict[str, str]:
     return {
         name: backup.repository
         for user in slots
@@ -203,7 +206,7 @@ def _check_scope(view: View, service: Service) -> None:
             )
 
 
-def _find_problem(view: View, service: Service, policy: VolumePolicy, user: managed.VolumeUser) -> str:
+def _find_problem(view: View, service: Service, policy: VolumePolicy, user: data_map.VolumeUser) -> str:
     spec = service.spec
     backup = backups.build_policy(view, service)
     if backup is not None and backup.schedule:
@@ -225,7 +228,7 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: mana
     return backups.find_problem(view, service, backup, written) if backup else ""
 
 
-def _find_immovable(user: managed.VolumeUser, written: Mapping[str, Mount]) -> str:
+def _find_immovable(user: data_map.VolumeUser, written: Mapping[str, Mount]) -> str:
     if defaults.is_global(user.service.spec):
         return f"the service must be replicated, not {defaults.mode(user.service.spec)}"
     for name, mount in written.items():

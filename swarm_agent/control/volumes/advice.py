@@ -2,12 +2,12 @@
 
 The remedies for lost data come in this order:
 
-1. A failover, if a reachable standby has a snapshot.
-2. A reachable copy that may be newer than the last backup: it was saved later. For a copy without a
-   record, the time at which its host joined counts.
+1. A failover, if a reachable standby has snapshots of the whole group.
+2. A reachable copy that may be newer than the last backup, such as a standby's snapshot of only this volume.
+   For a copy without a record, the time at which its host joined counts.
 3. The last backup.
 4. An older copy.
-5. An empty volume.
+5. An empty volume, once the task's other volumes are back, because they would start empty with it.
 
 The API shows 1 and 2 as ``NewerCopy``, so that clients need no rule of their own.
 """
@@ -19,6 +19,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 
 from swarm_agent.control import leasing, rehearsal
+from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.control.volumes.stores import followers
@@ -60,7 +61,7 @@ def describe_due_failover(view: View, volume: ManagedVolume, now: int) -> str:
 
 def _find_automatic_policy(view: View, volume: ManagedVolume) -> VolumePolicy | None:
     """Return the volume's policy if that asks for a failover now."""
-    policy = managed.find_policy(view, volume.id)
+    policy = data_map.find_policy(view, volume.id)
     is_lost = volume.lost_at and lost_node(view.nodes.get(volume.owner))
     return policy if is_lost and policy is not None and policy.failover == "auto" else None
 
@@ -82,7 +83,7 @@ def _find_failover_obstacle(
 
 def _find_leading(view: View, volume: ManagedVolume) -> ManagedVolume | None:
     """Return a volume whose failover would take this one along, which has opted out of standbys."""
-    names = managed.list_group(view, volume.id)[1:] if managed.is_opted_out(view, volume.id) else ()
+    names = data_map.list_group(view, volume.id)[1:] if managed.is_opted_out(view, volume.id) else ()
     lost = (one for one in map(view.volumes.get, names) if one and one.lost_at and one.owner == volume.owner)
     replicated = (one for one in lost if not managed.is_opted_out(view, one.id))
     return next((one for one in replicated if managed.list_promotable(view, one)), None)
@@ -169,7 +170,7 @@ def _format_fencing(view: View, volumes: list[ManagedVolume]) -> tuple[str, str]
 
 
 def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby) -> str:
-    policy = managed.find_policy(view, volume.id)
+    policy = data_map.find_policy(view, volume.id)
     is_automatic = policy is not None and policy.failover == "auto"
     will_be_fenced = is_automatic and not _describe_unleased(view, volume)
     run, force = _format_fencing(view, [] if will_be_fenced else managed.list_unit(view, volume))
@@ -204,12 +205,21 @@ def _format_restores(view: View, volume: ManagedVolume) -> str:
         f"swarmctl volume use {volume.id} {'NODE' if is_owner_lost else volume.hostname} --allow-empty"
     )
     if not remedies:
-        return f"to continue without its data, run {start_empty}"
+        return describe_prerequisite(view, volume.id) or f"to continue without its data, run {start_empty}"
     if is_owner_lost:
         return "; ".join(remedies)
     path = managed.find_host_path(view, volume.id)
     last_resort = f"create {path} on {volume.hostname}" if path else f"run {start_empty}"
     return "; ".join((*remedies, f"to start empty, {last_resort}"))
+
+
+def describe_prerequisite(view: View, name: str) -> str:
+    """Return how to recover a lost volume that would start empty if this one were given up; "" if none."""
+    for other in filter(None, map(view.volumes.get, data_map.list_siblings(view, name))):
+        is_saved = other.last_backup or _list_offered(view, other)
+        if is_saved and managed.is_lost(view, other) and (remedies := _list_restores(view, other)):
+            return f"first recover {other.id}, which the same task uses: {remedies[0]}"
+    return ""
 
 
 def _list_restores(view: View, volume: ManagedVolume) -> list[str]:
@@ -231,8 +241,9 @@ def _list_restores(view: View, volume: ManagedVolume) -> list[str]:
 def _format_lost_restore(view: View, volume: ManagedVolume) -> str:
     """Prefer the one command for the whole stack, unless it would be refused."""
     group, text = _list_group(view, volume), format_backup_restore(view, volume)
-    stacks = (user.service.spec.labels.get(STACK_LABEL) for user in managed.list_writers(view, volume.id))
-    stack = next(filter(None, stacks), "")
+    # Whoever may see one of its users reads this text, so it names only a stack that has them all.
+    stacks = {user.service.spec.labels.get(STACK_LABEL, "") for user in data_map.list_users(view, volume.id)}
+    stack = stacks.pop() if len(stacks) == 1 else ""
     if not stack or any(_is_healthy(view, one) for one in group[1:]) or _has_newer_copy(view, stack, group):
         return text
     run, force = _format_fencing(view, group)
@@ -266,20 +277,22 @@ def _find_arrival(view: View, volume: ManagedVolume, copy: KeptCopy) -> int:
 
 
 def _may_be_newer(view: View, volume: ManagedVolume, copy: KeptCopy) -> bool:
-    saved_at = copy.snapshot or copy.at or _find_arrival(view, volume, copy)
+    saved_at = other_copies.get_saved_at(copy) or _find_arrival(view, volume, copy)
     return not saved_at or volume.last_backup is None or saved_at > volume.last_backup.at
 
 
 def _list_reachable(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     kept = (copy for copy in volume.copies if copy.id and not lost_node(view.nodes.get(copy.node_id)))
-    return [*kept, *managed.list_unrecorded(view, volume)]
+    return [*kept, *other_copies.list_unrecorded(view, volume)]
 
 
 def _list_offered(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     """Return the best kept snapshot, the best kept volume after it, and the copies without a record."""
-    snapshot = _choose_copy(view, volume, [copy for copy in volume.copies if copy.snapshot])
+    snapshot = _choose_copy(
+        view, volume, [c for c in other_copies.list_restorable(view, volume) if c.snapshot]
+    )
     later = [c for c in volume.copies if c.name and (snapshot is None or c.at > snapshot.snapshot)]
-    unrecorded = managed.list_unrecorded(view, volume) if managed.has_level_7(view) else []
+    unrecorded = other_copies.list_unrecorded(view, volume) if managed.has_level_7(view) else []
     unrecorded.sort(key=lambda copy: not _may_be_newer(view, volume, copy))
     return [*filter(None, (snapshot, _choose_copy(view, volume, later))), *unrecorded[:MAX_UNRECORDED]]
 
@@ -291,7 +304,7 @@ def _choose_copy(view: View, volume: ManagedVolume, copies: list[KeptCopy]) -> K
         key=lambda c: (
             _may_be_newer(view, volume, c),
             bool(_list_partners(view, volume, c)),
-            c.snapshot or c.at,
+            other_copies.get_saved_at(c),
         ),
         default=None,
     )
@@ -299,11 +312,11 @@ def _choose_copy(view: View, volume: ManagedVolume, copies: list[KeptCopy]) -> K
 
 def _list_partners(view: View, volume: ManagedVolume, copy: KeptCopy) -> list[ManagedVolume]:
     """Return the task's other volumes if all of them are lost, and have a copy beside this one."""
-    names = managed.list_siblings(view, volume.id)
+    names = data_map.list_siblings(view, volume.id)
     found = [
         other
         for other in map(view.volumes.get, names)
-        if other and not _is_healthy(view, other) and managed.find_partner(view, volume, copy, other)
+        if other and not _is_healthy(view, other) and other_copies.find_partner(view, volume, copy, other)
     ]
     return found if len(found) == len(names) else []
 
@@ -311,7 +324,7 @@ def _list_partners(view: View, volume: ManagedVolume, copy: KeptCopy) -> list[Ma
 def _find_holder(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
     """Return the id of a node, other than the copy's, with healthy data that the volume's tasks need."""
     places = []
-    for name in managed.list_group(view, volume.id, "readers")[1:]:
+    for name in data_map.list_group(view, volume.id, "readers")[1:]:
         if other := view.volumes.get(name):
             places += [other.owner] if _is_healthy(view, other) else []
         else:
@@ -343,9 +356,11 @@ def _format_copy_restore(view: View, volume: ManagedVolume, copy: KeptCopy) -> s
     partners = _list_partners(view, volume, copy)
     run, force = _format_fencing(view, [volume, *partners])
     command = f"swarmctl volume restore {volume.id} --copy {copy.id}"
-    if [one.node_id for one in managed.list_restorable(volume) if one.id == copy.id] != [copy.node_id]:
+    if [one.node_id for one in other_copies.list_restorable(view, volume) if one.id == copy.id] != [
+        copy.node_id
+    ]:
         command += f" --node {name_node(view, copy.node_id)}"
-    command += force + (" --alone" if not partners and managed.list_siblings(view, volume.id) else "")
+    command += force + (" --alone" if not partners and data_map.list_siblings(view, volume.id) else "")
     if holder := _find_holder(view, volume, copy):
         command += f", and then swarmctl volume move {volume.id} {name_node(view, holder)}"
     together = f", also with {' and '.join(other.id for other in partners)}," if partners else ""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.tasks import live, lost_node
-from swarm_agent.control.volumes import managed
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Task
@@ -18,7 +18,7 @@ MAX_FAILURES = 3
 
 def list_writer_tasks(view: View, volume: ManagedVolume) -> list[Task]:
     """The tasks of the volume's writer on the owner, including ended ones, oldest first."""
-    tasks = managed.list_slot_tasks(view, managed.list_writers(view, volume.id))
+    tasks = data_map.list_slot_tasks(view, data_map.list_writers(view, volume.id))
     return sorted((task for task in tasks if task.node_id == volume.owner), key=lambda task: task.created_at)
 
 
@@ -28,12 +28,12 @@ def _list_attempts(view: View, volume: ManagedVolume, operation: VolumeOperation
 
 def has_arrived(view: View, volume: ManagedVolume) -> bool:
     """Whether the writers' tasks are running and healthy, or are no longer wanted."""
-    writers = [user for user in managed.list_writers(view, volume.id) if _is_wanted(view, user)]
+    writers = [user for user in data_map.list_writers(view, volume.id) if _is_wanted(view, user)]
     has_one = any(task.ready for task in list_writer_tasks(view, volume))
     return not writers or (has_one and not any(_is_starting(view, user) for user in writers))
 
 
-def _is_wanted(view: View, user: managed.VolumeUser) -> bool:
+def _is_wanted(view: View, user: data_map.VolumeUser) -> bool:
     """Jobs, and tasks that have completed, do not start again on the new owner."""
     if (
         user.service.stopped_at
@@ -41,13 +41,13 @@ def _is_wanted(view: View, user: managed.VolumeUser) -> bool:
         or not defaults.replicas(user.service.spec)
     ):
         return False
-    tasks = sorted(managed.list_slot_tasks(view, [user]), key=lambda task: task.created_at)
+    tasks = sorted(data_map.list_slot_tasks(view, [user]), key=lambda task: task.created_at)
     return not tasks or tasks[-1].status.state != TaskState.COMPLETE
 
 
-def _is_starting(view: View, user: managed.VolumeUser) -> bool:
+def _is_starting(view: View, user: data_map.VolumeUser) -> bool:
     """A task that has just failed counts too, because its replacement may not exist yet."""
-    wanted = filter(live, managed.list_slot_tasks(view, [user]))
+    wanted = filter(live, data_map.list_slot_tasks(view, [user]))
     tasks = [task for task in wanted if task.status.state != TaskState.COMPLETE]
     return bool(tasks) and not any(task.ready for task in tasks)
 

@@ -11,6 +11,7 @@
 
 from __future__ import annotations
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.orchestrator.update import going
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.volumes import backups, managed
@@ -57,8 +58,8 @@ def is_ready(view: View, volume: ManagedVolume, now: int) -> bool:
     """Apply rules 3 to 5."""
     if volume.lookup is not None and volume.lookup.state not in ("none", "failed"):
         return False
-    writers = managed.list_writers(view, volume.id)
-    tasks = [task for task in managed.list_slot_tasks(view, writers) if at_work(task)]
+    writers = data_map.list_writers(view, volume.id)
+    tasks = [task for task in data_map.list_slot_tasks(view, writers) if at_work(task)]
     is_idle = volume.epoch and all(defaults.is_job(user.service.spec) for user in writers)
     if not (tasks or is_idle) or not all(_is_steady(task, now) for task in tasks):
         return False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.volumes import managed
 from swarm_agent.control.volumes.restores import ALONE
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
@@ -15,7 +16,7 @@ def match_copies(
     """A copy for each volume of the task, all on one node and from one instant. Raises UserError."""
     kept, unrecorded = (
         {c.node_id: c for c in copies if c.id == wanted and node_id in ("", c.node_id)}
-        for copies in (managed.list_restorable(volume), managed.list_unrecorded(view, volume))
+        for copies in (other_copies.list_restorable(view, volume), other_copies.list_unrecorded(view, volume))
     )
     # Any volume of this name may be unrecorded, so the user has to name its node.
     found = kept or (unrecorded if node_id else {})
@@ -27,9 +28,9 @@ def match_copies(
         raise InvalidSpec(f"the copy {wanted} exists on {hosts}: choose one with --node")
     (copy,) = found.values()
     matched = {volume.id: copy}
-    for name in () if alone else managed.list_siblings(view, volume.id):
+    for name in () if alone else data_map.list_siblings(view, volume.id):
         other = view.volumes.get(name)
-        partner = managed.find_partner(view, volume, copy, other) if other else None
+        partner = other_copies.find_partner(view, volume, copy, other) if other else None
         if partner is None:
             host = managed.get_hostname(view, copy.node_id)
             raise FailedPrecondition(

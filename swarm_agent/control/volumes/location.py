@@ -10,9 +10,7 @@ Besides operations and ``swarmctl volume use``, only these events change the own
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
-from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
@@ -22,10 +20,8 @@ from swarm_agent.store import View
 
 def locate(view: View, claim: VolumeClaim) -> str:
     """The id of the node with a slot's data. For a pinned volume, the record decides."""
-    volume = view.volumes.get(claim.volume)
-    if volume is None or not managed.is_pinned(view, volume) or managed.is_unplaced(view, volume):
-        return claim.current.node_id
-    return find_successor(view, volume) or volume.owner
+    volume = data_map.find_binding(view, claim.volume)
+    return (find_successor(view, volume) or volume.owner) if volume else claim.current.node_id
 
 
 def find_successor(view: View, volume: ManagedVolume) -> str:
@@ -36,7 +32,7 @@ def find_successor(view: View, volume: ManagedVolume) -> str:
         return node.id
     active = [c for c in view.volume_claims.by("volume", volume.id) if claims.is_active(view, c)]
     is_agreed = len({claim.current.node_id for claim in active}) == 1
-    is_one = is_agreed and (managed.find_backup(view, volume.id) or not managed.is_pinned(view, volume))
+    is_one = is_agreed and (managed.find_backup(view, volume.id) or not data_map.is_pinned(view, volume))
     if len(active) != 1 and not is_one:
         return ""
     claim = claims.refresh(view, active[0]) or active[0]  # the stored one may lag behind a rejoined host
@@ -45,27 +41,13 @@ def find_successor(view: View, volume: ManagedVolume) -> str:
         emptied = claim.pending and not claim.confirmed and not has_copy(view.nodes.get(node_id), volume.id)
         return node_id if volume.replicated and emptied else ""
     running = any(task.ready and task.node_id == node_id for task in claims.list_tasks(view, claim))
-    return node_id if running or claim.pending or not managed.is_pinned(view, volume) else ""
-
-
-def list_holders(view: View, names: Iterable[str]) -> list[Node]:
-    """The reachable nodes that have, or are restoring, these volumes."""
-    ids = []
-    for name in names:
-        if (volume := view.volumes.get(name)) and not managed.is_unplaced(view, volume):
-            ids.append(volume.operation.target if volume.operation else volume.owner)
-        else:
-            ids += [
-                c.current.node_id for c in view.volume_claims.by("volume", name) if claims.is_active(view, c)
-            ]
-    return [node for node in map(view.nodes.get, ids) if node and not lost_node(node)]
+    return node_id if running or claim.pending or not data_map.is_pinned(view, volume) else ""
 
 
 def describe_namesake(view: View, name: str, node: Node) -> str:
     """Why a volume cannot move to a node that has one of its name, which may hold the task's earlier data."""
     host = node.description.hostname
-    left = (copy for claim in view.volume_claims.by("volume", name) for copy in claim.previous)
-    if any(not copy.deleted and (copy.node_id == node.id or copy.hostname == host) for copy in left):
+    if node.id in other_copies.list_nodes(view, name, "left"):
         return (
             f"node {host} has earlier data of volume {name}, which the present copy lacks: "
             f"to return to that data, run swarmctl volume use {name} {host}; otherwise choose another node"

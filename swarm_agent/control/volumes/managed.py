@@ -1,181 +1,67 @@
-"""Queries about managed volumes: who uses one, under which policy, and why a task may not start. Pure."""
+"""Queries about managed volumes: their tasks, standbys and backups, and why a task may not start. Pure."""
 
 from __future__ import annotations
 
 import difflib
 from collections.abc import Iterable
-from typing import Literal, NamedTuple
 
+from swarm_agent.control.data import data_map
+from swarm_agent.control.data.data_map import VolumeUser
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import at_work, lost_node, runs_under_lease, stopped
 from swarm_agent.control.volumes import backups, claims
 from swarm_agent.control.volumes.stores import groups, sharing
-from swarm_agent.control.volumes.stores.slots import list_candidates, list_slot_numbers
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import backup_scope
-from swarm_agent.objects.labels.volume_options import BackupPolicy, VolumePolicy
+from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.objects.spec.specs import Mount
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, Task, VolumeClaim, VolumeCopy
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
 from swarm_agent.objects.volumes import (
     MAINTENANCE_LABEL,
     TEMPLATED,
-    classify_mount,
     has_copy,
     list_volume_keys,
-    resolve_mounts,
-    resolve_path_mounts,
 )
-from swarm_agent.store import View, slot_index_key
+from swarm_agent.store import View
 from swarm_agent.store.derived import remember
-from swarm_agent.store.volume_index import make_group_key
 
-
-class VolumeUser(NamedTuple):
-    """A slot, and the local volumes that its next task mounts."""
-
-    service: Service
-    slot: int
-    mounts: dict[str, Mount]
-
-    @property
-    def name(self) -> str:
-        return f"{self.service.spec.name}.{self.slot}"
-
-    @property
-    def written(self) -> list[str]:
-        """A job only borrows a volume, unless its own labels back it up, move it or replicate it."""
-        service, writable = self.service, [name for name, mount in self.mounts.items() if not mount.read_only]
-        if not defaults.is_job(service.spec) or groups.is_moving(options_of(service).volume):
-            return writable
-        return [name for name in writable if backups.is_covered(service, name, self.mounts[name])]
-
-
-def list_slots(view: View, service: Service) -> list[VolumeUser]:
-    return [_resolve_slot(service, slot) for slot in list_slot_numbers(view, service)]
-
-
-def _resolve_slot(service: Service, slot: int) -> VolumeUser:
-    mounts = resolve_mounts(service.spec.task_template, claims.sketch_task(service, slot))
-    local = {name: mount for name, mount in mounts.items() if not classify_mount(mount).shared}
-    paths = resolve_path_mounts(service.spec.labels, service.spec.task_template)
-    return VolumeUser(service, slot, local | paths)
-
-
-@remember
-def list_users(view: View, name: str) -> list[VolumeUser]:
-    users = (_resolve_slot(service, slot) for service, slot in list_candidates(view, name))
-    return [user for user in users if name in user.mounts]
-
-
-@remember
-def list_writers(view: View, name: str) -> list[VolumeUser]:
-    return [user for user in list_users(view, name) if name in user.written]
+# Aliases for the callers that do not import the map.
+list_slots = data_map.list_slots
+list_users = data_map.list_users
+list_writers = data_map.list_writers
+list_group_users = data_map.list_group_users
+list_slot_tasks = data_map.list_slot_tasks
+list_siblings = data_map.list_siblings
+list_group = data_map.list_group
+find_policy = data_map.find_policy
+wants_standbys = data_map.wants_standbys
+is_pinned = data_map.is_pinned
+is_unplaced = data_map.is_unplaced
+is_busy = data_map.is_busy
 
 
 def is_first_writer(view: View, service: Service, name: str) -> bool:
     """Whether findings about a volume belong to this service, so that each is reported once."""
-    writers = list_writers(view, name) if name else []
+    writers = data_map.list_writers(view, name) if name else []
     return not writers or writers[0].service.id == service.id
-
-
-@remember
-def list_siblings(view: View, name: str) -> list[str]:
-    """The other volumes that this one's writers write to: the scope of backups and restores."""
-    return sorted({other for user in list_writers(view, name) for other in user.written} - {name})
-
-
-@remember
-def list_group(view: View, name: str, reach: Literal["writers", "label", "readers"] = "label") -> list[str]:
-    """The volumes whose writers all run on one node. This one comes first, and then the nearest.
-
-    Each ``reach`` includes the previous one. A volume with separate copies joins nothing.
-
-    - ``writers``: a slot writes to both volumes.
-    - ``label``: ``standby-group`` joins them, and one is new or they are on the same node.
-    - ``readers``: a slot reads one of them, which is pinned, and is bound by the other too.
-    """
-    found, seen = [name], {name}
-    labelled: set[str] = set()
-    for member in found:
-        others = sorted(_list_tied(view, member, reach) - seen)
-        if reach != "writers" and member not in labelled:
-            joined = list_labelled(view, member)
-            labelled.update(joined)
-            places = (_locate(view, one) for one in (*found, *others, *joined))
-            home = next(filter(None, places), "") if joined else ""
-            seen.update(others)
-            others += [n for n in joined if n not in seen and _locate(view, n) in ("", home)]
-        seen.update(others)
-        found += [other for other in others if not _find_split(view, other)]
-    return found
-
-
-@remember
-def _find_split(view: View, name: str) -> str:
-    return sharing.find_split(view, name, list_writers(view, name))
-
-
-def _list_tied(view: View, name: str, reach: str) -> set[str]:
-    if reach != "readers":
-        return set(list_siblings(view, name))
-    users = (user for user in list_users(view, name) if not defaults.is_global(user.service.spec))
-    bound = ([*user.written, *(n for n in user.mounts if _binds_readers(view, n))] for user in users)
-    return {other for names in bound if name in names for other in names}
-
-
-def _binds_readers(view: View, name: str) -> bool:
-    volume = view.volumes.get(name)
-    return is_pinned(view, volume) if volume else wants_standbys(view, name)
-
-
-@remember
-def list_labelled(view: View, name: str) -> list[str]:
-    """The volumes that ``standby-group`` joins, wherever they are. If any, they include this one."""
-    writers = list_writers(view, name) if groups.is_in_use(view) else []
-    found: set[str] = set()
-    for key in {make_group_key(user.service) for user in writers} - {""}:
-        joined = _list_joined(view, key)
-        found.update(joined if name in joined else ())
-    return sorted(found)
-
-
-@remember
-def _list_joined(view: View, key: str) -> list[str]:
-    services = view.services.by("volume-group", key)
-    return groups.list_joined([user for service in services for user in list_slots(view, service)])
-
-
-@remember
-def _locate(view: View, name: str) -> str:
-    """The id of the node with a volume's data; "" for a new volume."""
-    if (volume := view.volumes.get(name)) and volume.epoch:
-        return volume.owner
-    last = max(view.volume_claims.by("volume", name), key=lambda claim: claim.used_at, default=None)
-    return last.current.node_id if last else ""
-
-
-def list_group_users(view: View, names: Iterable[str]) -> list[VolumeUser]:
-    """The slots that mount any of these volumes."""
-    return list({user.name: user for name in names for user in list_users(view, name)}.values())
 
 
 def list_unit(view: View, volume: ManagedVolume) -> list[ManagedVolume]:
     """The volumes of the group that fail over from one instant, by name. Below level 7, each is alone."""
     is_alone = not has_level_7(view) or is_opted_out(view, volume.id)
-    names = () if is_alone else list_group(view, volume.id)[1:]
+    names = () if is_alone else data_map.list_group(view, volume.id)[1:]
     others = (v for v in map(view.volumes.get, names) if v and v.epoch and not is_opted_out(view, v.id))
     return sorted((volume, *others), key=lambda member: member.id)
 
 
 @remember
 def is_opted_out(view: View, name: str) -> bool:
-    return groups.is_opted_out(name, list_writers(view, name))
+    return groups.is_opted_out(name, data_map.list_writers(view, name))
 
 
 def has_level_12(view: View) -> bool:
@@ -186,62 +72,18 @@ def has_level_7(view: View) -> bool:
     return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_7
 
 
-def list_slot_tasks(view: View, users: Iterable[VolumeUser]) -> list[Task]:
-    return [task for user in users for task in _list_own_tasks(view, user)]
-
-
-def _list_own_tasks(view: View, user: VolumeUser) -> Iterable[Task]:
-    if defaults.is_global(user.service.spec):
-        return view.tasks.by("service", user.service.id)
-    return view.tasks.by("slot", slot_index_key(user.service.id, user.slot))
-
-
-def find_unclaimed_node(view: View, name: str) -> str:
-    """The node on which writers without claims, such as a global service, last used the volume."""
-    writers = (user for user in list_writers(view, name) if not claims.is_tracked(user.service))
-    ran = [task for task in list_slot_tasks(view, writers) if task.ready or task.status.started_at]
-    used = [
-        t for t in ran if name in claims.get_mounts(view, t) and has_copy(view.nodes.get(t.node_id), name)
-    ]
-    return max(used, key=lambda task: task.created_at).node_id if used else ""
-
-
 def list_misplaced(view: View, volume: ManagedVolume) -> list[Task]:
     """The tasks of readers that mount another node's volume of this name."""
-    readers = (u for u in list_users(view, volume.id) if volume.id not in u.written)
-    tasks = list_slot_tasks(view, (u for u in readers if defaults.mode(u.service.spec) == "replicated"))
+    readers = (u for u in data_map.list_users(view, volume.id) if volume.id not in u.written)
+    tasks = data_map.list_slot_tasks(
+        view, (u for u in readers if defaults.mode(u.service.spec) == "replicated")
+    )
     elsewhere = (task for task in tasks if at_work(task) and task.node_id not in ("", volume.owner))
     return [task for task in elsewhere if volume.id in claims.get_mounts(view, task)]
 
 
-@remember
-def find_policy(view: View, name: str) -> VolumePolicy | None:
-    """The policy of the volume's group if that moves, or else that of its writers.
-
-    None also while the writers use separate copies, because no single node then has the data.
-    """
-    writers = list_writers(view, name)
-    policy = next(filter(None, (options_of(user.service).volume for user in writers)), None)
-    may_move = bool(writers) and groups.is_in_use(view) and not backup_scope.is_path_volume(name)
-    if may_move and (common := _combine_policies(view, frozenset(list_group(view, name)))):
-        if _find_split(view, name) and has_level_12(view):
-            return None
-        policy = VolumePolicy(on_drain=common.on_drain) if groups.is_opted_out(name, writers) else common
-    return None if policy is None or _is_split(view, name, writers) else policy
-
-
-@remember
-def _combine_policies(view: View, names: frozenset[str]) -> VolumePolicy | None:
-    writers = (user for name in sorted(names) for user in list_writers(view, name))
-    return groups.combine_policies({user.service.id: user.service for user in writers}.values())
-
-
-def _is_split(view: View, name: str, writers: list[VolumeUser]) -> bool:
-    return sharing.allows_several(view, writers) and bool(sharing.find_split(view, name, writers))
-
-
 def is_exclusive(view: View, name: str) -> bool:
-    return sharing.is_exclusive(view, name, list_writers(view, name))
+    return sharing.is_exclusive(view, name, data_map.list_writers(view, name))
 
 
 def find_host_path(view: View, name: str) -> str:
@@ -254,33 +96,8 @@ def find_host_path(view: View, name: str) -> str:
 def is_only_read(view: View, name: str) -> bool:
     """Whether a volume is a host path that is backed up although no service writes to it."""
     path = find_host_path(view, name)
-    writers = list_writers(view, name) if path else []
+    writers = data_map.list_writers(view, name) if path else []
     return bool(writers) and all(path in options_of(one.service).backed_up_read_paths for one in writers)
-
-
-def wants_standbys(view: View, name: str) -> bool:
-    policy = find_policy(view, name)
-    return policy is not None and policy.standbys > 0
-
-
-def is_pinned(view: View, volume: ManagedVolume) -> bool:
-    """Whether tasks run only on the owner. A volume that was merely moved by hand follows its claim."""
-    return volume.replicated or volume.operation is not None or find_policy(view, volume.id) is not None
-
-
-def is_unplaced(view: View, volume: ManagedVolume) -> bool:
-    """Whether the record only holds a lookup, and the volume is created wherever its first task starts."""
-    if volume.lookup is None or volume.epoch or "restore" in volume.results:
-        return False
-    return not is_busy(volume) and not wants_standbys(view, volume.id)
-
-
-def is_busy(volume: ManagedVolume) -> bool:
-    """Whether a request has to wait. An automatic operation gives way at some steps, and begins again."""
-    operation = volume.operation
-    if operation is None or not operation.automatic:
-        return operation is not None
-    return operation.kind not in ("lookup", "rekey") and operation.steps[0] not in ("repair", "verify")
 
 
 def is_held(volume: ManagedVolume) -> bool:
@@ -305,7 +122,7 @@ def moves_with_data(view: View, task: Task, node: Node | None) -> bool:
     if node is None or not len(view.volumes) or not is_evacuating(node):
         return False
     owned = (volume for volume in list_mounted(view, task) if volume.owner == node.id)
-    return any((policy := find_policy(view, v.id)) and policy.on_drain == "move" for v in owned)
+    return any((policy := data_map.find_policy(view, v.id)) and policy.on_drain == "move" for v in owned)
 
 
 def list_leaving(view: View, node_id: str) -> list[str]:
@@ -348,7 +165,7 @@ def find_container(view: View, volume: ManagedVolume) -> str:
     Of several services, only the one that configures the backups is known to have the programs for a dump.
     """
     found = find_backup_writer(view, volume.id)
-    writers = {user.service.id for user in ([found[0]] if found else list_writers(view, volume.id))}
+    writers = {user.service.id for user in ([found[0]] if found else data_map.list_writers(view, volume.id))}
     running = (t for t in list_tasks(view, volume) if t.ready and t.service_id in writers)
     return next((task.status.container.container_id for task in running if task.status.container), "")
 
@@ -435,35 +252,6 @@ def list_current_standbys(view: View, volume: ManagedVolume) -> list[VolumeStand
     return [standby for standby in volume.standbys if has_whole_set(unit, standby.node_id)]
 
 
-def list_restorable(volume: ManagedVolume) -> list[KeptCopy]:
-    """The complete kept copies, and the standbys' snapshots."""
-    standbys = (s for s in volume.standbys if s.snapshot and s.epoch == volume.epoch)
-    snapshots = (KeptCopy(node_id=s.node_id, name="", reason="moved", snapshot=s.snapshot) for s in standbys)
-    return [*(copy for copy in volume.copies if copy.id), *snapshots]
-
-
-def list_unrecorded(view: View, volume: ManagedVolume) -> list[KeptCopy]:
-    """The volumes of this name on other reachable nodes that the record lacks. Their age is unknown.
-
-    The record drops a kept copy with its node, but the host brings it along when it joins again.
-    """
-    known = {volume.owner, *(copy.node_id for copy in volume.copies if copy.name == volume.id)}
-    holders = (node for node in view.nodes.all() if volume.id in node.description.volumes)
-    others = sorted(node.id for node in holders if node.id not in known and not lost_node(node))
-    return [KeptCopy(node_id=node_id, name=volume.id, reason="diverged") for node_id in others]
-
-
-def find_partner(view: View, volume: ManagedVolume, copy: KeptCopy, other: ManagedVolume) -> KeptCopy | None:
-    """The copy of another volume that was kept together with this one."""
-    if copy.snapshot:
-        wanted = copy.id
-    else:
-        wanted = other.id if copy.name == volume.id else other.id[:200] + copy.name[len(volume.id[:200]) :]
-    is_recorded = copy in list_restorable(volume)
-    copies = list_restorable(other) if is_recorded else list_unrecorded(view, other)
-    return next((c for c in copies if (c.node_id, c.id) == (copy.node_id, wanted)), None)
-
-
 def list_promotable(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
     """The current standbys that are reachable, newest first."""
     current = list_current_standbys(view, volume)
@@ -512,7 +300,7 @@ def find_last_standbys(view: View, volume: ManagedVolume) -> str:
 def list_owned_by(view: View, node_ids: Iterable[str]) -> list[ManagedVolume]:
     """The pinned volumes whose only current copy is on one of these nodes."""
     wanted = set(node_ids)
-    return [v for v in view.volumes.all() if v.owner in wanted and v.epoch and is_pinned(view, v)]
+    return [v for v in view.volumes.all() if v.owner in wanted and v.epoch and data_map.is_pinned(view, v)]
 
 
 def is_backed_up(view: View, user: VolumeUser, name: str) -> bool:
@@ -540,14 +328,14 @@ def find_backup(view: View, name: str) -> BackupPolicy | None:
 
 def find_backup_writer(view: View, name: str) -> tuple[VolumeUser, BackupPolicy] | None:
     """The writer whose labels back up the volume, with their settings; None while its writers are split."""
-    writers = list_writers(view, name)
+    writers = data_map.list_writers(view, name)
     found = _choose_backup_writer(view, name, writers)
-    return None if found is None or _is_split(view, name, writers) else found
+    return None if found is None or data_map.is_split(view, name, writers) else found
 
 
 def find_backup_settings(view: View, name: str) -> BackupPolicy | None:
     """Like ``find_backup``, but also for split writers, whose earlier backups can still be read."""
-    found = _choose_backup_writer(view, name, list_writers(view, name))
+    found = _choose_backup_writer(view, name, data_map.list_writers(view, name))
     return found[1] if found else None
 
 
@@ -587,10 +375,9 @@ def list_backup_group(view: View, name: str) -> list[str]:
     own = find_backup_writer(view, name)
     if own is None or own[1].consistency not in ("stop", "snapshot"):
         return [name] if own else []
-    group = [name]
-    for member in group:  # it grows by the volumes of other writers
-        others = {
-            one: find_backup_writer(view, one) for one in list_siblings(view, member) if one not in group
-        }
-        group += [one for one, found in others.items() if found and sharing.is_joint(view, own, found)]
-    return group
+
+    def is_joint(other: str) -> bool:
+        found = find_backup_writer(view, other)
+        return found is not None and sharing.is_joint(view, own, found)
+
+    return list(data_map.connect(name, lambda member: filter(is_joint, data_map.list_siblings(view, member))))

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map, node_ranking
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import claims, lookups, managed, operations
@@ -12,6 +14,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.errors import UserError
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import BackupLookup, ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import has_copy, is_shared
 
@@ -23,23 +26,26 @@ def create(tx: Transaction, planner: VolumePlanner, name: str, owner: str = "") 
     backup = managed.find_backup(tx.view, name)
     assert backup is not None
     holder = next(iter(tx.usage.volumes.get(name, ())), "")
-    if owner := holder or owner or _choose_node(tx, planner, name):
+    if owner := holder or owner or _choose_node(tx, name):
         volume = planner.create(name, owner, epoch=1 if holder else 0)
         tx.put(replace(volume, lookup=BackupLookup(location=backup.repository)))
 
 
-def _choose_node(tx: Transaction, planner: VolumePlanner, name: str) -> str:
-    """The node for the lookup: preferably that of the group's other volumes, or one that can run the task."""
-    view = tx.view
-    siblings = filter(None, map(view.volumes.get, managed.list_group(view, name)[1:]))
-    ids = [other.owner for other in sorted(siblings, key=lambda other: not other.epoch)]
-    ids += [node.id for node in planner.list_candidates(name, "restic")]
-    ids += sorted(tx.usage.rows, key=lambda id_: (tx.usage.rows[id_].role != "manager", id_))
-    nodes = [node for node in map(view.nodes.get, ids) if node and not lost_node(node)]
-    return min(nodes, key=lambda node: not lookups.is_supported(node)).id if nodes else ""
+def _choose_node(tx: Transaction, name: str) -> str:
+    """The node for the lookup: preferably that of the group's other records, or one that can run the task."""
+    view, names = tx.view, data_map.list_group(tx.view, name)
+    near = {other.owner for other in map(view.volumes.get, names[1:]) if other}
+    fitting = near | {node.id for node in node_ranking.list_fitting(view, tx.usage, names, "restic")}
+
+    def penalize(node: Node) -> tuple[int, ...]:
+        misfit = 0 if node.id in fitting else 1 + (node.role != "manager")
+        return not lookups.is_supported(node), node.id not in near, misfit
+
+    nodes = [node for node in tx.usage.rows.values() if not lost_node(node)]
+    return node_ranking.rank_nodes(view, tx.usage, nodes, names, penalty=penalize)[0].id if nodes else ""
 
 
-def reconcile(tx: Transaction, planner: VolumePlanner, volume: ManagedVolume) -> bool:
+def reconcile(tx: Transaction, volume: ManagedVolume) -> bool:
     """Make at most one change to a record. Returns whether its policies have to wait."""
     lookup, state = volume.lookup, lookups.get_state(volume)
     if lookup is None:
@@ -49,7 +55,7 @@ def reconcile(tx: Transaction, planner: VolumePlanner, volume: ManagedVolume) ->
     if volume.operation is not None:
         return lookups.is_waiting(volume) or not volume.epoch
     backup = managed.find_backup(tx.view, volume.id)
-    unplaced = managed.is_unplaced(tx.view, volume)
+    unplaced = data_map.is_unplaced(tx.view, volume)
     unused = not volume.epoch or lookups.is_waiting(volume)
     if backup is None and unplaced:
         tx.delete(volume)
@@ -64,7 +70,7 @@ def reconcile(tx: Transaction, planner: VolumePlanner, volume: ManagedVolume) ->
     elif not lookups.is_waiting(volume):
         return unplaced
     elif lost_node(tx.view.nodes.get(volume.owner)):
-        if not volume.epoch and (owner := _choose_node(tx, planner, volume.id)):
+        if not volume.epoch and (owner := _choose_node(tx, volume.id)):
             tx.put(replace(volume, owner=owner, hostname=managed.get_hostname(tx.view, owner)))
     else:
         _look_up_if_due(tx, volume, lookup, backup)
@@ -107,8 +113,8 @@ def _place(tx: Transaction, volume: ManagedVolume) -> bool:
     view, name = tx.view, volume.id
     used = (c.current for c in view.volume_claims.by("volume", name) if claims.is_active(view, c))
     copy = next((c for c in used if not c.deleted and has_copy(view.nodes.get(c.node_id), name)), None)
-    if copy is None and (node_id := managed.find_unclaimed_node(view, name)):
-        copy = claims.make_copy(view, node_id)
+    if copy is None and (place := data_map.locate(view, name, PlaceEvidence.TASK)):
+        copy = claims.make_copy(view, min(place))
     shared = any(is_shared(node, name) for node in tx.usage.rows.values())
     if copy is None and not shared:
         return False

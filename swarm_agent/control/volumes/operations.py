@@ -11,6 +11,7 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.host_names import slots
 from swarm_agent.control.restore import finality
 from swarm_agent.control.tasks import lost_node
@@ -218,7 +219,7 @@ def may_replicate(volume: ManagedVolume, node_id: str) -> bool:
 
 def is_opted_out(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
     """Whether a volume is being copied into the pool although no service asks for its standbys any longer."""
-    return "adopt" in operation.steps and bool(volume.epoch) and not managed.wants_standbys(view, volume.id)
+    return "adopt" in operation.steps and bool(volume.epoch) and not data_map.wants_standbys(view, volume.id)
 
 
 def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> str:

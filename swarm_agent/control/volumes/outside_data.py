@@ -15,6 +15,7 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, managed
 from swarm_agent.objects import features, kept_volumes
@@ -39,7 +40,7 @@ def is_supported(view: View, volume: ManagedVolume) -> bool:
 
 def find_uninspected(view: View, volume: ManagedVolume) -> str:
     """The id of the running writer's container, if that has to be inspected."""
-    if not is_supported(view, volume) or managed.find_policy(view, volume.id) is None:
+    if not is_supported(view, volume) or data_map.find_policy(view, volume.id) is None:
         return ""
     container = managed.find_container(view, volume)
     return "" if container == volume.inspected else container
@@ -85,7 +86,7 @@ def list_endangered(view: View, volume: ManagedVolume) -> list[OutsideData]:
         return []
     if not managed.find_container(view, volume):
         return []
-    services = [user.service for user in managed.list_writers(view, volume.id)]
+    services = [user.service for user in data_map.list_writers(view, volume.id)]
     return [place for place in nested if all(_is_wanted(one, place.path) for one in services)]
 
 
@@ -108,10 +109,10 @@ def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:
     """The inspected places that the volume's backups, standbys or moves lack."""
     if not volume.outside:
         return []
-    backup, policy = managed.find_backup(view, volume.id), managed.find_policy(view, volume.id)
+    backup, policy = managed.find_backup(view, volume.id), data_map.find_policy(view, volume.id)
     is_copied = policy is None or policy.standbys > 0 or policy.on_drain == "move"
     is_dumped = backup is not None and backup.consistency == "dump" and not is_copied
-    siblings = managed.list_siblings(view, volume.id)
+    siblings = data_map.list_siblings(view, volume.id)
     covered = [name for name in siblings if backup is None or managed.find_backup(view, name)]
     places = [place for place in volume.outside if place.kind != "volume" or place.source not in covered]
     if not is_copied:
@@ -127,7 +128,7 @@ def _is_settled(view: View, volume: ManagedVolume, place: OutsideData) -> bool:
     return place.kind in ("volume", "bind") and any(
         backups.is_excluded(user.service, place.source, mount)
         or any(is_within(place.source, path) for path in options_of(user.service).backed_up_paths)
-        for user in managed.list_writers(view, volume.id)
+        for user in data_map.list_writers(view, volume.id)
     )
 
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import leasing
 from swarm_agent.control.controller import Controller, Wanted
+from swarm_agent.control.data import data_map
 from swarm_agent.control.host_names.restores import list_restored
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.slot import is_current
@@ -56,9 +57,9 @@ class ManagedVolumeController(Controller):
     def everything(self) -> list[Key]:
         names = {volume.id for volume in self.store.volumes.all()}
         for service in filter(None, map(self.store.services.get, self._labelled)):
-            names.update(name for user in managed.list_slots(self.store, service) for name in user.written)
+            names.update(name for user in data_map.list_slots(self.store, service) for name in user.written)
         if groups.is_in_use(self.store):  # a volume whose writers have no labels gets its group's policy
-            tied = (managed.list_group(self.store, name, "writers") for name in sorted(names))
+            tied = (data_map.list_group(self.store, name, "writers") for name in sorted(names))
             names = names.union(*tied)
         return [Key(self.kind, name) for name in sorted(names)]
 
@@ -105,7 +106,7 @@ class ManagedVolumeController(Controller):
             owners = dict.fromkeys(volume.owner for volume in self.store.volumes.all())
             yield from (Key(KeyKind.DRAIN, node_id) for node_id in owners)
         elif service is not None and service.id in self._labelled:
-            slots = managed.list_slots(self.store, service)
+            slots = data_map.list_slots(self.store, service)
             yield from (Key(self.kind, name) for user in slots for name in user.written)
 
     def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:  # noqa: ARG002
@@ -128,8 +129,8 @@ class ManagedVolumeController(Controller):
             p.view.group(_GROUP)
         if volume is not None and _reconcile_record(p, volume, group):
             return
-        writers = managed.list_writers(p.view, key.id)
-        policy = managed.find_policy(p.view, key.id)
+        writers = data_map.list_writers(p.view, key.id)
+        policy = data_map.find_policy(p.view, key.id)
         if volume is not None and policy is not None and _gather_readers(p, volume):
             return
         if volume is not None and writers:
@@ -169,7 +170,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
     if replication.advance(tx, volume) or verification.advance(tx, volume):
         return True
     store, changed = tx.view.base, volume
-    if volume.operation is None and not managed.is_unplaced(store, volume):
+    if volume.operation is None and not data_map.is_unplaced(store, volume):
         if node_id := location.find_successor(store, changed):
             changed = operations.switch_copy(store, changed, node_id, tx.now)
         changed = _add_displaced_copies(tx, _protect_used_copies(tx, changed))
@@ -334,7 +335,7 @@ def _gather_readers(tx: Transaction, volume: ManagedVolume) -> bool:
     view, owner = tx.view, tx.view.nodes.get(volume.owner)
     left_at = {copy.node_id: copy.at for copy in volume.copies if copy.name == volume.id}
     is_new = tx.now <= volume.created_at + MINUTE
-    if owner is None or not (is_new or left_at) or managed.is_unplaced(view, volume):
+    if owner is None or not (is_new or left_at) or data_map.is_unplaced(view, volume):
         return False
     tasks = [
         task
@@ -441,5 +442,5 @@ def _is_obsolete(tx: Transaction, volume: ManagedVolume) -> bool:
     deleted = is_path_volume(volume.id) or (managed.is_ready(owner) and not has_copy(owner, volume.id))
     recoverable = volume.replicated or volume.copies or volume.last_backup
     failed_restore = not volume.epoch and "restore" in volume.results  # its error has to stay readable
-    deleted = deleted or managed.is_unplaced(tx.view, volume)
-    return deleted and not (recoverable or failed_restore or managed.list_users(tx.view, volume.id))
+    deleted = deleted or data_map.is_unplaced(tx.view, volume)
+    return deleted and not (recoverable or failed_restore or data_map.list_users(tx.view, volume.id))

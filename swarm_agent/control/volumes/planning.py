@@ -6,20 +6,19 @@ Pure. Whatever can be known in advance is refused here, before a task is stopped
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
-from swarm_agent.control.scheduler import homes
+from swarm_agent.control.data import data_map, node_ranking
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.scheduler.feasibility import state_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
     arrival,
     backups,
-    claims,
     location,
     lookups,
     managed,
@@ -93,15 +92,9 @@ class VolumePlanner:
         """The record of a volume, stored or new. ``source``: the node whose copy is meant."""
         view = self._view
         refusals.check_writers(view, name)
-        if volume := view.volumes.get(name):
-            nodes = {volume.owner}
-        else:
-            stored = list(view.volume_claims.by("volume", name))
-            nodes = {claim.current.node_id for claim in stored if claims.is_active(view, claim)}
-            if not nodes and not source:
-                nodes = {claim.current.node_id for claim in stored}
-            nodes = nodes or set(filter(None, [managed.find_unclaimed_node(view, name)]))
-            nodes = nodes or set(self._usage.volumes.get(name, ()))
+        evidence = ~PlaceEvidence.FORMER_CLAIM if source else PlaceEvidence.ANY
+        volume = view.volumes.get(name)
+        nodes = [volume.owner] if volume else list(data_map.locate(view, name, evidence))
         hosts = ", ".join(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
         if not nodes:
             raise NotFound(f"no node has a local volume named {name}: {managed.suggest_name(view, name)}")
@@ -118,32 +111,16 @@ class VolumePlanner:
             id=name, owner=owner, hostname=managed.get_hostname(self._view, owner), epoch=epoch
         )
 
-    def list_candidates(self, name: str, tool: str, names: Sequence[str] = ()) -> list[Node]:
-        """The nodes that have a tool and can run the group's tasks: standbys, the stack's home, the rest.
+    def list_candidates(
+        self, name: str, tool: str, names: Sequence[str] = (), *, failed: str = ""
+    ) -> list[Node]:
+        """The nodes that have a tool and can run the group's tasks, best first, and ``failed`` last.
 
         ``names``: the volumes to consider instead of the whole group.
         """
-        names = names or managed.list_group(self._view, name)
-        standbys = {s.node_id for v in filter(None, map(self._view.volumes.get, names)) for s in v.standbys}
-        users = managed.list_group_users(self._view, names)
-        # volumes that are deployed together have no tasks yet
-        owned = Counter(v.operation.target if v.operation else v.owner for v in self._view.volumes.all())
-        equipped = (
-            n for n in self._usage.rows.values() if tool in n.description.volume_tools and takes_tasks(n)
-        )
-        fitting = [node for node in equipped if not self._find_misfit(users, node)]
-        services = list({user.service.id: user.service for user in users}.values())
-        best = {node.id for node in homes.select_nodes(self._view, self._usage, services, fitting)}
-        return sorted(
-            fitting,
-            key=lambda n: (
-                n.id not in standbys,
-                n.id not in best,
-                owned[n.id],
-                sum(self._usage.nodes[n.id].by_service.values()),
-                n.id,
-            ),
-        )
+        view, usage, names = self._view, self._usage, names or data_map.list_group(self._view, name)
+        nodes = node_ranking.list_fitting(view, usage, names, tool)
+        return node_ranking.rank_nodes(view, usage, nodes, names, penalty=lambda node: (node.id == failed,))
 
     def plan_move(self, volume: ManagedVolume, target: Node) -> list[ManagedVolume]:
         if volume.owner == target.id:
@@ -151,7 +128,7 @@ class VolumePlanner:
             return []
         changed = []
         group = followers.list_moving(self._view, volume, target, self.load)
-        for other in filter(None, map(self._view.volumes.get, managed.list_group(self._view, volume.id))):
+        for other in filter(None, map(self._view.volumes.get, data_map.list_group(self._view, volume.id))):
             self._check_idle(other)  # also a new one, which is being created on the source
         fields: dict[str, object] = {"kind": "move", "target": target.id}
         running = any(
@@ -168,7 +145,7 @@ class VolumePlanner:
             if existing == "fail" and has_copy(target, member.id):
                 raise FailedPrecondition(location.describe_namesake(self._view, member.id, target))
             changed.append(self._begin(member, existing=existing, **fields))
-        users = managed.list_group_users(self._view, [member.id for member in group])
+        users = data_map.list_group_users(self._view, [member.id for member in group])
         if misfit := self._find_misfit(users, target):
             raise FailedPrecondition(misfit)
         return changed
@@ -179,7 +156,7 @@ class VolumePlanner:
         last = volume.results.get("move")
         failed = last.target if last and last.error else ""
         error = FailedPrecondition(f"no other active node has {_get_tool(volume)} and can run its tasks")
-        for node in sorted(self.list_candidates(volume.id, _get_tool(volume)), key=lambda n: n.id == failed):
+        for node in self.list_candidates(volume.id, _get_tool(volume), failed=failed):
             try:
                 return self.plan_move(volume, node)
             except FailedPrecondition as err:
@@ -190,11 +167,11 @@ class VolumePlanner:
         """The group's other volumes go along, so that each task is stopped once. After a failure, none do."""
         changed = [self._begin_adoption(volume)]
         is_joint = volume.epoch and not _has_tried_adoption(volume) and managed.has_level_12(self._view)
-        for name in managed.list_group(self._view, volume.id)[1:] if is_joint else ():
+        for name in data_map.list_group(self._view, volume.id)[1:] if is_joint else ():
             with contextlib.suppress(UserError):  # its own attempt reports the cause
                 other = self.load(name)
                 is_due = other.epoch and not other.replicated and not _has_tried_adoption(other)
-                if is_due and other.owner == volume.owner and managed.wants_standbys(self._view, name):
+                if is_due and other.owner == volume.owner and data_map.wants_standbys(self._view, name):
                     changed += [] if lookups.is_waiting(other) else [self._begin_adoption(other)]
         return changed
 
@@ -225,8 +202,8 @@ class VolumePlanner:
             raise FailedPrecondition(
                 f"volume {volume.id} has no available standby with a snapshot{whole}{where}"
             )
-        names = managed.list_group(view, volume.id)
-        users = [user for user in managed.list_group_users(view, names) if set(user.written) & set(names)]
+        names = data_map.list_group(view, volume.id)
+        users = [user for user in data_map.list_group_users(view, names) if set(user.written) & set(names)]
         standby = min(
             standbys,
             key=lambda s: (
@@ -391,9 +368,9 @@ class VolumePlanner:
     def _check_restorable(
         self, volume: ManagedVolume, target: Node, together: Container[str], *, force: bool
     ) -> None:
-        connected = managed.list_group(self._view, volume.id, "writers")[1:]
+        connected = data_map.list_group(self._view, volume.id, "writers")[1:]
         siblings = (name for name in connected if name not in together)
-        if any(node.id != target.id for node in location.list_holders(self._view, siblings)):
+        if any(node.id != target.id for node in data_map.list_holders(self._view, siblings)):
             raise FailedPrecondition(
                 f"the service's other volumes are on another node: restore {volume.id} there, then move them"
             )
@@ -419,7 +396,7 @@ class VolumePlanner:
     def _list_restore_steps(self, volume: ManagedVolume) -> tuple[str, ...]:
         """A lost owner cannot seal. Its volume waits instead, to stay in step with the rest of its group."""
         owner, steps = self._view.nodes.get(volume.owner), operations.STEPS["restore"]
-        tasks = managed.list_slot_tasks(self._view, managed.list_writers(self._view, volume.id))
+        tasks = data_map.list_slot_tasks(self._view, data_map.list_writers(self._view, volume.id))
         if not any(task.ready for task in tasks):  # the image only shortens the stop of a running task
             steps = tuple(step for step in steps if step != "image")
         if owner is None or lost_node(owner):
@@ -445,7 +422,7 @@ class VolumePlanner:
         return self._begin_on_each(volume, "prune", [copy.node_id for copy in pruned], force=force)
 
     def plan_removal(self, volume: ManagedVolume, *, force: bool) -> list[ManagedVolume]:
-        users = [user.name for user in managed.list_users(self._view, volume.id)]
+        users = [user.name for user in data_map.list_users(self._view, volume.id)]
         users = users or [task.name for task in managed.list_tasks(self._view, volume)]
         if users:
             raise FailedPrecondition(f"volume {volume.id} is in use by {', '.join(users)}")
@@ -506,23 +483,17 @@ class VolumePlanner:
         return not known and has_copy(node, name)
 
     def _choose_restore_target(self, name: str, volume: ManagedVolume | None = None) -> Node:
+        """Return the node to which the task is bound, even if that is unsuitable, or else the best one."""
         owner = self._view.nodes.get(volume.owner) if volume else None
-        nodes = location.list_holders(self._view, managed.list_group(self._view, name, "writers")[1:])
+        nodes = data_map.list_holders(self._view, data_map.list_group(self._view, name, "writers")[1:])
         nodes += [owner] if owner and not lost_node(owner) else []
         pooled = volume is not None and volume.replicated
-        fitting = [
-            n
-            for n in self.list_candidates(name, "restic") or self.list_candidates(name, "restic", [name])
-            if not pooled or "btrfs" in n.description.volume_tools
-        ]
-        others = [*managed.list_group(self._view, name, "readers"), *managed.list_labelled(self._view, name)]
-        near = [] if nodes else location.list_holders(self._view, (one for one in others if one != name))
-        nodes += [node for node in near if any(node.id == one.id for one in fitting)]
-        nodes += sorted(fitting, key=lambda n: volume is None or n.description.hostname != volume.hostname)
+        ranked = self.list_candidates(name, "restic") or self.list_candidates(name, "restic", [name])
+        nodes += [node for node in ranked if not pooled or "btrfs" in node.description.volume_tools]
         if not nodes:
             tools = "restic and a btrfs pool" if pooled else "restic"
             text = f"no active node has {tools} and can run the tasks of volume {name}"
-            users, rows = managed.list_users(self._view, name), self._usage.rows.values()
+            users, rows = data_map.list_users(self._view, name), self._usage.rows.values()
             equipped = (n for n in rows if takes_tasks(n) and "restic" in n.description.volume_tools)
             if misfit := min(filter(None, (self._find_misfit(users, n) for n in equipped)), default=""):
                 text = f"no node can take volume {name}: {misfit}. Change the service or the node, and repeat"
@@ -539,11 +510,11 @@ class VolumePlanner:
             else "keep"
         )
 
-    def _find_misfit(self, users: list[managed.VolumeUser], node: Node) -> str:
+    def _find_misfit(self, users: list[data_map.VolumeUser], node: Node) -> str:
         return fit.find_misfit(self._view, self._usage, users, node)
 
     def _check_idle(self, volume: ManagedVolume) -> None:
-        if volume.operation is not None and managed.is_busy(volume):
+        if volume.operation is not None and data_map.is_busy(volume):
             raise FailedPrecondition(
                 f"volume {volume.id} has an operation in progress ({volume.operation.kind}): "
                 f"wait for it, or run swarmctl volume cancel {volume.id}"
@@ -572,7 +543,7 @@ class VolumePlanner:
             return
         if not takes_tasks(target):
             raise FailedPrecondition(f"node {target.description.hostname} is {state_of(target)}")
-        if misfit := self._find_misfit(managed.list_users(self._view, volume.id), target):
+        if misfit := self._find_misfit(data_map.list_users(self._view, volume.id), target):
             raise FailedPrecondition(misfit)
 
     def _check_fenced(self, volume: ManagedVolume, *, force: bool) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
+from swarm_agent.control.data import data_map
 from swarm_agent.control.restore import backup_first
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
@@ -61,7 +62,7 @@ class VolumePolicyPass:
         """Store the first record. Without a lookup, a plain volume gets it once its task has created it."""
         tx, name = self._tx, self._name
         claimed = any(tx.view.volume_claims.by("volume", name))
-        is_tracked = any(claims.is_tracked(user.service) for user in managed.list_writers(tx.view, name))
+        is_tracked = any(claims.is_tracked(user.service) for user in data_map.list_writers(tx.view, name))
         if not claimed and is_tracked and lookups.has_placed_writer(tx.view, name):
             return  # its claim decides, because a copy elsewhere may be a reader's empty one
         if lookups.is_needed(tx.view, tx.usage, name):
@@ -69,7 +70,7 @@ class VolumePolicyPass:
                 new_volumes.create(tx, self._planner, name)
             elif node_id := self._choose_first_owner():
                 new_volumes.create(tx, self._planner, name, node_id)
-        elif claimed or name in tx.usage.volumes or managed.find_unclaimed_node(tx.view, name):
+        elif data_map.locate(tx.view, name):
             try:
                 volume = self._planner.load(name)
             except UserError:
@@ -88,37 +89,21 @@ class VolumePolicyPass:
         label ``standby-group`` gives way, and only the volumes with a common writer stay together.
         """
         view, name = self._tx.view, self._name
-        for reach in ("readers", "label", "writers"):
-            names = managed.list_group(view, name, reach)
+        for tie in ("readers", "label", "writers"):
+            names = data_map.list_group(view, name, tie)
+            if (placed := data_map.list_settled(view, names[1:])) is None:
+                break
             nodes = [node.id for node in self._planner.list_candidates(name, "btrfs", names)]
-            placed, planned = self._locate(names[1:])
-            if found := next((id_ for id_ in placed or (chosen, *planned, *nodes) if id_ in nodes), ""):
+            if found := next((id_ for id_ in placed or (chosen, *nodes) if id_ in nodes), ""):
                 return found
             if not all(id_ in self._tx.usage.up for id_ in placed):
                 break  # the group may fail over, or its node may return
         self._is_due(self._tx.now + RETRY)
         return ""
 
-    def _locate(self, names: list[str]) -> tuple[list[str], list[str]]:
-        """The nodes that have these volumes, and those that were chosen for new ones. "": it is moving."""
-        view, placed, planned = self._tx.view, [], []
-        for name in names:
-            if (other := view.volumes.get(name)) is None:
-                claimed = [claim.current.node_id for claim in view.volume_claims.by("volume", name)]
-                placed += claimed or sorted(self._tx.usage.volumes.get(name, ()))
-            elif other.operation and other.operation.kind in ("move", "failover"):
-                return [""], []
-            elif other.operation and other.operation.kind == "restore":
-                placed.append(other.operation.target)
-            elif other.epoch or managed.is_busy(other):
-                placed.append(other.owner)
-            elif not managed.is_unplaced(view, other):
-                planned.append(other.owner)
-        return placed, planned
-
     def run(self) -> None:
         view = self._tx.view
-        if new_volumes.reconcile(self._tx, self._planner, self._volume):
+        if new_volumes.reconcile(self._tx, self._volume):
             return
         owner = view.nodes.get(self._volume.owner)
         if not managed.is_ready(owner) and not lost_node(owner):
@@ -128,7 +113,7 @@ class VolumePolicyPass:
             parts += [self._back_up_first, self._back_up, self._repair, self._rekey, self._verify]
         for part in parts:
             if self._volume.operation is None or (
-                part == self._evacuate and not managed.is_busy(self._volume)
+                part == self._evacuate and not data_map.is_busy(self._volume)
             ):
                 part()
         if self._volume.replicated:
@@ -210,7 +195,7 @@ class VolumePolicyPass:
         """The backup counts as requested, so that repeated migrations displace no earlier backup."""
         tx = self._tx
         if backup_first.is_due(tx.view, self._name, tx.now) and not any(
-            map(managed.is_busy, self._planner.list_backed_up(self._name))
+            map(data_map.is_busy, self._planner.list_backed_up(self._name))
         ):
             planner = VolumePlanner(tx.view, tx.usage, tx.now, self._id)
             self._start("backup", planner.plan_backup, automatic=False)
@@ -249,12 +234,12 @@ class VolumePolicyPass:
         """Whether nothing has to be waited for. Otherwise the volume is reconciled again shortly."""
         tx, volume = self._tx, self._volume
         # After a restore or a move, the task has no node yet.
-        slots = managed.list_slot_tasks(tx.view, managed.list_writers(tx.view, self._name))
+        slots = data_map.list_slot_tasks(tx.view, data_map.list_writers(tx.view, self._name))
         tasks = (*managed.list_tasks(tx.view, volume), *(t for t in slots if live(t) and not t.node_id))
         starting = any(not task.ready for task in tasks)
-        if starting and sharing.has_several(managed.list_writers(tx.view, self._name)):
+        if starting and sharing.has_several(data_map.list_writers(tx.view, self._name)):
             starting = not managed.find_container(tx.view, volume)  # one failing writer must not block it
-        siblings = filter(None, map(tx.view.volumes.get, managed.list_siblings(tx.view, self._name)))
+        siblings = filter(None, map(tx.view.volumes.get, data_map.list_siblings(tx.view, self._name)))
         # A stop for one volume would interrupt the dump of another.
         busy = any(other.operation for other in self._planner.list_backed_up(self._name)) or any(
             other.operation

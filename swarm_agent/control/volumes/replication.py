@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
 from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import lost_node
@@ -152,7 +153,7 @@ class ReplicationPass:
     def _can_take_over(self, names: tuple[str, ...], node: Node) -> bool:
         """A standby group also needs room. A node that is down or in maintenance is expected back."""
         view, usage = self._tx.view, self._tx.usage
-        writers = [user for user in managed.list_group_users(view, names) if set(user.written) & set(names)]
+        writers = [user for user in data_map.list_group_users(view, names) if set(user.written) & set(names)]
         if self._policy.group and (takes_tasks(node) or node.spec.availability == "pause"):
             return not fit.find_misfit(view, usage, writers, node)
         revisions = (view.revisions.get(user.service.revision_id) for user in writers)

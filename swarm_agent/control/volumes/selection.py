@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
@@ -35,7 +36,7 @@ def select_claims(store: Store, volume: str, service: str = "", slot: int | None
 def _list_claims(store: Store, name: str) -> list[VolumeClaim]:
     """The claims on a volume, with a new one if a writer of a managed volume has not run yet."""
     found, volume = list(store.volume_claims.by("volume", name)), store.volumes.get(name)
-    writers = managed.list_writers(store, name) if volume else []
+    writers = data_map.list_writers(store, name) if volume else []
     if volume is None or (len(writers) != 1 and not managed.find_backup(store, name)):
         return found
     for user in writers:
@@ -75,7 +76,7 @@ def use_copy(
     is_lost = all(lost_node(store.nodes.get(place)) for place in places)  # so all its users need another
     # Replicas are meant to have copies of their own, unless the volume is to be backed up as one.
     has_replicas = len({c.service for c in selected}) < len(selected)
-    is_one = sharing.allows_several(store, managed.list_writers(store, selected[0].volume))
+    is_one = sharing.allows_several(store, data_map.list_writers(store, selected[0].volume))
     if not is_one and (len(places) > 1 or (has_replicas and not is_lost)):
         users = ", ".join(f"{c.service}.{c.slot} on {c.current.hostname}" for c in selected[:10])
         raise InvalidSpec(
@@ -129,10 +130,10 @@ def switch_claims(
     """The changed records of one volume. Its owner stays if it is not pinned and other slots have copies."""
     name, target = chosen[0].volume, claims.make_copy(store, node.id)
     volume, exists = store.volumes.get(name), has_copy(node, name)
-    if volume and managed.is_busy(volume):
+    if volume and data_map.is_busy(volume):
         raise FailedPrecondition(f"volume {name} has an operation in progress: wait for it, or cancel it")
     others = [c for c in store.volume_claims.by("volume", name) if c not in chosen]
-    if volume and not managed.is_pinned(store, volume) and any(claims.is_active(store, c) for c in others):
+    if volume and not data_map.is_pinned(store, volume) and any(claims.is_active(store, c) for c in others):
         volume = None
     replaced = volume is not None and (volume.owner != node.id or managed.is_missing(store, volume))
     rows: list[ManagedVolume | VolumeClaim] = []

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from swarm_agent.control.volumes import managed
+from swarm_agent.control.data import data_map
 from swarm_agent.objects.spec.specs import (
     ContainerSpec,
     Mount,
@@ -46,12 +46,12 @@ def store():
 
 
 def test_users_equal_those_of_a_full_expansion(store):
-    slots = [user for service in store.services.all() for user in managed.list_slots(store, service)]
+    slots = [user for service in store.services.all() for user in data_map.list_slots(store, service)]
     names = {name for user in slots for name in user.mounts} | {"data_0", "data_01", "data_99", "data_"}
     assert {"data_11", "data_2_2", "v2-10-logs", "s15", "s1711", "s19-11"} <= names
     for name in names:
         expected = sorted(user.name for user in slots if name in user.mounts)
-        assert sorted(user.name for user in managed.list_users(store, name)) == expected, name
+        assert sorted(user.name for user in data_map.list_users(store, name)) == expected, name
 
 
 def test_usual_templates_are_not_expanded_for_every_lookup(store):

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_agent.backup_methods import methods
+from swarm_agent.control.data import data_map
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, managed
@@ -91,13 +92,13 @@ def _add_method(view: View, store: DataStore, images: Mapping[str, ImageFacts]) 
 def _list_methods(
     view: View, name: str, backup: BackupPolicy, images: Mapping[str, ImageFacts]
 ) -> Iterator[methods.BackupMethod]:
-    for user in {one.service.id: one for one in managed.list_writers(view, name)}.values():
+    for user in {one.service.id: one for one in data_map.list_writers(view, name)}.values():
         image = images.get(defaults.container(user.service.spec.task_template).image or "")
         yield backups.choose_method(user.service, user.mounts[name], backup, image)
 
 
 def _list_volumes(view: View, service: Service) -> Iterator[DataStore]:
-    slots = managed.list_slots(view, service)
+    slots = data_map.list_slots(view, service)
     for mount in defaults.container(service.spec.task_template).mounts or ():
         if mount.type != "volume" or not mount.source or mount.read_only or _is_tmpfs(mount):
             continue
@@ -200,7 +201,7 @@ def _judge(view: View, service: Service, store: DataStore, mount: Mount) -> Data
     is_remote = any(is_shared(node, name) for node in view.nodes.all())
     if not is_remote and (backup := managed.find_backup(view, name)):
         return store._replace(method=backup.consistency)
-    writers = managed.list_writers(view, name)
+    writers = data_map.list_writers(view, name)
     users = ((service, mount), *((user.service, user.mounts[name]) for user in writers))
     if any(backups.is_excluded(one, name, own) for one, own in users):
         return store._replace(is_excluded=True)

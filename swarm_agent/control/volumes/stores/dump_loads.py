@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.orchestrator.update import going
 from swarm_agent.control.volumes import backups, managed
 from swarm_agent.objects import features
@@ -53,11 +54,11 @@ def add_limits(view: View, step: VolumeStep) -> VolumeStep:
     return replace(step, backup=policy, limits=resources.limits if resources else None)
 
 
-def _get_image(user: managed.VolumeUser) -> str:
+def _get_image(user: data_map.VolumeUser) -> str:
     return defaults.container(user.service.spec.task_template).image or ""
 
 
-def _find_automatic(view: View, volume: ManagedVolume) -> tuple[managed.VolumeUser, BackupPolicy] | None:
+def _find_automatic(view: View, volume: ManagedVolume) -> tuple[data_map.VolumeUser, BackupPolicy] | None:
     """Return the volume's writer and its settings if loads are automatic."""
     found = managed.find_backup_writer(view, volume.id)
     if found is None or view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
@@ -67,7 +68,7 @@ def _find_automatic(view: View, volume: ManagedVolume) -> tuple[managed.VolumeUs
     return found if is_on and policy.verify else None
 
 
-def _expects_dump(name: str, user: managed.VolumeUser, policy: BackupPolicy, health: BackupHealth) -> bool:
+def _expects_dump(name: str, user: data_map.VolumeUser, policy: BackupPolicy, health: BackupHealth) -> bool:
     if health.failed_load or (
         health.load and health.load.state != "no-dump" and policy.consistency == "auto"
     ):

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from swarm_agent.control.data import data_map
+from swarm_agent.control.data.data_map import VolumeUser
 from swarm_agent.control.scheduler.feasibility import (
     Requirements,
     demand_of,
@@ -17,8 +19,6 @@ from swarm_agent.control.scheduler.host_paths import build_filter
 from swarm_agent.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage
 from swarm_agent.control.tasks import at_work
-from swarm_agent.control.volumes import managed
-from swarm_agent.control.volumes.managed import VolumeUser
 from swarm_agent.control.volumes.stores import groups
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Node, Revision
@@ -34,7 +34,7 @@ def find_misfit(view: View, usage: ClusterUsage, users: Sequence[VolumeUser], no
         if revision is None or defaults.is_global(user.service.spec) or user.service.one_off is not None:
             continue
         requirements = demand_of(revision, view)
-        is_here = any(at_work(t) and t.node_id == node.id for t in managed.list_slot_tasks(view, [user]))
+        is_here = any(at_work(t) and t.node_id == node.id for t in data_map.list_slot_tasks(view, [user]))
         if is_here and not static_refusal(requirements, node):
             continue  # its reservations and ports are counted already
         if text := _describe_refusal(view, usage, user, revision, requirements, moving, node):

@@ -1,6 +1,6 @@
 """The rules by which the label ``standby-group`` joins volumes, and by which a group gets one policy. Pure.
 
-``managed.list_group`` applies them. The label joins the volumes that the services of one stack write, except:
+``data_map`` applies them. The label joins the volumes that the services of one stack write, except:
 
 1. A volume that has opted out with ``no-standby``.
 2. The volumes of which each of several replicas has its own, such as ``data-{{.Task.Slot}}``.
@@ -26,7 +26,7 @@ from swarm_agent.store import View
 from swarm_agent.store.volume_index import MOVING
 
 if TYPE_CHECKING:
-    from swarm_agent.control.volumes.managed import VolumeUser
+    from swarm_agent.control.data.data_map import VolumeUser
 
 
 def is_in_use(view: View) -> bool:

@@ -18,9 +18,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from swarm_agent.control.data import data_map
+from swarm_agent.control.data.data_map import VolumeUser
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, managed
-from swarm_agent.control.volumes.managed import VolumeUser
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import PermissionDenied
 from swarm_agent.objects.labels.backup_scope import NO_BACKUP
@@ -70,7 +71,7 @@ def check_service(view: View, service: Service, slots: Sequence[VolumeUser]) -> 
     stack = _get_stack(service)
     listed = {name for policy in view.tables[StackPolicy].all() for name in policy.spec.volumes}
     for name in sorted(listed.intersection(name for user in slots for name in user.mounts)):
-        before = managed.list_users(view, name)
+        before = data_map.list_users(view, name)
         after = [user for user in before if user.service.id != service.id]
         after += [user for user in slots if name in user.mounts]
         known = list(_list_effects(view, name, before))
@@ -92,7 +93,7 @@ def list_violations(before: View, after: View, stack: str) -> list[str]:
     """Describe the effects of a stack that its new policy forbids, and the former one did not."""
     policy, found = get_policy(after, stack), []
     for name in policy.spec.volumes if policy else ():
-        users = managed.list_users(after, name)
+        users = data_map.list_users(after, name)
         known = list(_list_effects(before, name, users))
         effects = (one for one in _list_effects(after, name, users) if one not in known)
         found += [one.describe(f"stack {one.stack}") for one in effects]
@@ -105,7 +106,7 @@ def may_back_up(view: View, service: Service, name: str) -> bool:
     if not is_limited(view, stack, name):
         return True
     found = managed.find_backup_writer(view, name)
-    effects = _list_effects(view, name, managed.list_users(view, name))
+    effects = _list_effects(view, name, data_map.list_users(view, name))
     is_disruptive = any(one.stack == stack and one.kind in (_STOP, _BACK_UP) for one in effects)
     return found is not None and _get_stack(found[0].service) == stack and not is_disruptive
 

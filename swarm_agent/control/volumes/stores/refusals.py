@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects import features
@@ -16,10 +17,10 @@ from swarm_agent.store import View
 def check_movable(view: View, volume: ManagedVolume) -> None:
     if path := managed.find_host_path(view, volume.id):
         raise FailedPrecondition(f"host path {path} cannot be moved: back it up, and restore it with --node")
-    _check_followers(managed.list_writers(view, volume.id), volume.id)
+    _check_followers(data_map.list_writers(view, volume.id), volume.id)
 
 
-def _check_followers(writers: list[managed.VolumeUser], name: str) -> None:
+def _check_followers(writers: list[data_map.VolumeUser], name: str) -> None:
     for user in writers:
         if not claims.is_tracked(user.service) and not defaults.is_job(user.service.spec):
             why = "is global" if defaults.is_global(user.service.spec) else "ignores its volumes"
@@ -29,7 +30,7 @@ def _check_followers(writers: list[managed.VolumeUser], name: str) -> None:
 
 
 def check_writers(view: View, name: str) -> None:
-    writers = managed.list_writers(view, name)
+    writers = data_map.list_writers(view, name)
     if sharing.allows_several(view, writers):
         if split := sharing.find_split(view, name, writers):
             raise FailedPrecondition(f"volume {name} is not one set of files: {split}; see swarmctl doctor")

@@ -32,7 +32,7 @@ from swarm_agent.policy.lookup import find_policy
 from swarm_agent.store import View
 
 if TYPE_CHECKING:
-    from swarm_agent.control.volumes.managed import VolumeUser
+    from swarm_agent.control.data.data_map import VolumeUser
 
 _BACKUP = f"{PREFIX}backup."
 

@@ -10,11 +10,11 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from swarm_agent.control.data import data_map, homes
+from swarm_agent.control.data.homes import PlacedData
 from swarm_agent.control.deployments import history
 from swarm_agent.control.restore import project_files
-from swarm_agent.control.scheduler import homes
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, static_refusal
-from swarm_agent.control.scheduler.homes import PlacedData
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.control.volumes.planning import VolumePlanner
@@ -137,10 +137,10 @@ def _fails_over(view: View, data: PlacedData) -> bool:
     if 2 * sum(one.is_working_manager and one.id != data.copy.node_id for one in managers) <= len(managers):
         return False  # the swarm would lose its quorum with the node
     return any(
-        (policy := managed.find_policy(view, volume.id))
+        (policy := data_map.find_policy(view, volume.id))
         and policy.failover == "auto"
         and managed.list_promotable(view, volume)
-        for volume in filter(None, map(view.volumes.get, managed.list_group(view, data.name)))
+        for volume in filter(None, map(view.volumes.get, data_map.list_group(view, data.name)))
     )
 
 
@@ -175,7 +175,10 @@ def list_spread_stacks(view: View) -> Iterator[str]:
 
 
 def choose_target(
-    view: View, stack: str, common: Sequence[PlacedData], sizes: Mapping[str, Mapping[str, int]]
+    view: View,
+    stack: str,
+    common: Sequence[PlacedData],
+    sizes: Mapping[str, Mapping[str, int]],
 ) -> Node:
     """Return the suitable node with the most data. ``sizes``: bytes by node id and volume.
 
@@ -187,16 +190,16 @@ def choose_target(
     if len(names) == 1 and (only := view.nodes.get(min(names))):
         return only
 
-    def weigh(node: Node) -> tuple[int, int, int, str]:
+    def weigh(node: Node) -> tuple[int, int, int]:
         own = [sizes.get(node.id, {}).get(name) for name in names.get(node.id, ())]
-        return own.count(None), sum(filter(None, own)), len(own), node.id
+        return -own.count(None), -sum(filter(None, own)), -len(own)
 
     if not (nodes := list_targets(view, common)):
         raise FailedPrecondition(
             f"no active node suits the constraints, affinities and host paths of all data of stack {stack}: "
             "name a node to see its obstacle, or move single volumes with swarmctl volume move"
         )
-    return max(nodes, key=weigh)
+    return min(sorted(nodes, key=lambda node: node.id, reverse=True), key=weigh)
 
 
 def list_arriving(view: View, common: Iterable[PlacedData]) -> list[ManagedVolume]:
@@ -213,7 +216,7 @@ def plan_move(
     for data in common:
         if data.copy.node_id != target.id and not data.is_path and data.name not in changed:
             changed |= {one.id: one for one in planner.plan_move(planner.load(data.name), target)}
-    if misfit := fit.find_misfit(view, usage, managed.list_group_users(view, list(changed)), target):
+    if misfit := fit.find_misfit(view, usage, data_map.list_group_users(view, list(changed)), target):
         raise FailedPrecondition(misfit)
     return list(changed.values())
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, static_refusal
 from swarm_agent.control.scheduler.host_paths import build_filter
 from swarm_agent.control.volumes import managed
@@ -41,16 +42,16 @@ def list_groups(view: View, services: Iterable[Service]) -> list[ProtectedGroup]
     """Return the groups with standbys to which these services write."""
     found = []
     seen: set[str] = set()
-    written = (name for one in services for user in managed.list_slots(view, one) for name in user.written)
+    written = (name for one in services for user in data_map.list_slots(view, one) for name in user.written)
     for name in sorted(set(written)):
-        policy = None if name in seen else managed.find_policy(view, name)
+        policy = None if name in seen else data_map.find_policy(view, name)
         if policy is None or not policy.standbys:
             continue
-        names = managed.list_group(view, name)
+        names = data_map.list_group(view, name)
         seen.update(names)
-        users = {user.service.id: user.service for user in managed.list_group_users(view, names)}
+        users = {user.service.id: user.service for user in data_map.list_group_users(view, names)}
         bound = [one for one in users.values() if not defaults.is_global(one.spec) and one.one_off is None]
-        volumes = sorted(one for one in names if managed.wants_standbys(view, one))
+        volumes = sorted(one for one in names if data_map.wants_standbys(view, one))
         found.append(ProtectedGroup(volumes, sorted(bound, key=lambda one: one.spec.name or ""), policy))
     return found
 

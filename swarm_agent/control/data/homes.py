@@ -1,0 +1,170 @@
+"""The part of the map that is read by service: where its data is, and which services share its node. Pure.
+
+The data of a stack belongs on one node, its *home*, so that the loss of any other node does not stop it.
+Nothing is stored: the home is where the data is. Its *members* are the stack's services that have data and
+the recommended defaults. A service without a stack has the members with which it shares a network. Replicas
+with volumes of their own are no members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import NamedTuple
+
+from swarm_agent.control.data import data_map
+from swarm_agent.control.names import named_service
+from swarm_agent.control.scheduler.feasibility import local_volumes, options_of
+from swarm_agent.control.volumes import claims, managed
+from swarm_agent.control.volumes.stores import groups, sharing
+from swarm_agent.objects import features
+from swarm_agent.objects.kept_volumes import list_local_data, shares_local_data
+from swarm_agent.objects.labels.backup_scope import is_path_volume
+from swarm_agent.objects.spec.project_files import DATA_INFIX
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.path_records import HostPath
+from swarm_agent.objects.stored.records import Revision, Service, VolumeCopy
+from swarm_agent.objects.volumes import is_shared, list_binds, needs_several_nodes, resolve_path_mounts
+from swarm_agent.store import View
+
+MAX_MEMBERS = 32  # a stack with more is spread as usual
+
+
+class PlacedData(NamedTuple):
+    """A volume or host path that a service writes to, and the node that has it or is receiving it."""
+
+    name: str
+    service: Service
+    copy: VolumeCopy
+    is_path: bool = False
+
+
+def is_member(view: View, service: Service) -> bool:
+    wanted = options_of(service)
+    default = "together" if wanted.defaults == "recommended" else "spread"
+    return (wanted.data_placement or default) == "together" and has_common_data(view, service)
+
+
+def has_data(view: View, service: Service) -> bool:
+    return bool(list_local_data(service.spec) or _list_paths(view, service))
+
+
+def has_common_data(view: View, service: Service) -> bool:
+    """Return whether a service has local data, and its replicas are meant to share that."""
+    spec, wanted = service.spec, options_of(service)
+    if service.one_off is not None or not claims.is_tracked(service) or needs_several_nodes(spec):
+        return False
+    if claims.has_one_slot(service) and wanted.autoscaling is None:
+        return has_data(view, service)
+    return shares_local_data(spec)
+
+
+def _list_paths(view: View, service: Service) -> list[HostPath]:
+    """Return the host directories that a service writes to. One that several nodes have is the system's."""
+    wanted = options_of(service)
+    if not (known := {*wanted.created_paths, *wanted.required_paths, *wanted.backed_up_paths}):
+        return []
+    written = {one.source or "" for one in list_binds(service.spec.task_template) if not one.read_only}
+    records = (view.tables[HostPath].get(path) or HostPath(id=path) for path in sorted(written & known))
+    return [record for record in records if len(set(record.seen.values())) <= 1]
+
+
+def locate_data(view: View, service: Service) -> Iterator[PlacedData]:
+    """Yield the service's data that has a node, once for each slot."""
+    for user in data_map.list_slots(view, service):
+        for name in (name for name, mount in user.mounts.items() if not mount.read_only):
+            place = data_map.locate_arrival(view, name) or data_map.locate_slot(view, name, user)
+            for node_id, host in place.items():
+                if len(place) == 1 and not is_shared(view.nodes.get(node_id), name):
+                    copy = VolumeCopy(node_id=node_id, hostname=host)
+                    yield PlacedData(name, service, copy, is_path_volume(name))
+    for record in _list_paths(view, service):
+        if record.id not in options_of(service).backed_up_paths:
+            for node_id in record.present or record.creating or record.seen:
+                copy = claims.make_copy(view, node_id)
+                yield PlacedData(record.id, service, copy, is_path=True)
+
+
+def list_members(view: View, services: Iterable[Service]) -> list[Service]:
+    """Return the members of the home of these services; none if they have no home."""
+    first = next((one for one in services if is_member(view, one)), None)
+    if first is None or view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
+        return []
+    others = (one for one in list_related(view, first) if is_member(view, one))
+    members = list(islice(others, MAX_MEMBERS + 1))
+    return members if len(members) <= MAX_MEMBERS else []
+
+
+def list_related(view: View, service: Service) -> Iterator[Service]:
+    stack = service.spec.labels.get(STACK_LABEL, "")
+    networks = _get_networks(view, service)
+    for other in list_stack(view, stack):
+        if stack or other.id == service.id or not networks.isdisjoint(_get_networks(view, other)):
+            yield other
+
+
+def list_stack(view: View, stack: str) -> Iterator[Service]:
+    return (one for one in view.services.all() if one.spec.labels.get(STACK_LABEL, "") == stack)
+
+
+def _get_networks(view: View, service: Service) -> set[str]:
+    revision = view.revisions.get(service.revision_id)
+    networks = filter(None, map(view.networks.get, revision.networks if revision else ()))
+    return {
+        one.id for one in networks if not one.spec.ingress and (one.spec.driver or "overlay") == "overlay"
+    }
+
+
+def list_avoided(view: View, service: Service) -> list[str]:
+    """Return the ids of the other services to which this one has an anti-affinity."""
+    names = (one.service for one in options_of(service).affinities if not one.together)
+    named = (named_service(view, service, name) for name in names)
+    return [other.id for other in named if other is not None and other.id != service.id]
+
+
+def list_sharing(view: View, stack: str, own: Revision) -> list[Revision]:
+    """Return ``own``, and the revisions of the services that have to start on its node to share new data."""
+    revisions, joined = {own.service_id: own}, dict[str, list[Service]]()
+
+    def list_tied(service_id: str) -> Iterator[str]:
+        for name in list_volume_names(view, revisions[service_id]):
+            if name not in joined:
+                joined[name] = _list_joined(view, stack, name)
+                for revision in filter(None, (view.revisions.get(one.revision_id) for one in joined[name])):
+                    yield revisions.setdefault(revision.service_id, revision).service_id
+
+    ids = list(islice(data_map.connect(own.service_id, list_tied), MAX_MEMBERS + 1))
+    # The record of a volume that allows only one writer decides where its users run.
+    specs = (one.spec for users in joined.values() for one in users)
+    if len(ids) > MAX_MEMBERS or any(sharing.demands_one_writer(view, spec) for spec in specs):
+        return [own]
+    return [revisions[service_id] for service_id in ids]
+
+
+def _list_joined(view: View, stack: str, name: str) -> list[Service]:
+    """Return the services that a volume joins, by the first rule of ``shared_volumes``."""
+    if needs_one_copy(view, name):
+        return list(view.services.by("volume", name))
+    users = [one for one in view.services.by("volume", name) if _may_join(view, one, stack)]
+    return users if name.startswith(stack + DATA_INFIX) or any(map(claims.has_one_slot, users)) else []
+
+
+def needs_one_copy(view: View, name: str) -> bool:
+    """Return whether a volume has several writers that must use one copy, for its backups or moves."""
+    if not any(options_of(service).volume for service in view.services.by("volume", name)):
+        return False
+    return len(data_map.list_writers(view, name)) > 1 and (
+        managed.find_backup(view, name) is not None or groups.is_moving(data_map.find_policy(view, name))
+    )
+
+
+def list_volume_names(view: View, revision: Revision) -> list[str]:
+    service = view.services.get(revision.service_id)
+    paths = resolve_path_mounts(service.spec.labels if service else {}, revision.template)
+    return [*local_volumes(revision), *paths]
+
+
+def _may_join(view: View, service: Service, stack: str) -> bool:
+    if service.spec.labels.get(STACK_LABEL, "") != stack or not claims.is_tracked(service):
+        return False
+    return bool(stack) or is_member(view, service)

@@ -1,0 +1,110 @@
+"""The part of the map that lists a volume's copies besides the current one, with their ages. Pure.
+
+``standby``
+    A standby's snapshot of the present data, whether or not the rest of the group has one.
+``kept``
+    Complete data that an operation has set aside.
+``partial``
+    Data from which no task can continue, such as that of a standby without a confirmed snapshot.
+``left``
+    The data that a slot used before it started on an empty or older copy. No user has chosen between them.
+``unchanged``
+    A former copy that had only the project's files.
+``unrecorded``
+    Any other volume of this name. It may be unrelated, or its host may have left the swarm and joined again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Literal, NamedTuple
+
+from swarm_agent.control.data import data_map
+from swarm_agent.control.data.data_map import PlaceEvidence
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.volumes import claims
+from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume
+from swarm_agent.store import View
+
+CopyKind = Literal["standby", "kept", "partial", "left", "unchanged", "unrecorded"]
+
+
+class OtherCopy(NamedTuple):
+    """``source`` is the copy as a restore takes it. ``is_recorded``: the volume's record has it."""
+
+    kind: CopyKind
+    source: KeptCopy
+    is_recorded: bool = True
+
+
+def list_all(view: View, name: str) -> list[OtherCopy]:
+    """Return each copy once, also those on nodes that are down."""
+    volume = view.volumes.get(name)
+    found = list(_list_recorded(view, volume)) if volume else []
+    known = {one.source.node_id for one in found if one.source.name == name}
+    known.update([volume.owner] if volume else data_map.locate(view, name, PlaceEvidence.STORED))
+    for node_id in data_map.locate(view, name, PlaceEvidence.REPORT):
+        if node_id not in known:
+            source = KeptCopy(node_id=node_id, name=name, reason="diverged")
+            found.append(OtherCopy(_classify(view, source) or "unrecorded", source, is_recorded=False))
+    return found
+
+
+def _list_recorded(view: View, volume: ManagedVolume) -> Iterator[OtherCopy]:
+    for copy in volume.copies:
+        yield OtherCopy(_classify(view, copy) or ("kept" if copy.id else "partial"), copy)
+    for standby in volume.standbys:
+        snapshot = standby.snapshot if standby.epoch == volume.epoch else 0
+        source = KeptCopy(node_id=standby.node_id, name="", reason="moved", snapshot=snapshot)
+        yield OtherCopy("standby" if snapshot else "partial", source)
+
+
+def _classify(view: View, copy: KeptCopy) -> CopyKind | None:
+    """Return what the claims show about a copy. Its host may have joined again under another id."""
+    own, host = (
+        list(view.volume_claims.by("volume", copy.name)),
+        claims.make_copy(view, copy.node_id).hostname,
+    )
+    left = (one for claim in own for one in claim.previous if not one.deleted)
+    if any(one.node_id == copy.node_id or one.hostname == host for one in left):
+        return "left"
+    return "unchanged" if any(one.node_id == copy.node_id for c in own for one in c.unchanged) else None
+
+
+def get_saved_at(copy: KeptCopy) -> int:
+    """Return the time up to which a copy may have writes; 0 if that is unknown."""
+    return copy.snapshot or copy.at
+
+
+def list_nodes(view: View, name: str, *kinds: CopyKind) -> set[str]:
+    """Return the ids of the nodes that have a copy of one of these kinds."""
+    return {one.source.node_id for one in list_all(view, name) if one.kind in kinds}
+
+
+def list_existing(view: View) -> set[str]:
+    """Return the volumes that a node or a record has, without the names under which copies are set aside."""
+    names = {name for node in view.nodes.all() for name in node.description.volumes}
+    aside = {copy.name for volume in view.volumes.all() for copy in volume.copies if copy.name != volume.id}
+    return names.union(volume.id for volume in view.volumes.all()) - aside
+
+
+def list_restorable(view: View, volume: ManagedVolume) -> list[KeptCopy]:
+    """Return the complete copies that the record has."""
+    return [one.source for one in _list_recorded(view, volume) if one.kind != "partial"]
+
+
+def list_unrecorded(view: View, volume: ManagedVolume) -> list[KeptCopy]:
+    """Return the reachable copies that the record lacks."""
+    found = (one.source for one in list_all(view, volume.id) if not one.is_recorded)
+    return [copy for copy in found if not lost_node(view.nodes.get(copy.node_id))]
+
+
+def find_partner(view: View, volume: ManagedVolume, copy: KeptCopy, other: ManagedVolume) -> KeptCopy | None:
+    """The copy of another volume that was kept together with this one."""
+    if copy.snapshot:
+        wanted = copy.id
+    else:
+        wanted = other.id if copy.name == volume.id else other.id[:200] + copy.name[len(volume.id[:200]) :]
+    is_recorded = copy in list_restorable(view, volume)
+    copies = list_restorable(view, other) if is_recorded else list_unrecorded(view, other)
+    return next((c for c in copies if (c.node_id, c.id) == (copy.node_id, wanted)), None)

@@ -106,7 +106,7 @@ def test_python_package_carries_the_collection(shell, repository):
         python -c 'from setuptools import build_meta; build_meta.build_sdist("..")'; cd ..; rm -r clone
         python -m pip install --no-index --no-deps --no-build-isolation --no-compile -t site *.tar.gz""")
     shell.environment["PYTHONPATH"] = str(shell.home / "site")
-    assert Source(repository).name.rpartition(".")[0] in preview_install(shell)
+    assert Source(repository).name in preview_install(shell)
     check_builder_loads(shell)
     assert re.search(rf"swarm.cluster +{PROJECT['version']}", shell.run("ansible-galaxy collection list"))
     assert (
@@ -137,7 +137,34 @@ def test_lock_does_not_depend_on_the_controller():
     assert {str(pin.marker) for pin in locked.values() if pin.marker} <= {'implementation_name == "cpython"'}
     for dependency in map(Requirement, PROJECT["dependencies"]):
         (pin,) = locked[dependency.name].specifier
-        assert pin.version in dependency.specifier
+        assert pin.version in dependency.specifier or "darwin" in str(dependency.marker)
+
+
+@pytest.mark.parametrize(("machine", "newest"), [("x86_64", "48.0.1"), ("arm64", "49.0.0")])
+def test_mac_gets_a_cryptography_with_a_wheel(machine, newest):
+    allowed = SpecifierSet()
+    for one in (one for one in map(Requirement, PROJECT["dependencies"]) if one.name == "cryptography"):
+        if not one.marker or one.marker.evaluate({"sys_platform": "darwin", "platform_machine": machine}):
+            allowed &= one.specifier
+    assert max(allowed.filter(["48.0.1", "49.0.0"])) == newest
+
+
+def test_checkout_and_its_wheel_have_one_version(tmp_path):
+    checkout, dist = tmp_path / "checkout", tmp_path / "dist"
+    for folder in (checkout / "swarm_agent", dist):
+        folder.mkdir(parents=True)
+    shutil.copy(ROOT / "pyproject.toml", checkout)
+    inputs = [checkout / "swarm_agent/page.html", checkout / "requirements.lock"]
+    for path in (*inputs, dist / "requirements.lock"):
+        path.write_text("first")
+    build_wheel(checkout, dist)
+    (checkout / "swarm_agent/.DS_Store").touch()
+    assert Source(checkout).name == Source(dist).name
+
+    for path in inputs:
+        before = Source(checkout).name
+        path.write_text("second")
+        assert Source(checkout).name != before
 
 
 def test_newest_wheel_of_a_directory_is_installed(tmp_path):

@@ -27,7 +27,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._kept_wheels import 
 from ansible_collections.swarm.cluster.plugins.module_utils._programs import parse_release
 from ansible_collections.swarm.cluster.plugins.plugin_utils import _dependencies
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
-from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources, read_sources, read_wheel
+from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_installation, digest_sources, read_sources, read_wheel
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import switch
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent" / "wheels"
@@ -56,7 +56,6 @@ class Source:
             self.wheel, self.lock = wheels[-1], wheels[-1].parent / "requirements.lock"
             match = _WHEEL.match(self.wheel.name)
             self.version = match.group(1) if match else "0"
-            files, sources = [self.wheel], {}
         else:
             self.wheel, self.lock = None, self.path / "requirements.lock"
             project = self.path / "pyproject.toml"
@@ -68,18 +67,14 @@ class Source:
                     "top directory" % path
                 )
             self.version = _VERSION.search(project.read_text()).group(1)
-            files, sources = [project], read_sources(self.path)
         if not self.lock.is_file():
             raise AnsibleActionFail("%s is missing: it lists the packages that swarm-agent needs" % self.lock)
-        digest = hashlib.sha256()
-        for name, data in [*sources.items(), *((file.name, file.read_bytes()) for file in [*files, self.lock])]:
-            digest.update(name.encode() + b"\0" + hashlib.sha256(data).digest())
         try:
-            build = digest_sources(read_wheel(self.wheel) if self.wheel else sources)
+            files = read_wheel(self.wheel) if self.wheel else read_sources(self.path)
         except zipfile.BadZipFile as error:
             raise AnsibleActionFail("%s is not a wheel: %s" % (self.wheel, error)) from None
         # The agent's own version, then a digest that also covers its dependencies.
-        self.name = "%s+%s.%s" % (self.version, build, digest.hexdigest()[:8])
+        self.name = "%s+%s.%s" % (self.version, digest_sources(files), digest_installation(files, self.lock.read_bytes()))
 
 
 def compute_version(source: str, cache: Path) -> str:

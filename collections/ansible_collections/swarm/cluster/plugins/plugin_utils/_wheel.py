@@ -20,11 +20,14 @@ _VERSIONED = re.compile(r"swarm_agent/((.*/)?[^./][^/]*\.(py|lua)|dashboard/asse
 
 
 def read_sources(checkout: Path) -> dict[str, bytes]:
-    """The package's files by their path in the checkout, sorted. pathlib would be too slow for it."""
+    """The package's files by their path in the checkout, sorted. pathlib would be too slow for it.
+
+    Hidden files, such as an editor's, are left out, as by pip and ansible-galaxy.
+    """
     files, root = {}, f"{checkout}/"
     for folder, folders, names in os.walk(root + "swarm_agent"):
-        folders[:] = [name for name in folders if name != "__pycache__"]
-        for path in (f"{folder}/{name}" for name in names):
+        folders[:] = [name for name in folders if name != "__pycache__" and name[0] != "."]
+        for path in (f"{folder}/{name}" for name in names if name[0] != "."):
             with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
                 files[path.removeprefix(root)] = file.read()
     return dict(sorted(files.items()))
@@ -41,6 +44,14 @@ def digest_sources(files: dict[str, bytes]) -> str:
     for name in sorted(filter(_VERSIONED.fullmatch, files)):
         digest.update(name.partition("/")[2].encode() + b"\0" + hashlib.sha256(files[name]).digest())
     return digest.hexdigest()[:12]
+
+
+def digest_installation(files: dict[str, bytes], lock: bytes) -> str:
+    """The digest of what a host runs. It omits a wheel's metadata, which depends on the build tool."""
+    digest = hashlib.sha256(lock)
+    for name in sorted(name for name in files if name.startswith("swarm_agent/")):
+        digest.update(name.encode() + b"\0" + hashlib.sha256(files[name]).digest())
+    return digest.hexdigest()[:8]
 
 
 def build_wheel(checkout: Path, directory: Path) -> None:

@@ -1,6 +1,7 @@
 """swarm_program: collecting wheels on the controller, and repairing a host whose Python has changed."""
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -41,6 +42,15 @@ def test_rarely_used_packages_are_not_compiled(install, tmp_path, monkeypatch):
     (site,) = (tmp_path / "current").glob("lib/python3.*/site-packages")
     compiled = {str(path.parents[1].relative_to(site)) for path in site.rglob("*.pyc")}
     assert compiled == {"swarm_agent", "swarm_agent/apprise", "yaml"}
+
+
+def test_every_user_can_run_the_program_despite_a_strict_umask(install, tmp_path):
+    before = os.umask(0o077)
+    try:
+        version = tmp_path / install("1")["version"]
+    finally:
+        os.umask(before)
+    assert [path for path in (version, *version.rglob("*")) if not path.stat().st_mode & 0o004] == []
 
 
 def test_only_the_notification_process_imports_uncompiled_packages():

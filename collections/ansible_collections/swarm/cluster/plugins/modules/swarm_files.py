@@ -127,6 +127,7 @@ def put(item):
 
 def main():
     module = AnsibleModule(argument_spec={"files": dict(_files.ARGUMENT, required=True)}, supports_check_mode=True)
+    os.umask(0o022)  # for new directories: a file's own mode decides who can read it
     changed, diffs = [], []
     try:
         for item in [match for given in module.params["files"] for match in _files.expand(given)]:

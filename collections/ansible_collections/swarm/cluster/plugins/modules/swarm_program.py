@@ -318,6 +318,7 @@ def main():
         },
         supports_check_mode=True,
     )
+    os.umask(0o022)  # sudo may set a stricter one, but every user runs swarmctl from these files
     directory, wanted, archive = module.params["directory"], module.params["wanted"], module.params["archive"]
     try:
         python = _python.choose(module.params["python"], _platforms.detect(), Path(directory))

@@ -57,3 +57,7 @@ def test_selinux_adds_only_the_domain_that_the_policy_declares(unit):
     )
     assert labelled ^ plain == labelled - plain == {"SELinuxContext=system_u:system_r:swarm_agent_t:s0"}
     assert "(type swarm_agent_t)" in (ROLE / "files/swarm_agent.cil").read_text().splitlines()
+
+
+def test_oom_kill_of_a_child_does_not_stop_the_agent():
+    assert "OOMPolicy=continue" in (ROLE / "templates/swarm-agent.service.j2").read_text().splitlines()

@@ -26,7 +26,7 @@ from swarm_agent.images.manifests import check_digest, is_digest
 from swarm_agent.objects import limits
 from swarm_agent.objects.errors import NotFound, UserError
 from swarm_agent.objects.units import format_bytes
-from swarm_agent.system import slowness
+from swarm_agent.system import durable_files, slowness
 
 log = logging.getLogger(__name__)
 
@@ -136,7 +136,7 @@ class _PartialBlob:
         self._path.rename(self._target)
         self._hashed = _Digester()
         for folder in self._target.parents[:3]:
-            _sync_folder(folder)
+            durable_files.sync_folder(folder)
 
     def _discard(self) -> None:
         self._hashed = _Digester()
@@ -312,11 +312,3 @@ def _stat(path: Path) -> os.stat_result | None:
 
 def _list_digests(folder: Path) -> list[str]:
     return sorted(filter(is_digest, (f"sha256:{path.name}" for path in folder.glob("*"))))
-
-
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

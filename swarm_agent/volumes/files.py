@@ -9,7 +9,7 @@ import shutil
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
-from swarm_agent.system import syscalls
+from swarm_agent.system import durable_files, syscalls
 from swarm_agent.system.waiting import defer_cancellation, supervise
 from swarm_agent.volumes.processes import VolumeError, run
 
@@ -39,7 +39,9 @@ async def remove(path: Path) -> None:
 async def rename(source: Path, target: Path) -> None:
     """Rename durably. ``target`` may be an empty directory."""
     await defer_cancellation(asyncio.to_thread(source.rename, target))
-    await run(["sync", source.parent, target.parent])
+    # Given a folder, the sync of the Rust coreutils flushes all file systems.
+    for folder in dict.fromkeys((target.parent, source.parent)):
+        await asyncio.to_thread(durable_files.sync_folder, folder)
 
 
 def rebind(source: Path, target: Path) -> None:

@@ -430,3 +430,11 @@ def test_project_files_do_not_replace_restored_ones(tmp_path, monkeypatch, opera
         assert node.read(name) == expected
 
     asyncio.run(story())
+
+
+def test_rename_flushes_exactly_its_two_folders(tmp_path, monkeypatch):
+    flushed = []
+    monkeypatch.setattr("os.fsync", lambda descriptor: flushed.append(os.fstat(descriptor).st_ino))
+    (tmp_path / "old/data").mkdir(parents=True)
+    asyncio.run(files.rename(tmp_path / "old/data", tmp_path / "data"))
+    assert flushed == [tmp_path.stat().st_ino, (tmp_path / "old").stat().st_ino]

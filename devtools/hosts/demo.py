@@ -34,18 +34,18 @@ def _hosts(machine: engine.Engine) -> HostSet:
     return HostSet(machine, PREFIX, parse_subnet(SUBNET), ROOT / ".cache" / PREFIX, isolated=False)
 
 
-def up() -> None:
+def up(count: int = COUNT) -> None:
     started = time.monotonic()
     machine = engine.start()
     hosts = _hosts(machine)
-    numbers = range(1, COUNT + 1)
+    numbers = range(1, count + 1)
     changed = hosts.up(numbers)
     say(
-        f"{COUNT} hosts and a registry {'are up' if changed else 'were up already'} ({time.monotonic() - started:.0f} s)"
+        f"{count} hosts and a registry {'are up' if changed else 'were up already'} ({time.monotonic() - started:.0f} s)"
     )
     environment = {**os.environ, "ANSIBLE_CONFIG": str(ROOT / "ansible.cfg")}
     inventory = "inventories/local"
-    if (PREFIX, SUBNET) != (DEFAULT_PREFIX, DEFAULT_SUBNET):
+    if (PREFIX, SUBNET, count) != (DEFAULT_PREFIX, DEFAULT_SUBNET, COUNT):
         written = hosts.write_inventory(numbers, [])
         proxies = {"swarm_proxies": {"hosts": dict.fromkeys(map(hosts.name, numbers))}}
         written.write_text(json.dumps(json.loads(written.read_text()) | proxies))
@@ -73,7 +73,7 @@ def up() -> None:
     for words in (("node", "ls"), ("service", "ls"), ("service", "ps", SERVICE)):
         print(f"\n$ docker {' '.join(words)}\n{docker(*words)}")
     print(f"\nThe service answers through every host: curl {urls[0]}\n  {_fetch(hosts.address(1))}")
-    print(f"\nIt also answers over HTTPS, with the swarm's private CA: {_wait_for_https(hosts)}")
+    print(f"\nIt also answers over HTTPS, with the swarm's private CA: {_wait_for_https(hosts, numbers)}")
     print(f"\nThe service is declared in {WORKLOADS.relative_to(ROOT)}. Change it, and run ./run demo again.")
     write_swarmctl(tools)
 
@@ -110,13 +110,13 @@ First paste this line, which points swarmctl and docker at the swarm in this she
   export DOCKER_HOST=ssh://root@{hosts.name(1)} PATH={tools}:"$PATH\""""
 
 
-def _wait_for_https(hosts: HostSet) -> str:
+def _wait_for_https(hosts: HostSet, numbers: range) -> str:
     """Save the private CA's root. Once all hosts serve the route, return a curl command with its output."""
     root = hosts.directory / "private-ca.crt"
     read_root = partial(hosts.ssh, 1, "swarmctl certificate root 2>/dev/null", check=False)
     wait_for("the private CA", read_root, timeout=60)
     root.write_text(read_root())
-    for address in map(hosts.address, range(1, COUNT + 1)):
+    for address in map(hosts.address, numbers):
         wait_for(f"an answer over HTTPS at {address}", partial(_fetch_https, address, root), timeout=60)
     target = f"--resolve {HOST_NAME}:443:{hosts.address(1)} https://{HOST_NAME}/"
     return f"curl --cacert {shlex.quote(str(root))} {target}\n  {_fetch_https(hosts.address(1), root)}"

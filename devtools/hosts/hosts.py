@@ -80,6 +80,10 @@ class HostSet:
     ) -> bool:
         """Have these hosts answer, of the usual kind if ``kinds`` says nothing; whether anything had to be made or started."""
         self._refuse_strangers()
+        try:
+            local_engine.load_bridge_filter(["docker", f"--host=unix://{self.engine.socket}"])
+        except OSError as error:
+            raise Failure(str(error)) from error
         tags = {number: image.ensure(self.engine, kinds.get(number, image.USUAL)) for number in numbers}
         self._make_key()
         changed = self._make_network()
@@ -261,7 +265,7 @@ class HostSet:
                 raise Failure(f"{name} does not run any more")
             return False
 
-        self._described(name, lambda: wait_for(f"ssh at {name}", up, timeout=90, every=0.3))
+        self._described(name, lambda: wait_for(f"ssh at {name}", up, timeout=180, every=0.3))
 
     def _described(self, name: str, wait: Callable[[], None]) -> None:
         try:

@@ -63,6 +63,7 @@ class DemoMachine:
     engine_problem: str = ""
     has_base_image: bool = True  # or can get it
     uses_apparmor: bool = False
+    has_bridge_filter: bool = True
 
 
 def parse_subnet(text: str) -> ipaddress.IPv4Network:
@@ -182,6 +183,7 @@ def inspect_machine() -> DemoMachine:
         engine_problem=find_engine_problem(info, os.uname().release, container_name) if local else "",
         has_base_image=_can_get_base_image(local, info),
         uses_apparmor=_read_text("/sys/module/apparmor/parameters/enabled").startswith("Y"),
+        has_bridge_filter=local_engine.BRIDGE_FILTER.exists(),
     )
 
 
@@ -193,6 +195,8 @@ def describe_changes(machine: DemoMachine, packages: Mapping[str, str]) -> str:
         f"installs Python packages into {ROOT}/.venv",
         machine.engine == "stopped"
         and f"starts a Docker Engine if none runs, with data in {engine.DATA_DIR}",
+        not machine.has_bridge_filter
+        and "loads the kernel module br_netfilter, so that the firewall sees bridged packets until a reboot",
         f"builds a host image from {'Debian packages' if is_built else base}, and caches files in {CACHE}",
         f"creates the containers {PREFIX}-1, -2, -3 and -registry on a network of their own, {SUBNET}",
         f"creates SSH keys and a certificate authority in {ROOT}/.cache",

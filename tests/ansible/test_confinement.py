@@ -3,9 +3,11 @@
 import json
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _confinement
+from ansible_collections.swarm.cluster.plugins.modules import swarm_host_info
 
 from tests.lib.ansible_modules import COLLECTIONS
 
@@ -53,3 +55,23 @@ def test_raspberry_pi_gets_its_own_advice():
     assert "cgroup_enable=memory to the line in /boot/firmware/cmdline.txt" in warning
     assert "linux-modules-extra-raspi" in _confinement.advise_on_kernel(PI, ["vxlan"])
     assert _confinement.list_warnings({**PI, "memory_cgroup": True}, installed=False) == []
+
+
+@pytest.mark.host
+@pytest.mark.parametrize("is_loadable", [True, False])
+def test_br_netfilter_is_required_but_not_loaded(is_loadable):
+    modprobe = f'modprobe() {{ [ "$1" = --dry-run ] && {str(is_loadable).lower()}; }}'
+    script = f"{modprobe}; mount -t tmpfs none /proc/sys; {swarm_host_info.KERNEL_PARTS['br_netfilter'][1]}"
+    assert (subprocess.call(["unshare", "--mount", "sh", "-c", script], timeout=60) == 0) == is_loadable
+    advice = _confinement.advise_on_kernel(PI | {"container": True}, ["br_netfilter"])
+    assert "`modprobe -a br_netfilter` on the machine that runs it" in advice
+
+
+@pytest.mark.parametrize("can_load_profiles", [True, False])
+def test_apparmor_is_recommended_only_where_the_engine_can_use_it(monkeypatch, can_load_profiles):
+    distribution = SimpleNamespace(certificates={}, apparmor={"absent_parser": ["apparmor"]})
+    with monkeypatch.context() as patch:
+        patch.setattr(swarm_host_info, "read_text", lambda _path: "Y")
+        patch.setattr("os.path.isdir", lambda _path: can_load_profiles)
+        missing = swarm_host_info.find_missing_recommends(distribution)
+    assert bool(missing) == can_load_profiles

@@ -100,3 +100,23 @@ def test_modes_in_the_image_do_not_depend_on_the_umask(docker, tmp_path):
     finally:
         os.umask(previous)
     assert (tmp_path / "modes").read_text().split() == ["755", "644", "755"]
+
+
+@pytest.fixture
+def bridge_filter(tmp_path, monkeypatch):
+    monkeypatch.setattr(local_engine, "BRIDGE_FILTER", tmp_path / "setting")
+    return tmp_path / "setting"
+
+
+def test_engine_loads_br_netfilter_once(docker, bridge_filter, tmp_path):
+    docker(f'echo "$2" >>{tmp_path}/calls; case "$*" in *enable_icc=false*) touch {bridge_filter} ;; esac')
+    assert [local_engine.load_bridge_filter() for _ in range(2)] == [True, False]
+    assert (tmp_path / "calls").read_text().split() == ["create", "rm"]
+
+
+@pytest.mark.parametrize("code", [0, 1])
+def test_missing_br_netfilter_stops_before_the_build(docker, bridge_filter, tmp_path, code):
+    docker(f'[ "$2" = ls ] && exit; echo "$2" >>{tmp_path}/calls; exit {code}')
+    with pytest.raises(OSError, match="`sudo modprobe br_netfilter` on this machine"):
+        container_hosts.ContainerHosts("shop", tmp_path).create(PARAMS | {"network": None})
+    assert (tmp_path / "calls").read_text().split() == ["create", "rm"]

@@ -14,13 +14,14 @@ from swarm_agent.network.kernel import host_ipv6, namespaces, rules
 from swarm_agent.network.kernel.nft import Nft, NftError
 from swarm_agent.network.model.contract import HOST_LINK
 from swarm_agent.network.model.plan import HostIPv6, Kernel
+from swarm_agent.objects.errors import SwarmError
 
 log = logging.getLogger(__name__)
 
 _MODULES = ("vxlan", "bridge", "veth", "br_netfilter", "nf_conntrack", "nf_tables")
 
 
-class MissingPart(Exception):
+class MissingPart(SwarmError):
     """The host lacks something that is required. The text says what to install or load."""
 
 
@@ -29,7 +30,10 @@ def prepare_kernel() -> None:
     if shutil.which("modprobe"):
         subprocess.run(["modprobe", "-a", "-q", *_MODULES], capture_output=True, timeout=60, check=False)
     if not Path("/proc/sys/net/bridge/bridge-nf-call-iptables").exists():
-        raise MissingPart("the kernel has no br_netfilter: load the module (modprobe br_netfilter)")
+        raise MissingPart(
+            "the kernel has no br_netfilter: run `modprobe br_netfilter` on this host or, "
+            "if it is a container, on the machine that runs it"
+        )
     namespaces.set_sysctl("net/ipv4/ip_forward", "1")
 
 

@@ -15,7 +15,6 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils import node_states, 
 PYTHON_AT_LEAST = (3, 9)  # for this collection's modules, not the agent
 # Those for which the package index has wheels of everything in requirements.lock.
 ARCHITECTURES = ("x86_64", "aarch64")
-KERNEL_NEEDED = ("vxlan", "veth", "bridge", "nftables", "nftables nat")
 SUDO_RS_ADVICE = (
     "If the host's sudo is sudo-rs, as on Ubuntu 26.04, its password prompt needs ansible-core 2.22 or later. "
     "Upgrade Ansible, or set ansible_become_exe to the classic sudo (Ubuntu: sudo.ws)"
@@ -98,7 +97,7 @@ def agent_problems(host, min_free_mb, any_architecture):
         found.append(host["agent_python"]["error"])
     if not host["libc"][0]:
         found.append("the C library is not glibc: there are no packages for it")
-    lacking = [part for part in KERNEL_NEEDED if host["kernel"].get(part) is False]
+    lacking = [part for part in _confinement.MODULES if host["kernel"].get(part) is False]
     if host["root"] and (lacking or host["confinement"]["namespaces"] is False):
         found.append(_confinement.advise_on_kernel(host["confinement"], lacking))
     for directory, free in sorted(host["free_mb"].items()):

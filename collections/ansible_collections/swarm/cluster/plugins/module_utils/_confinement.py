@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 MODULES = {
+    "br_netfilter": "br_netfilter",
     "vxlan": "vxlan",
     "veth": "veth",
     "bridge": "bridge",
@@ -76,7 +77,7 @@ def list_warnings(facts: dict[str, Any], *, installed: bool) -> list[str]:
         )
     if facts["user_namespace"] and not installed:
         found.append(
-            "is an unprivileged container. It cannot load kernel modules: load overlay, br_netfilter, "
+            "is an unprivileged container. It cannot load kernel modules: load overlay, "
             f"{', '.join(MODULES.values())} and wireguard on the machine that runs it, also at boot. "
             f"The Docker Engine needs nesting: {PROXMOX_FEATURES}"
         )

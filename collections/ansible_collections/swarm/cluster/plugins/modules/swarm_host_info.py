@@ -135,6 +135,8 @@ KERNEL_PARTS = {
     "vxlan": ("ip", "ip link add probe0 type vxlan id 1 dstport 4789"),
     "veth": ("ip", "ip link add probe0 type veth peer name probe1"),
     "bridge": ("ip", "ip link add probe0 type bridge"),
+    # The kernel does not load this one on demand. The agent's unit does, because it changes how bridges are filtered.
+    "br_netfilter": ("modprobe", "test -e /proc/sys/net/bridge/bridge-nf-call-iptables || modprobe --dry-run br_netfilter"),
     "nftables": ("nft", "nft add table inet probe"),
     "nftables nat": ("nft", "nft 'add table ip probe; add chain ip probe c { type nat hook prerouting priority -100; }'"),
     "wireguard": ("ip", "ip link add probe0 type wireguard"),
@@ -258,7 +260,8 @@ def find_missing(module):
 def find_missing_recommends(distribution):
     """Commands of the packages that the engine's package does not require."""
     commands = list(distribution.certificates)
-    if read_text("/sys/module/apparmor/parameters/enabled").startswith("Y"):
+    # The engine uses AppArmor only where it can load profiles, which most containers cannot.
+    if os.path.isdir("/sys/kernel/security/apparmor") and read_text("/sys/module/apparmor/parameters/enabled").startswith("Y"):
         commands += distribution.apparmor
     return [command for command in commands if not shutil.which(command)]
 

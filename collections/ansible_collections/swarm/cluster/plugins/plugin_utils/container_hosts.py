@@ -122,6 +122,7 @@ class ContainerHosts:
         self._refuse_taken("container", list(hosts))
         if not params["network"]:
             self._refuse_taken("network", [self._name])
+        changes = [local_engine.load_bridge_filter()]
         image = local_engine.ensure_image(
             params["base_image"], params["build_options"], params["build_timeout"]
         )
@@ -134,7 +135,7 @@ class ContainerHosts:
         ]
         settings = local_engine.digest([arguments, params["subnet"]])
         self._refuse_outdated(settings)
-        changes = [self._remove_containers(keep=list(hosts))]
+        changes.append(self._remove_containers(keep=list(hosts)))
         if not params["network"]:
             changes.append(self._create_network(params["subnet"]))
         changes += [self._start(name, [f"--label={_SETTINGS}={settings}", *arguments]) for name in hosts]

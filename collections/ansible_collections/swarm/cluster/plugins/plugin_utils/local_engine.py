@@ -3,11 +3,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import json
 import os
 import tempfile
 import tomllib
+import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -15,6 +17,7 @@ from typing import Any
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands
 
 _SOURCE = Path(__file__).resolve().parents[2] / "playbooks/files/test_host"
+BRIDGE_FILTER = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")  # exists once br_netfilter is loaded
 _OUTPUT_CHARACTERS = 2000  # of a failed command, in the error
 
 
@@ -56,6 +59,31 @@ def find_engine_problem(info: Mapping[str, Any], kernel: str) -> str:
     if info.get("KernelVersion") != kernel or "Docker Desktop" in info.get("OperatingSystem", ""):
         return "it runs in another or a virtual machine. Run the test there"
     return ""
+
+
+def load_bridge_filter(docker: Sequence[str] = ("docker",)) -> bool:
+    """Load br_netfilter, and return whether that was necessary.
+
+    Hosts cannot load modules, and the kernel loads all that they need on demand, except this one.
+    The engine loads it for a network whose containers are isolated, so the caller need not be root.
+    """
+    if BRIDGE_FILTER.exists():
+        return False
+    name, cause = f"load-br-netfilter-{uuid.uuid4().hex[:8]}", ""
+    try:
+        run(*docker, "network", "create", "--opt=com.docker.network.bridge.enable_icc=false", name)
+    except OSError as error:
+        cause = f" ({error})"
+        with contextlib.suppress(OSError):  # it may exist after a timeout
+            run(*docker, "network", "rm", name)
+    else:
+        run(*docker, "network", "rm", name)
+    if not BRIDGE_FILTER.exists():
+        raise ContainerHostError(
+            f"the hosts need the kernel module br_netfilter, and the Docker Engine did not load it{cause}. "
+            "Run `sudo modprobe br_netfilter` on this machine"
+        )
+    return True
 
 
 def read_definition() -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Simulate with fresh seeds until stopped: raft clusters, whole clusters and deployments in turn, totals every minute.
+"""Simulate with fresh seeds until stopped: raft clusters, whole clusters, deployments and data in turn, totals every minute.
 
     python -m tests.sim.soak                      # until Ctrl-C
     python -m tests.sim.soak --minutes 60         # for an hour
@@ -6,6 +6,7 @@
     python -m tests.sim.soak --cluster 4711
     python -m tests.sim.soak --deployments 4711
     python -m tests.sim.soak --deployments 4711 --count 300    # and the following seeds
+    python -m tests.sim.soak --data 4711 --count 300
 
 A failure is told with the line that replays it, made small, and told again as an entry for ``once_failed.toml``. The exit code is 1 if there was one.
 """
@@ -24,6 +25,7 @@ from collections.abc import Iterator
 import msgspec
 
 from tests.lib import raft_chaos, sim_chaos
+from tests.lib.data_judge import judge as data_judge
 from tests.lib.deployments import judge
 from tests.lib.raft_chaos import Failure, Totals
 from tests.lib.transitions import SEEN
@@ -34,7 +36,7 @@ class Soak:
     def __init__(self) -> None:
         self.raft = Totals()
         self.raft_stories = self.cluster_stories = self.acknowledged = self.deeds = self.failures = 0
-        self.deployment_stories = 0
+        self.deployment_stories = self.data_stories = 0
         self._began = self._told = time.monotonic()
 
     def run(self, seeds: Iterator[int], minutes: float | None) -> None:
@@ -43,6 +45,7 @@ class Soak:
             self.raft_story(seed)
             self.cluster_story(seed)
             self.judge_deployments(seed)
+            self.judge_data(seed)
             if time.monotonic() >= self._told + 60:
                 self._told += 60
                 self.tell()
@@ -52,7 +55,7 @@ class Soak:
             f"{(time.monotonic() - self._began) / 60:.0f} min, {self.failures} failures;"
             f" {self.raft_stories} raft stories: {self.raft};"
             f" {self.cluster_stories} whole clusters: {self.acknowledged} acknowledged changes, {self.deeds} deeds;"
-            f" {self.deployment_stories} stories of deployments\n{SEEN}",
+            f" {self.deployment_stories} stories of deployments; {self.data_stories} of data\n{SEEN}",
             flush=True,
         )
 
@@ -89,6 +92,12 @@ class Soak:
     def judge_deployments(self, seed: int) -> None:
         self.deployment_stories += 1
         if report := judge.check_seed(seed):
+            self.failures += 1
+            print(f"== a story failed\n{report}", flush=True)
+
+    def judge_data(self, seed: int) -> None:
+        self.data_stories += 1
+        if report := data_judge.check_seed(seed):
             self.failures += 1
             print(f"== a story failed\n{report}", flush=True)
 
@@ -155,7 +164,10 @@ def main() -> int:
     parser.add_argument("--raft", type=int, metavar="SEED", help="this raft story only")
     parser.add_argument("--cluster", type=int, metavar="SEED", help="this story of a whole cluster only")
     parser.add_argument("--deployments", type=int, metavar="SEED", help="this story of deployments only")
-    parser.add_argument("--count", type=int, default=1, help="with --deployments: the number of seeds")
+    parser.add_argument("--data", type=int, metavar="SEED", help="this story of data only")
+    parser.add_argument(
+        "--count", type=int, default=1, help="with --deployments or --data: the number of seeds"
+    )
     args = parser.parse_args()
     logging.disable(logging.CRITICAL)  # members that end are part of the story
     soak = Soak()
@@ -168,6 +180,11 @@ def main() -> int:
             for seed in range(args.deployments, args.deployments + args.count):
                 soak.judge_deployments(seed)
             print(f"{soak.failures} of {soak.deployment_stories} stories of deployments failed")
+            return 1 if soak.failures else 0
+        if args.data is not None:
+            for seed in range(args.data, args.data + args.count):
+                soak.judge_data(seed)
+            print(f"{soak.failures} of {soak.data_stories} stories of data failed")
             return 1 if soak.failures else 0
         if args.raft is None and args.cluster is None:
             first = args.first if args.first is not None else random.SystemRandom().randrange(1 << 32)

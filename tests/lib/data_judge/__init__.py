@@ -1,0 +1,1 @@
+"""Random stories of a site under steady writes, which check what becomes of its data."""

@@ -1,0 +1,267 @@
+"""Plays the events of a story. Before and after each, three managers work and the site serves."""
+
+from __future__ import annotations
+
+import re
+
+from tests.lib.data_judge import faults
+from tests.lib.data_judge.operator import ROUNDS, Operator
+from tests.lib.data_judge.promises import (
+    ADVICE,
+    FORECAST,
+    LATE_S,
+    PLAN,
+    RETURNS,
+    Promises,
+    parse_failover_time,
+)
+from tests.lib.data_judge.site import GRACE_S, INTERVAL_S, JudgedSite, name_data
+from tests.lib.data_judge.stories import PATH, Event
+
+NOTICE_S = 26  # for an election, the missed heartbeats and the doctor's next pass
+START_S = 40
+
+
+class StoryEnded(Exception):
+    """A broken promise has left the site in a state in which no event can begin."""
+
+
+class Player:
+    def __init__(self, site: JudgedSite, broken: dict[str, str]) -> None:
+        self.site, self.ledger, self.cluster, self.story = site, site.ledger, site.cluster, site.story
+        self._broken = broken
+        self._previous = ""
+        self._is_settled = False  # the standbys have had the time to catch up
+
+    def play(self) -> None:
+        for event in (Event("start"), *self.story.events):
+            self.operator = Operator(self.site)
+            self.promises = Promises(self.site, self.operator, self._broken)
+            host = self._choose_host(event)
+            self.site.note(f"== {event}, on {host}")
+            getattr(self, f"_play_{event.verb}", self._play_fault)(event, host)
+            self._previous = host if event.verb not in ("start", "deploy") else self._previous
+            self._recover(START_S)
+            self._insist(not self.site.list_down(), RETURNS, f"{self.site.list_down()} are down")
+            self._is_settled = not event.is_hasty
+            if self._is_settled:
+                self._settle()
+            self._stall_transfers(False)
+
+    def _insist(self, condition: object, promise: str, evidence: object) -> None:
+        self.promises.require(condition, promise, evidence)
+        if not condition:
+            raise StoryEnded
+
+    def _choose_host(self, event: Event) -> str:
+        name, working = self._choose_data(event), self.site.list_working()
+        owner = self.ledger.places.get(name, working[0])
+        if event.role == "standby":
+            counts = self.ledger.count_usable(name)
+            return max((host for host in working if host != owner), key=lambda host: counts.get(host, 0))
+        return self._previous if event.role == "previous" and self._previous in working else owner
+
+    def _choose_data(self, event: Event) -> str:
+        return name_data(event.mount if name_data(event.mount) in self.site.list_data() else "data")
+
+    def _choose_volume(self, event: Event) -> str:
+        return name_data("data") if event.mount == "path" else self._choose_data(event)
+
+    def _stall_transfers(self, is_stalled: bool) -> None:
+        for storage in self.ledger.storages.values():
+            storage.hangs = {"pull"} if is_stalled else set()
+
+    def _settle(self) -> None:
+        """Resolve the warnings about tasks on other copies, and let the standbys catch up."""
+        for _ in range(0 if self.story.waits_for_data else ROUNDS):
+            moved = self.operator.read_findings("VOLUME_MOVED")
+            if not any(map(self.operator.follow, moved)):
+                break
+            self._recover(START_S)
+        self.site.sleep(INTERVAL_S + 3 if self.story.failover else 3)
+        self.promises.check_ledger()
+
+    def _list_recoverable(self) -> list[str]:
+        """Return the services that are down, although a working place has some of their data."""
+        services = self.site.list_services()
+        return [
+            service
+            for service in self.site.list_down()
+            if not self.ledger.broken or any(map(self.ledger.count_usable, services[service]))
+        ]
+
+    def _recover(self, patience_s: float) -> None:
+        """Wait for the services that can return, and then follow the advice."""
+        for _ in range(ROUNDS):
+            self.site.wait(lambda: not self._list_recoverable(), patience_s)
+            if not any(map(self.operator.revive, self._list_recoverable())):
+                break
+            patience_s = 10
+        down = self._list_recoverable()
+        self.promises.require(not down, RETURNS, f"{down} are down beside a usable copy")
+        self.promises.check_ledger()
+
+    def _deploy(self, replicas: int = 1) -> None:
+        result = self.site.deploy(replicas)
+        if not result.is_ok and self.operator.follow(result.text):
+            result = self.site.deploy(replicas)
+        self._insist(result.is_ok, RETURNS, f"a deployment is refused: {result.text}")
+
+    def _play_start(self, _event: Event, _host: str) -> None:
+        for mount in self.story.mounts:
+            self.site.toggle(mount)
+        self._deploy()
+        self.site.wait(lambda: not self.site.list_down(), START_S)
+        self.site.sleep(3)
+        for name in self.site.list_data() if self.story.has_backups else ():
+            if name != PATH:
+                self.site.run(f"volume backup {name}")
+        if not self.story.waits_for_data:
+            self.site.sleep(40)  # so that the first copy has more rows than one from a short absence
+
+    def _play_deploy(self, event: Event, _host: str) -> None:
+        self.site.toggle(event.mount)
+        self._stall_transfers(event.is_hasty and name_data(event.mount) not in self.ledger.places)
+        self._deploy()
+        self.site.sleep(4)
+
+    def _play_drain(self, _event: Event, host: str) -> None:
+        self.site.sim.run(self.cluster.set_node(host, Availability="drain"))
+        self.site.sleep(15)
+        self.site.sim.run(self.cluster.set_node(host, Availability="active"))
+
+    def _run_planned(self, command: str) -> str:
+        """Run a command unless its dry run is refused. Return the output of the dry run, or ""."""
+        plan = self.site.run(f"{command} --dry-run")
+        if not plan.is_ok:
+            return ""
+        result = self.site.run(command)
+        self.promises.require(result.is_ok, PLAN, result.text)
+        return plan.text
+
+    def _play_move(self, event: Event, host: str) -> None:
+        name = self._choose_volume(event)
+        target = next(one for one in (host, *self.site.list_working()) if one != self.ledger.places[name])
+        if self._run_planned(f"volume move {name} {target}"):
+            self.site.sleep(2)
+            self.promises.require(self.ledger.places[name] == target, PLAN, f"{name} is not on {target}")
+
+    def _play_restore(self, event: Event, _host: str) -> None:
+        plan = self._run_planned(f"volume restore {self._choose_volume(event)}")
+        self.promises.restored.update(re.findall(r"(\w+): the restore replaces", plan))
+
+    def _play_prune(self, event: Event, _host: str) -> None:
+        self._run_planned(f"volume prune {self._choose_volume(event)}")
+
+    def _play_remove(self, event: Event, host: str) -> None:
+        site = self.site
+        site.add_manager()
+        if event.is_idle:
+            self._deploy(replicas=0)
+            site.sleep(10)
+        site.leaving = host
+        for _ in range(0 if event.is_hasty else ROUNDS):
+            if not any(
+                map(self.operator.follow, site.run(f"node remove {host} --dry-run").text.splitlines())
+            ):
+                break
+        result = self.operator.remove(f"node remove {host}")
+        self._insist(result.is_ok, PLAN, result.text)
+        self.promises.check_ledger()
+        self.promises.check_left_behind(host, result.text)
+        self._discard([host], result.text)
+
+    def _discard(self, hosts: list[str], plan: str) -> None:
+        """Wipe removed hosts. The deployment afterwards provides any host path that was on them."""
+        for host in hosts:
+            self.site.sim.run(self.cluster[host].power_cut())
+        with self.ledger.accept_loss():
+            self.ledger.gone.update(hosts)
+        self.ledger.broken.clear()
+        for name, place in self.ledger.places.items():
+            if place in hosts and name not in self.site.list_data() and not self.ledger.count_usable(name):
+                self.ledger.forget(name)
+        while len(self.site.list_working()) < 3:
+            self.site.add_manager()
+        self._deploy()
+        self._recover(START_S)
+        self.promises.check_transfers(plan)
+
+    def _declare_lost(self, hosts: list[str]) -> None:
+        def is_advised() -> bool:
+            text = str(self.operator.read_findings("NODE_DOWN"))
+            return all(f"swarmctl node remove --lost {host}" in text for host in hosts)
+
+        for host in hosts:
+            self.site.sim.run(self.cluster[host].power_cut())
+        self.site.sleep(6)
+        self._insist(self.site.wait(is_advised, 60), ADVICE, f"no finding shows how to remove {hosts}")
+        result = self.operator.remove(f"node remove --lost {' '.join(hosts)}")
+        self._insist(result.is_ok, ADVICE, result.text)
+        self._discard(hosts, result.text)
+
+    def _play_two_lost(self, event: Event, host: str) -> None:
+        others = [one for one in self.site.list_working() if one != host]
+        hosts = [host, others[event.ending == "lost"]]
+        self.ledger.broken.update(hosts)
+        for one in hosts:
+            self.site.sim.run(self.cluster[one].power_cut())
+        self.site.sleep(60)
+        self.operator.regain_quorum()
+        self._declare_lost(hosts)
+
+    def _play_older_pool(self, _event: Event, host: str) -> None:
+        site, storage = self.site, self.ledger.storages[host]
+        image = storage.copy_disk()
+        site.sleep(2 * INTERVAL_S + 5)
+        site.sim.run(storage.host.power_cut())
+        with self.ledger.accept_loss():
+            site.act(storage.restore_disk, image)
+        site.act(storage.host.start)
+        site.sleep(10)
+
+    def _play_fault(self, event: Event, host: str) -> None:
+        site, verb, began = self.site, event.verb, self.site.now
+        if verb == "partition" and not self.story.waits_for_data:
+            verb = "power_cut"  # as in Docker Swarm, such a task runs on both sides
+        forecast = site.forecast_loss(host) if verb == "power_cut" else None
+        is_protected = self._is_settled and self.story.failover and self._has_current_standbys()
+        if verb == "shutdown" and is_protected:
+            self.promises.lossless.update(site.list_data())
+        self.ledger.broken.add(host)
+        site.sim.run(getattr(faults, verb)(self.cluster, self.cluster[host]))
+        if event.ending == "brief":
+            site.sleep(8)
+        else:
+            self._watch_outage(forecast, began, is_automatic=is_protected and self.story.failover == "auto")
+        if event.ending == "lost":
+            self._declare_lost([host])
+            return
+        if event.ending == "repaired":
+            self._recover(0)
+        site.note(f"{host} is repaired")
+        site.sim.run(faults.repair(self.cluster, self.cluster[host]))
+        self.ledger.broken.clear()
+        site.sleep(8)
+        self._insist(site.wait(lambda: not self.cluster.nodes_trouble(), 60), RETURNS, f"{host} is not ready")
+
+    def _has_current_standbys(self) -> bool:
+        return not self.operator.read_findings("VOLUME_REPLICATION_DEGRADED")
+
+    def _watch_outage(self, forecast: dict | None, began: float, *, is_automatic: bool) -> None:
+        """Do nothing, and compare what happens with the forecasts."""
+        site = self.site
+        site.sleep(NOTICE_S)
+        for finding in site.list_findings():
+            text, service = f"{finding['What']}; {finding['Do']}", finding.get("Service")
+            if service and (due := parse_failover_time(text)):
+                self.promises.forecasts.append(text)
+                is_back = site.wait(lambda service=service: site.locate(service), due + LATE_S - site.now)
+                self.promises.require(is_back, FORECAST, text)
+        if self.story.failover == "auto":
+            is_back = site.wait(lambda: not self._list_recoverable(), GRACE_S + LATE_S)
+            self.promises.require(
+                is_back or not is_automatic, FORECAST, "a current standby has not taken over"
+            )
+        if forecast:
+            self.promises.check_forecast(forecast, began)

@@ -1,0 +1,122 @@
+"""Records every acknowledged write, and finds it on the hosts' disks. It reads no state of the swarm."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from tests.lib.sim_volumes import Row, SimVolumes
+
+TICK_S = 1.0
+REPOSITORY = "the repository"
+
+
+class Rewind(NamedTuple):
+    """A task has started on a copy that lacks some of its predecessor's rows."""
+
+    name: str
+    host: str
+    at: float
+    kept: list[Row]
+    missing: list[Row]
+    operation: str  # that has installed the copy, if any
+    better: dict[str, int]  # the usable places with more of the wanted rows, and how many more
+
+    @property
+    def period_s(self) -> float:
+        """The time from the last row that was kept to the last that was lost."""
+        return self.missing[-1].at - (self.kept[-1] if self.kept else self.missing[0]).at
+
+    def __str__(self) -> str:
+        return f"{self.name} continued on {self.host} with {len(self.kept)} rows, without {len(self.missing)}"
+
+
+class Ledger(SimVolumes):
+    """Each second, every volume or host path that has a writer gets a row."""
+
+    def __init__(self, cluster):
+        self.folders = defaultdict(list)  # the rows of host paths, by host and path
+        self.wanted = defaultdict(set)  # by name: the rows that the user expects the tasks to see
+        self.places = {}  # by name: the host of the last write
+        self.unjudged = []  # rewinds
+        self.broken = set()  # hosts whose copies cannot be used now
+        self.gone = set()  # hosts that have left for good
+        self._installed = {}  # by host and name: the operation whose copy has had no write yet
+        super().__init__(cluster)
+
+    def _equip(self, host):
+        super()._equip(host)
+        execute = host.volumes.execute
+
+        async def record_and_execute(step, progress):
+            if step.action == "activate":
+                self._installed[host.name, step.volume] = step.operation
+            return await execute(step, progress)
+
+        host.volumes.execute = record_and_execute
+
+    def list_writers(self):
+        found = super().list_writers()
+        for host in self.cluster.hosts.values():
+            for mount in (mount for container in host.engine.running() for mount in container.mounts):
+                if mount["Type"] == "bind" and mount["Source"] in host.paths:
+                    found[mount["Source"]].append(host.name)
+        return found
+
+    def _tick(self):
+        loop = asyncio.get_running_loop()
+        loop.call_later(TICK_S, self._tick)
+        for name, hosts in self.list_writers().items():
+            if len(set(hosts)) > 1:
+                self.violations.append(f"{name} is written on {sorted(set(hosts))}")
+            else:
+                self._acknowledge(hosts[0], Row(loop.time(), name))
+
+    def _acknowledge(self, host: str, row: Row) -> None:
+        name = row.volume
+        rows = self.folders[host, name] if name.startswith("/") else self.storages[host].read(name)
+        operation = self._installed.pop((host, name), "")
+        if rows != self.history[name] and (missing := sorted(set(self.history[name]) - set(rows))):
+            own = len(self.wanted[name].intersection(rows))
+            better = {place: count - own for place, count in self.count_usable(name).items() if count > own}
+            self.unjudged.append(Rewind(name, host, row.at, list(rows), missing, operation, better))
+        rows.append(row)
+        self.history[name], self.places[name] = list(rows), host
+        self.wanted[name].add(row)
+        self.required.add(row)
+
+    def _list_copies(self) -> Iterator[tuple[str, list[Row]]]:
+        for host, storage in self.storages.items():
+            snapshots = (rows for own in storage.snapshots.values() for rows in own.values())
+            for rows in (*map(storage.read, storage.host.engine.volumes), *storage.pool.values(), *snapshots):
+                yield host, rows
+        yield from ((host, rows) for (host, _), rows in self.folders.items())
+        yield from ((REPOSITORY, rows) for own in self.backups.values() for _, rows in own)
+
+    def _list_stored(self) -> set[Row]:
+        return set().union(*(rows for place, rows in self._list_copies() if place not in self.gone))
+
+    def count_usable(self, name: str) -> dict[str, int]:
+        """Return the number of wanted rows in the best copy of each working place that has any."""
+        found = {}
+        for place, rows in self._list_copies():
+            count = 0 if place in self.broken | self.gone else len(self.wanted[name].intersection(rows))
+            if count > found.get(place, 0):
+                found[place] = count
+        return found
+
+    def take_deleted(self) -> set[Row]:
+        """Return the rows that have vanished from all copies outside ``accept_loss``, once."""
+        deleted = self.required - self._list_stored()
+        self.required -= deleted
+        return deleted
+
+    def give_up(self, name: str) -> None:
+        """Expect no rows besides those of the copy that was last written."""
+        self.wanted[name] = set(self.history[name])
+
+    def forget(self, name: str) -> None:
+        """Let the next task begin with any copy."""
+        self.history[name], self.wanted[name] = [], set()

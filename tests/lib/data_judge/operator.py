@@ -1,0 +1,94 @@
+"""An operator who knows no remedy, and runs the first one that a message prints."""
+
+from __future__ import annotations
+
+import re
+
+from tests.lib.data_judge.site import JudgedSite
+from tests.lib.deployments.clients import Result
+
+_WORD = r"[\w-]+(?:\.[\w-]+)*"
+_OPTION = rf" --(?:(?:accept-loss|copy|node|service|slot|from|backup-of) {_WORD}|[a-z-]+)"
+_VERB = rf"volume (?:use|move) shop_\w+ {_WORD}|volume (?:failover|restore|accept) shop_\w+|stack \w+ shop\b"
+_REMEDY = re.compile(rf"(and then )?swarmctl ((?:{_VERB})(?:{_OPTION})*)")
+ROUNDS = 5  # a site has at most three volumes and a path, and each may need a command
+REMOVAL_S = 150
+
+
+def parse_remedy(text: str) -> list[str]:
+    """Return the commands of the first remedy in a message."""
+    commands: list[str] = []
+    for is_continued, command in _REMEDY.findall(text):
+        if commands and not is_continued:
+            break
+        commands.append(command)
+    return commands
+
+
+class Operator:
+    def __init__(self, site: JudgedSite) -> None:
+        self.site = site
+        self.accepted: list[str] = []  # the messages whose advice was followed
+        self.done: list[tuple[str, str]] = []  # the commands that succeeded, with their output
+        self.refused: list[str] = []  # advice that failed
+
+    def run(self, command: str) -> Result:
+        result = self.site.run(command)
+        if result.is_ok:
+            self.done.append((command, result.text))
+        return result
+
+    def follow(self, text: str) -> bool:
+        """Run a message's first remedy. Return whether it has one."""
+        site, commands = self.site, parse_remedy(text)
+        if not commands:
+            return False
+        site.note(f"advice: {text}")
+        self.accepted.append(text)
+        for host in re.findall(r"make sure that (\w+) is off", text.partition(commands[0])[0]):
+            site.sim.run(site.cluster[host].power_cut())
+        for command in commands:
+            result = self.run(command.replace("NODE", self._choose_node()))
+            if not result.is_ok:
+                self.refused.append(f"{command}: {result.text}")
+        site.sleep(6)
+        return True
+
+    def _choose_node(self) -> str:
+        working = [host for host in self.site.list_working() if host != self.site.leaving]
+        return max(working, key=list(self.site.ledger.places.values()).count)
+
+    def read_findings(self, *codes: str) -> list[str]:
+        return [f"{one['What']}; {one['Do']}" for one in self.site.list_findings() if one["Code"] in codes]
+
+    def revive(self, service: str) -> bool:
+        """Follow the advice of ``doctor``, or else of ``why``. Return whether there is any."""
+        own = (one for one in self.site.list_findings() if one.get("Service") == service)
+        texts = (f"{one['What']}; {one['Do']}" for one in own if one["Severity"] == "critical")
+        return any(map(self.follow, texts)) or self.follow(self.site.run(f"why {service}").text)
+
+    def regain_quorum(self) -> None:
+        message = self.site.run("status").text
+        assert "docker swarm init --force-new-cluster" in message
+        self.site.call("POST", "/swarm/init", {"ListenAddr": "0.0.0.0:2377", "ForceNewCluster": True})
+
+    def remove(self, command: str) -> Result:
+        """Remove nodes, and follow the advice of each refusal."""
+        for _ in range(ROUNDS):
+            result = self.run(f"{command} --timeout {REMOVAL_S}")
+            obstacles = result.text.partition("swarmctl: ")[2].splitlines()
+            if result.is_ok:
+                break
+            if any(map(self.follow, obstacles)):
+                continue
+            leavable = [text for text in obstacles if "--leave-data" in text]
+            if not leavable or "--leave-data" in command:
+                break
+            self.accepted += leavable
+            command += " --leave-data"
+        return result
+
+    def has_chosen(self, name: str) -> bool:
+        """Return whether it has followed advice about this data, or about another volume of its task."""
+        own = (names for names in self.site.list_services().values() if name in names)
+        return any(one in text for one in {name}.union(*own) for text in self.accepted)

@@ -1,0 +1,158 @@
+"""Compares the ledger with what the user was told, and has chosen."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from datetime import datetime
+
+from tests.lib.data_judge.ledger import REPOSITORY, TICK_S, Rewind
+from tests.lib.data_judge.operator import Operator
+from tests.lib.data_judge.site import INTERVAL_S, MAX_LOSS_S, JudgedSite
+from tests.lib.data_judge.stories import PATH
+from tests.lib.deployments.swarm import Json
+from tests.lib.sim_host import EPOCH
+
+KEPT = "no acknowledged write is deleted or overwritten"
+ONE_WRITER = "one host at a time writes to a volume"
+BEST_COPY = "tasks continue from the usable copy with the most writes"
+CONSENT = "writes are given up only by the user's choice"
+NOT_LEFT = "a removal neither leaves the best copy behind nor calls it unneeded"
+CLEAN = "a clean shutdown loses nothing"
+RETURNS = "the site returns by itself or through the printed advice"
+ADVICE = "the printed commands succeed"
+PLAN = "a plan comes true"
+FORECAST = "a forecast comes true"
+LOSS = "a stated loss is the real one"
+NOTIFIED = "a failover is notified with its loss"
+
+LATE_S = 20  # after a forecast's time
+# The leader cannot know when a silent node's writers ended: it needs 15 s to notice, and a lease has 16 s.
+UNKNOWN_S = 35
+_LOSS = re.compile(r"(?:up to|--accept-loss) (?=\d+[hms])(?:(\d+)h)?(?:(\d+)m)?(?:([\d.]+)s)?")
+
+
+def parse_losses(text: str, name: str) -> Iterator[float]:
+    """Yield the seconds of each loss that a message states for a volume. One without a name is the line's."""
+    for line in (line for line in text.splitlines() if name in line):
+        for clause in (one for one in line.split("; ") if name in one or "shop_" not in one):
+            for hours, minutes, seconds in _LOSS.findall(clause):
+                yield 3600 * int(hours or 0) + 60 * int(minutes or 0) + float(seconds or 0)
+
+
+def parse_failover_time(text: str) -> float | None:
+    match = re.search(r"(?:failover begins|fails over automatically) at ([\dT:-]+Z)", text)
+    return datetime.fromisoformat(match[1]).timestamp() - EPOCH / 1e9 if match else None
+
+
+class Promises:
+    """Those of one event. ``broken``: the first evidence against each promise, which events share."""
+
+    def __init__(self, site: JudgedSite, operator: Operator, broken: dict[str, str]) -> None:
+        self.site, self.ledger, self.operator, self.broken = site, site.ledger, operator, broken
+        self.restored: set[str] = set()  # the volumes whose backup the user has asked for
+        self.lossless: set[str] = set()  # those whose owner has shut down beside a current standby
+        self.forecasts: list[str] = []  # the findings that announced a failover
+        self._messages = len(site.receivers.messages["ops"])
+
+    def require(self, condition: object, promise: str, evidence: object) -> None:
+        if not condition:
+            self.site.note(f"BROKEN: {promise}: {evidence}")
+            self.broken.setdefault(promise, str(evidence))
+
+    def check_ledger(self) -> None:
+        self.site.sleep(TICK_S)
+        while self.ledger.unjudged:
+            self._check_rewind(self.ledger.unjudged.pop(0))
+        deleted = self.ledger.take_deleted()
+        self.require(not deleted, KEPT, f"{len(deleted)} rows from {min(deleted, default='')}")
+        self.require(not self.ledger.violations, ONE_WRITER, self.ledger.violations[:1])
+        self.require(not self.operator.refused, ADVICE, self.operator.refused[:1])
+
+    def _check_rewind(self, rewind: Rewind) -> None:
+        name, story = rewind.name, self.site.story
+        self.site.note(str(rewind))
+        stated = [loss for done in self.operator.done for loss in parse_losses("\n".join(done), name)]
+        is_chosen = bool(stated) or self.operator.has_chosen(name) or self._is_reported(name)
+        if not story.waits_for_data and name != PATH:
+            if not is_chosen:
+                is_warned = self.site.wait(
+                    lambda: name in str(self.operator.read_findings("VOLUME_MOVED")), 10
+                )
+                self.require(is_warned, CONSENT, f"{rewind}, and no finding warns of it")
+                return
+        elif rewind.operation == "failover" and rewind.kept:
+            self._check_failover(rewind, stated, is_chosen=is_chosen)
+        elif name not in self.restored:
+            self.require(is_chosen, CONSENT, rewind)
+            self.require(not rewind.better, BEST_COPY, f"{rewind}; these have more: {rewind.better}")
+            self._check_losses(rewind, stated)
+        self.ledger.give_up(name)
+
+    def _is_reported(self, name: str) -> bool:
+        """Return whether an advised command has named the volume as one of those that it replaces."""
+        return any(name in text for command, text in self.operator.done if not command.startswith("node"))
+
+    def _check_failover(self, rewind: Rewind, stated: list[float], *, is_chosen: bool) -> None:
+        is_allowed = self.site.story.failover == "auto" and len(rewind.missing) * TICK_S <= MAX_LOSS_S
+        self.require(is_chosen or is_allowed, CONSENT, rewind)
+        self.require(rewind.name not in self.lossless, CLEAN, rewind)
+        # The standby itself may have one more snapshot, which is unconfirmed or lacks the rest of its set.
+        # A backup may be that much newer too.
+        own = (rewind.host, REPOSITORY)
+        better = {
+            place: more for place, more in rewind.better.items() if more > (INTERVAL_S + 2) * (place in own)
+        }
+        self.require(not better, BEST_COPY, f"{rewind}; these have more: {better}")
+        self.require(self.site.wait(lambda: self._list_notified(rewind.name), 60), NOTIFIED, rewind)
+        announced = parse_losses("\n".join(self.forecasts), rewind.name)
+        self._check_losses(rewind, [*stated, *announced, *self._list_notified(rewind.name)])
+
+    def _list_notified(self, name: str) -> list[float]:
+        messages = self.site.receivers.messages["ops"][self._messages :]
+        texts = (f"{one.title}\n{one.body}" for one in messages)
+        return [loss for text in texts if "failed over" in text for loss in parse_losses(text, name)]
+
+    def _check_losses(self, rewind: Rewind, stated: list[float]) -> None:
+        least, most = (len(rewind.missing) - 1) * TICK_S, rewind.period_s + UNKNOWN_S
+        if self.site.story.failover != "auto":  # without a lease, a silent node may still be writing
+            most += rewind.at - rewind.missing[-1].at
+        for loss in stated:
+            self.require(least <= loss <= most, LOSS, f"{rewind}, but a message states {loss:g} s")
+
+    def check_forecast(self, forecast: Json, began: float) -> None:
+        """Wait for what ``whatif`` has forecast for the loss of a host."""
+        site = self.site
+        for one in sorted(forecast["Interrupted"], key=lambda one: one["Seconds"] or float("inf")):
+            if one["Seconds"] is not None:
+                left = began + one["Seconds"] + LATE_S - site.now
+                site.wait(lambda service=one["Service"]: site.locate(service), left)
+            self.require(bool(site.locate(one["Service"])) == (one["Seconds"] is not None), FORECAST, one)
+        site.sleep(TICK_S)
+        named = {one["Service"] for one in (*forecast["Interrupted"], *forecast["Stranded"])}
+        self.require(named.issuperset(site.list_down()), FORECAST, f"{site.list_down()} are down: {forecast}")
+        losses = {one["Volume"]: one["LossSeconds"] for one in forecast["Volumes"]}
+        for rewind in self.ledger.unjudged:
+            self.require(rewind.name in losses, FORECAST, f"{rewind}: {forecast}")
+            if losses.get(rewind.name) is not None:
+                self._check_losses(rewind, [losses[rewind.name]])
+
+    def check_transfers(self, plan: str) -> None:
+        """Check that the volumes are where the plan of a removal has put them."""
+        for names, host in re.findall(r"(?:move|recover|;) ((?:shop_\w+,? )+)(?:from \w+ to|on) (\w+)", plan):
+            for name in re.findall(r"\w+", names):
+                self.require(self.ledger.places.get(name) == host, PLAN, f"{name} is not on {host}")
+
+    def check_left_behind(self, host: str, output: str) -> None:
+        """Check the data that a working host takes with it."""
+        for name in sorted(self.ledger.wanted):
+            counts = self.ledger.count_usable(name)
+            if counts.pop(host, 0) <= max(counts.values(), default=0):
+                continue
+            evidence = f"{host} has the best copy of {name}"
+            if name in self.site.list_data():
+                lines = [line for line in output.splitlines() if line.startswith("warning") and name in line]
+                self.require(lines and "no task needs" not in str(lines), NOT_LEFT, f"{evidence}: {lines}")
+            elif name != PATH:  # the swarm knows a path only while a service mounts it
+                self.require(name in output, NOT_LEFT, f"{evidence}, which no message names")
+            self.ledger.forget(name)

@@ -38,7 +38,7 @@ def list_project(path: str, arguments: argparse.Namespace) -> None:
         raise Failed("there is no project here: run swarmctl ps STACK; swarmctl stack ls lists the stacks")
     if not arguments.stack:
         arguments.stack, *names = names
-    list_services(path, arguments, [] if names == [arguments.stack] else names)
+    list_services(path, arguments, [] if names == [arguments.stack] else names, with_progress=False)
 
 
 def _select(services: list[Json], stack: str, names: Sequence[str]) -> list[Json]:
@@ -49,7 +49,9 @@ def _select(services: list[Json], stack: str, names: Sequence[str]) -> list[Json
     return [one for name, one in known.items() if name in wanted] if names else services
 
 
-def list_services(path: str, arguments: argparse.Namespace, names: Sequence[str] = ()) -> None:
+def list_services(
+    path: str, arguments: argparse.Namespace, names: Sequence[str] = (), *, with_progress: bool = True
+) -> None:
     """Show each service's state, nodes and URLs, and then what keeps any of them from running."""
     stack = call(path, "GET", to_stack_path(arguments.stack))
     nodes = _find_nodes(path, arguments.stack)
@@ -61,7 +63,7 @@ def list_services(path: str, arguments: argparse.Namespace, names: Sequence[str]
         print(json.dumps(services, indent=2))
         return
     headers, rows = ["SERVICE", "STATE", "TASKS", "NODES", "URLS"], list(map(_format_row, services))
-    if arguments.run is list_services and not is_terminal():  # scripts search stack ps for "converged"
+    if with_progress and not is_terminal():  # scripts search stack ps for "converged"
         headers.insert(-1, "PROGRESS")
         rows = [(*row[:-1], summarize(one)[0], row[-1]) for row, one in zip(rows, services, strict=True)]
     print_table(headers, rows)

@@ -260,6 +260,7 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     ``reason``: a code for the state. ``running`` counts slots with the current ``revision``, and ``outdated`` those that run an earlier one.
     ``serving``: every slot has completed or has a task, of any revision, that has run for 10 s and is in no crash loop.
     ``stopped``: a client has stopped it, so it wants no tasks and counts as converged.
+    ``outage``: the one of ``warnings`` that a waiting client shows at once, because the service is down.
     ``moved_volumes``: warnings about tasks that run on an empty or older copy of a volume."""
 
     name: str
@@ -273,6 +274,7 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     rebalancing: bool
     waits_for: str
     warnings: list[str]
+    outage: str
     moved_volumes: list[str]
     job: JobProgressView | None
     tasks: list[TaskFact]

@@ -72,7 +72,9 @@ class _ChangeWatcher:
             self.log = []
         own = [_accept_rollback(one) if goes_well else one for one in services if one["Name"] in names]
         others = [one for one in services if one["Name"] not in names and one["State"] not in _SETTLED]
-        self.warnings[:] = list_warnings(own) + [f"not part of this change: {step_of(s)}" for s in others]
+        outages = [one["Outage"] for one in own if one.get("Outage")]
+        self.warnings[:] = [text for text in list_warnings(own) if text not in outages]
+        self.warnings += [f"not part of this change: {step_of(s)}" for s in others]
         if state == "succeeded":
             self.warnings += (
                 f"{s['Name']} has no task: see swarmctl why {s['Name']}"
@@ -86,7 +88,7 @@ class _ChangeWatcher:
         hint = describe_delay(waiting) if waiting else "its tasks have not yet run for their monitor period"
         hint += "" if self._done else "; the swarm still rolls the deployment back if it fails"
         steps = {service["Name"]: step_of(service) for service in own}
-        return Sight(rows_of(own, elapsed), steps, hint, ended, _EXIT_CODES.get(state, EXIT_FAILED))
+        return Sight(rows_of(own, elapsed), steps, hint, ended, _EXIT_CODES.get(state, EXIT_FAILED), outages)
 
     def _refresh(self, elapsed: float) -> None:
         task_id, (logged_id, logged_at) = self.response["Outcome"]["TaskID"], self._logged

@@ -30,7 +30,7 @@ class Sight(NamedTuple):
     """What there is to see of work under way.
 
     ``steps``: how far it is, by subject, for where there is no terminal. ``hint``: what to do if it takes too long. ``ended``: how it has ended, in one sentence, with swarmctl's exit
-    ``code``; "" while it goes on.
+    ``code``; "" while it goes on. ``alerts``: warnings that cannot wait until the end.
     """
 
     rows: Sequence[ProgressRow]
@@ -38,6 +38,7 @@ class Sight(NamedTuple):
     hint: str = ""
     ended: str = ""
     code: int = 0
+    alerts: Sequence[str] = ()
 
 
 class ProgressDisplay:
@@ -46,6 +47,15 @@ class ProgressDisplay:
     def __init__(self) -> None:
         self._live = LiveRows() if is_terminal() else None
         self._told: Mapping[str, str] = {}
+        self._warned: set[str] = set()
+
+    def warn(self, texts: Sequence[str]) -> None:
+        """Print each text once, above the rows."""
+        for text in (one for one in texts if one not in self._warned):
+            self._warned.add(text)
+            if self._live is not None:
+                self._live.draw([])
+            print(plain(f"warning: {text}"), file=sys.stderr, flush=True)
 
     def show(self, rows: Sequence[ProgressRow], steps: Mapping[str, str]) -> None:
         """Draw ``rows``, or print those of ``steps`` that have changed."""
@@ -159,6 +169,7 @@ def watch(
         while True:
             remaining = began + timeout - time.monotonic()
             sight, elapsed = poll(see, remaining, display.show_loss)
+            display.warn(sight.alerts)
             display.show(sight.rows, sight.steps)
             if sight.ended:
                 break

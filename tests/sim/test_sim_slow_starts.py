@@ -78,15 +78,18 @@ def test_early_pass_outdates_only_the_earlier_failures():
     play(story, app_1=build_checked(35, Retries=1))
 
 
+@slow
 @pytest.mark.parametrize(
     "app", [{"ports": ["80"]}, {"deploy": {"labels": ROUTE, "update_config": {"order": "stop-first"}}}]
 )
-@pytest.mark.parametrize("interval", [pytest.param(10**9, marks=slow), 5 * MINUTE])
-def test_unhealthy_release_without_data_is_rolled_back_early(app, interval):
+@pytest.mark.parametrize(
+    ("interval", "limit_s", "remedy"), [(10**9, 340, "start-timeout"), (5 * MINUTE, 640, "start_period")]
+)
+def test_unhealthy_release_without_data_is_rolled_back_at_its_deadline(app, interval, limit_s, remedy):
     async def story(c):
-        outcome = await release(c, 115, **app)
+        outcome = await release(c, limit_s, **app)
         assert (outcome["State"], list_ready(c)) == ("rolled back", ["app:1"])
-        assert "a slow start needs a start_period" in outcome["Message"]
+        assert remedy in outcome["Message"]
 
     play(story, app_1=build_checked(1), app_2=build_checked(NEVER, Interval=interval))
 
@@ -94,8 +97,7 @@ def test_unhealthy_release_without_data_is_rolled_back_early(app, interval):
 @pytest.mark.parametrize(
     ("first", "second"),
     [
-        (build_checked(1), build_checked(80, Interval=10**9)),
-        pytest.param(build_checked(100), build_checked(170), marks=slow),
+        (build_checked(1), build_checked(120, Interval=10**9)),
         pytest.param(build_checked(1), build_checked(170, StartPeriod=3 * MINUTE), marks=slow),
     ],
 )

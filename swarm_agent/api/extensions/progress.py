@@ -240,6 +240,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
             *start_warnings.list_warnings(store, service, now or store.now),
             *certificates.list_warnings(store, service, now or store.now),
         ],
+        "Outage": str(start_warnings.find_outage(store, service, now or store.now) or ""),
         "MovedVolumes": [f"{one.what}; {one.do}" for one in volumes.find_moves(store, service)],
         "Job": job,
         "Order": pace.order,

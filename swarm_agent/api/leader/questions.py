@@ -11,6 +11,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Leader, Reader
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.writes import check_policies, check_shared_data
+from swarm_agent.control.deployments.start_warnings import list_exited_workers
 from swarm_agent.control.deployments.succession import SuccessionPlanner
 from swarm_agent.control.diagnostics import mutes, volumes
 from swarm_agent.control.diagnostics import trace as tracing
@@ -109,6 +110,8 @@ async def examine(backend: Leader, command: Examine) -> Response:  # noqa: ARG00
     nodes = sorted(backend.store.nodes.all(), key=lambda n: (n.description.hostname, n.id))
     paths = [(node_id, path) for node_id, examination in examined.items() for path in examination.paths]
     bad = [(node_id, path) for node_id, path in paths if path.latency is None or not path.large]
+    specs = (service.spec for service in backend.store.services.all())
+    notes = [*list_spread_stacks(backend.store), *list_exited_workers(backend.store, specs)]
     return json_response(
         {
             "Findings": [_finding(one) for one in shown],
@@ -125,7 +128,7 @@ async def examine(backend: Leader, command: Examine) -> Response:  # noqa: ARG00
                 for node_id, path in (paths if len(paths) <= MOST_PATHS else bad)
             ],
             "Measured": len(paths),
-            **({"Notes": notes} if (notes := list(list_spread_stacks(backend.store))) else {}),
+            **({"Notes": notes} if notes else {}),
             "Fine": len(paths) - len(bad),
         }
     )

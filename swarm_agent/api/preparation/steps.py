@@ -28,7 +28,7 @@ from swarm_agent.compose.relative.paths import NeededMounts
 from swarm_agent.compose.relative.sent_files import MountConsent
 from swarm_agent.compose.sources import Remark, Sources
 from swarm_agent.compose.stack import Project, read_defaults, read_stack
-from swarm_agent.control.deployments import databases, renamed_stacks, stack_warnings
+from swarm_agent.control.deployments import databases, renamed_stacks, stack_warnings, start_warnings
 from swarm_agent.control.volumes.stores import stack_labels, stack_standbys
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import features
@@ -177,6 +177,7 @@ class StackPreparation:
             store = self._backend.store
             warnings += stack_warnings.list_unmet(store, spec)
             cautions += renamed_stacks.list_warnings(store, project.name, spec)
+            cautions += start_warnings.list_exited_workers(store, spec.services)
             warned = {
                 one.name
                 for one in spec.services

@@ -71,7 +71,7 @@ CODES: Final[dict[str, Code]] = {
     ),
     "UPDATE_STUCK": Code(
         WARNING,
-        "The new tasks of an update fail or have no node",
+        "The new tasks of an update fail, have no node, or do not become ready",
         "the update does not advance, and the remaining tasks keep their old revision",
         "fix the cause and update again, or docker service rollback {service}",
     ),

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from msgspec.structs import replace
+
+from swarm_agent.control.deployments.start_warnings import find_outage
 from swarm_agent.control.diagnostics import slots
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.diagnostics.service_state import (
@@ -15,6 +18,7 @@ from swarm_agent.control.diagnostics.slots import GRACE, SlotFault, SlotState, S
 from swarm_agent.control.orchestrator.restart import ended_at, has_exited
 from swarm_agent.control.orchestrator.update import get_rollback_reason, going
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
+from swarm_agent.control.scheduler.upgrades import is_upgrade
 from swarm_agent.control.tasks import live
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.findings import CRITICAL, INFO
@@ -29,7 +33,7 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
     state = classify_service(view, service, now)
     yield from _find_missing(view, service, state, now)
     if going(service):
-        yield from _find_stuck(service, state, now)
+        yield from _find_stuck(view, service, state, now)
     yield from _find_stopped_update(view, service, state, now)
 
 
@@ -83,17 +87,22 @@ def summarize(code: str, name: str, what: str, faults: list[SlotFault], *, criti
     )
 
 
-def _find_stuck(service: Service, state: ServiceState, now: int) -> Iterator[Finding]:
-    """An update is stuck if a new task has a fault, and no other one has started meanwhile."""
+def _find_stuck(view: View, service: Service, state: ServiceState, now: int) -> Iterator[Finding]:
+    """An update is stuck if a new task has a fault, and no other one has started meanwhile.
+
+    An outage for an upgrade of data is reported before its fault is due, because it may last much longer.
+    """
     waiting, progress = [], 0
     for slot in state.slots:
         if slot.working is not None and slot.working.revision_id == service.revision_id:
             progress = max(progress, slot.working.status.started_at)
         elif live(slot.task) and slot.task.revision_id == service.revision_id and slot.task.cause != UNPLACED:
             waiting.append(slot)
-    faults = list_due(waiting, now)
-    if faults and now - progress >= GRACE:
-        name = service.spec.name or ""
+    name, outage = service.spec.name or "", find_outage(view, service, now)
+    delays = [slot.fault for slot in waiting if slot.fault is not None]
+    if outage and is_upgrade(outage.task) and delays:
+        yield replace(summarize("UPDATE_STUCK", name, outage.what, delays), do=outage.do)
+    elif (faults := list_due(waiting, now)) and now - progress >= GRACE:
         yield summarize("UPDATE_STUCK", name, f"the update of service {name} is stuck", faults)
 
 

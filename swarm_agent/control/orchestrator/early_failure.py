@@ -6,8 +6,7 @@ A closed port, a status such as 503 and an unhealthy task may all be a slow star
 2. Its ready path has responded with 500 for ``ERRORS_FOR``, or for its ``start_period``: it fails.
 3. The task is not unhealthy, may be upgrading data, or has a stated start timeout: it gets the whole time.
 4. It has a route, and is unhealthy after the ``start_period`` of its spec: it fails.
-5. It has no data: it fails once the slot has been down for ``UNHEALTHY_FOR``, and for twice as long as an
-   earlier task took to start.
+5. Otherwise it gets the whole time, and ``deployments.start_warnings`` reports the outage.
 
 No task fails while the slot's old task serves, or until the stack's other tasks have run for ``PEERS_FOR``
 and one interval of the health check.
@@ -16,7 +15,6 @@ The task is not stopped here, so with the failure action ``pause`` it can still 
 
 from __future__ import annotations
 
-from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.scheduler import upgrades
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
@@ -30,13 +28,12 @@ from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.recommended.defaulted import list_defaults
 
 ERRORS_FOR = 30 * defaults.SECOND
-UNHEALTHY_FOR = 90 * defaults.SECOND
 PEERS_FOR = 30 * defaults.SECOND  # its database may have been restarted too
 
 
 def shorten_deadline(p: Transaction, service: Service, task: Task, deadline: int) -> int:
     """Return when the task has failed early, or else ``deadline``. A future decision wakes the service."""
-    at = _find_failure_time(p, service, task)
+    at = _find_failure_time(service, task)
     if not at or any(other.ready for other in p.at(service.id, task.slot_key)):
         return deadline
     check = defaults.container(service.spec.task_template).healthcheck
@@ -55,7 +52,7 @@ def get_error_deadline(spec: ServiceSpec, task: Task) -> int:
     return task.updated_at + max(ERRORS_FOR, (check and check.start_period) or 0)
 
 
-def _find_failure_time(p: Transaction, service: Service, task: Task) -> int:
+def _find_failure_time(service: Service, task: Task) -> int:
     spec, status = service.spec, service.update_status
     if task.status.state != TaskState.STARTING or status is None or status.state != "updating":
         return 0
@@ -67,21 +64,7 @@ def _find_failure_time(p: Transaction, service: Service, task: Task) -> int:
         return get_error_deadline(spec, task)
     if upgrades.is_upgrade(task) or START_TIMEOUT not in list_defaults(spec).labels:
         return 0
-    if start_period and options(spec.labels).routes:
-        return task.updated_at
-    if upgrades.has_data(spec) or options(spec.labels).pre_start:  # its step takes an unknown time
-        return 0
-    return _find_outage_limit(p, service, task)
-
-
-def _find_outage_limit(p: Transaction, service: Service, task: Task) -> int:
-    earlier = [one for one in p.at(service.id, task.slot_key) if one.status.started_at]
-    last = max(earlier, key=lambda one: one.created_at, default=None)
-    if last is None:
-        return 0  # the slot has never served, and the image's pull may have taken any time
-    took = last.status.started_at - max(last.created_at, last.start_after)
-    began = max(task.created_at, task.start_after, ended_at(last), _find_peer_start(p, service))
-    return began + max(UNHEALTHY_FOR, 2 * took)
+    return task.updated_at if start_period and options(spec.labels).routes else 0
 
 
 def _find_peer_start(p: Transaction, service: Service) -> int:

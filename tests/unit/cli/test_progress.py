@@ -134,6 +134,12 @@ def test_lines_without_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().out == "1/2\n1/1\n2/2[2J\n"
 
 
+def test_alert_is_printed_once_while_the_wait_goes_on(capsys: pytest.CaptureFixture[str]) -> None:
+    sights, seen = iter(Sight((), {}, ended=ended, alerts=["down"]) for ended in ("", "", "done")), []
+    watch(lambda _: next(sights), timeout=600, goal="", pause=lambda _: seen.append(capsys.readouterr().err))
+    assert seen == ["warning: down\n", ""]
+
+
 def test_a_wait_that_is_too_long() -> None:
     with pytest.raises(Failed, match="not done after 0 s: ask somebody") as late:
         watch(lambda _: Sight((), {}, "ask somebody"), timeout=0, goal="done")

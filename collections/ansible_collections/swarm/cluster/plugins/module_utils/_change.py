@@ -127,5 +127,6 @@ def format_progress(services: Iterable[Json]) -> str:
     return "; ".join(
         f"{one['Name']} is {one['State']}, {format_running(one, one['Running'])}"
         + (f": {one['Message']}" if one["Message"] else "")
+        + (f" ({one['Outage']})" if one.get("Outage") else "")
         for one in services
     )

@@ -1,0 +1,89 @@
+"""A service that is down is reported, although its release has not failed."""
+
+import json
+import re
+
+import pytest
+
+from tests.lib.fake_engine import Program
+from tests.lib.sim_project import open_project
+
+DEPLOY = "stack deploy --resolve-image never"
+RECOMMENDED = {"x-swarm-defaults": "recommended"}
+ROUTE = {"swarm-agent.http.hosts": "shop.internal", "swarm-agent.http.port": "8000"}
+PROGRAMS = {
+    "worker:1": Program(runs_s=40),
+    "closed:1": Program(listens_after_s=1e9),
+    "slow:1": Program(check_passes_after_s=110),
+}
+
+
+@pytest.fixture
+def project(tmp_path):
+    with open_project(tmp_path) as opened:
+        opened.cluster["m1"].engine.registry |= PROGRAMS
+        yield opened
+
+
+def list_exited(text):
+    return re.findall(r"service shop_(\w+) has exited with 0 and was not restarted", text)
+
+
+def find_stuck(project):
+    findings = json.loads(project.run("doctor --json").out)["Findings"]
+    return next((one for one in findings if one["Code"] == "UPDATE_STUCK"), None)
+
+
+@pytest.mark.parametrize("restart", ["always", "no"])
+def test_exited_worker_is_named_until_its_file_states_restart(project, restart):
+    services = {"worker": {"image": "worker:1"}, "seed": {"image": "seed:1"}}
+    project.up(services, **RECOMMENDED)
+    before = project.run("doctor")
+    project.sleep(45)
+    after = project.run("doctor")
+    assert (list_exited(before.err), list_exited(after.err), after.code) == ([], ["worker"], before.code)
+    project.write({**services, "web": {"image": "web:1"}}, **RECOMMENDED)
+    assert list_exited(project.succeed(f"{DEPLOY} --strict").err) == ["worker"]
+    result = project.apply("swarm_stack", name="shop", compose=["compose.yaml"], resolve_image="never")
+    assert (list_exited(str(result["warnings"])), result["changed"]) == (["worker"], False)
+    assert project.list_containers("worker") == []
+
+    services["worker"]["restart"] = restart
+    assert list_exited(project.up(services, **RECOMMENDED).err) == []
+    project.sleep(50)
+    assert list_exited(project.run("doctor").err) == []
+    assert bool(project.list_containers("worker")) == (restart == "always")
+
+
+def test_second_run_names_the_worker_but_not_the_seed(project):
+    project.up({"worker": {"image": "worker:1"}, "seed": {"image": "seed:1"}}, **RECOMMENDED)
+    project.sleep(10)
+    project.succeed("restart worker seed")
+    project.sleep(70)
+    assert list_exited(project.run("doctor").err) == ["worker"]
+
+
+def test_outage_for_an_upgrade_is_reported_after_two_minutes(project):
+    web = {"volumes": ["data:/data"], "deploy": {"labels": ROUTE}}
+    project.up({"web": {"image": "web:1", **web}}, volumes={"data": {}})
+    project.write({"web": {"image": "closed:1", **web}}, volumes={"data": {}})
+    assert "is down" not in project.run(f"{DEPLOY} --rollback-on-failure --timeout 110").err
+    assert find_stuck(project) is None
+
+    waited, finding = project.run(f"{DEPLOY} --timeout 20"), find_stuck(project)
+    options = {"compose": ["compose.yaml"], "resolve_image": "never", "wait_timeout": 1}
+    result = project.apply("swarm_stack", name="shop", **options)
+    for text in (waited.err, finding["What"] + finding["Do"], result["msg"]):
+        assert text.count("service shop_web is down") == 1
+        assert "run swarmctl stack rollback shop. The label swarm-agent.update.progress-deadline" in text
+    project.succeed("stack rollback shop")
+    assert (project.list_states(), find_stuck(project)) == ({"web": "healthy 1/1"}, None)
+
+
+@pytest.mark.parametrize(("order", "warnings"), [("stop-first", 1), ("start-first", 0)])
+def test_slow_release_succeeds_with_a_warning_if_it_is_down(project, order, warnings):
+    web = {"healthcheck": {"test": "true", "interval": "10s"}, "deploy": {"update_config": {"order": order}}}
+    project.up({"web": {"image": "web:1", **web}}, **RECOMMENDED)
+    project.write({"web": {"image": "slow:1", **web}}, **RECOMMENDED)
+    output = project.succeed(f"{DEPLOY} --rollback-on-failure")
+    assert output.err.count("service shop_web is down, and its new task is unhealthy") == warnings

@@ -93,20 +93,39 @@ class CommandParser(argparse.ArgumentParser):
         self.color = False  # Python 3.14 would colour the heading that format_help looks for
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
-        """For a command with the default ``has_separator``, add all that follows ``--`` to its ``words``.
+        """For a command with the default ``has_separator``, put the user's program into its ``words``.
 
-        argparse would drop a second ``--``, and refuse options between the positional arguments.
+        argparse would take our options out of that program's arguments, and drop a second ``--``.
         """
         if " " not in self.prog:
             args = _move_endpoint_options(list(sys.argv[1:] if args is None else args))
         self.words = skip_endpoint_options(args or ())
-        if self.get_default("has_separator") is None or "--" not in args[1:]:
+        if self.get_default("has_separator") is None:
             return super().parse_known_args(args, namespace)
-        at = args.index("--", 1)
+        at = self._find_program(args)
         parsed, rest = super().parse_known_args(args[:at], namespace)
-        parsed.words = [*parsed.words, *args[at:]] if parsed.words else args[at + 1 :]
-        parsed.has_separator = True
+        parsed.has_separator = args[at : at + 1] == ["--"]
+        parsed.words = args[at + parsed.has_separator :]
         return parsed, rest
+
+    def _find_program(self, words: list[str]) -> int:
+        """Return the index of the first word after the service that is not one of our options."""
+        has_service = is_value = False
+        for at, word in enumerate(words):
+            is_positional = not is_value and (word == "-" or not word.startswith("-"))
+            if has_service and (is_positional or word == "--"):
+                return at
+            has_service = has_service or is_positional
+            is_value = not (is_value or is_positional) and self._awaits_value(word)
+        return len(words)
+
+    def _awaits_value(self, option: str) -> bool:
+        """Return whether the next word is this option's value, also for ``--work`` and ``-Tu``."""
+        names = [name for action in self._actions if action.nargs != 0 for name in action.option_strings]
+        if option.startswith("--"):
+            return option != "--" and any(name.startswith(option) for name in names)
+        letters = [f"-{letter}" in names for letter in option[1:]]
+        return letters[-1] and not any(letters[:-1])
 
     def format_help(self) -> str:
         if " " not in self.prog:

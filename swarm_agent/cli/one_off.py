@@ -204,7 +204,11 @@ def register(commands: Any) -> None:
         "service", metavar="SERVICE", help='a job or a service; "db.2" uses the data of the second replica'
     )
     command.add_argument(
-        "words", metavar="COMMAND", nargs="*", default=[], help="the command and its arguments, after --"
+        "words",
+        metavar="COMMAND",
+        nargs="*",
+        default=[],
+        help="the command; all that follows it is passed on",
     )
     command.add_argument(
         "--force",

@@ -70,7 +70,7 @@ def render_task(record: Task, revision: Revision | None, store: Store, not_taken
     out["Status"] = _task_status(record, shared.host_ports if revision is not None else None)
     if not_taken and record.status.state == TaskState.RUNNING and not record.status.err:
         out["Status"]["Err"] = not_taken
-    out["DesiredState"] = record.desired_state.word
+    out["DesiredState"] = name_desired_state(record)
     if record.reasons:  # our own field, which Docker's clients ignore
         out["Reasons"] = reasons(record.reasons)
     if record.generic:
@@ -194,3 +194,9 @@ def _ingress_attachment(network: Network, node_network: str, address: str) -> Js
         },
         "Addresses": [f"{address}/22"],
     }
+
+
+def name_desired_state(task: Task) -> str:
+    """Return Docker's word. A removed task that stays for its log is history like any other."""
+    is_history = task.desired_state == TaskState.REMOVE and task.status.state.terminal
+    return (TaskState.SHUTDOWN if is_history else task.desired_state).word

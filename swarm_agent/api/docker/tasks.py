@@ -7,7 +7,7 @@ from collections.abc import Callable
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.filters import Filters, keep, label_matches, one_of, parse_filters
 from swarm_agent.api.resolve import resolve
-from swarm_agent.api.task_view import render_task
+from swarm_agent.api.task_view import name_desired_state, render_task
 from swarm_agent.control.admission import held_ingress
 from swarm_agent.control.diagnostics.volumes import format_task_warning
 from swarm_agent.control.revisions import up_to_date
@@ -24,7 +24,7 @@ FILTERS = {
     "label": lambda t, v: label_matches(t.service_labels, v),
     "service": lambda t, v: t.service_id == v,
     "node": lambda t, v: (t.node_id or t.preset) == v,
-    "desired-state": lambda t, v: t.desired_state.word == v.lower(),
+    "desired-state": lambda t, v: name_desired_state(t) == v.lower(),
     "runtime": lambda t, v: v == "container",  # noqa: ARG005
 }
 _DESIRED = tuple(state.word for state in TaskState)

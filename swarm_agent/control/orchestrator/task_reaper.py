@@ -66,7 +66,7 @@ def _is_history(service: Service | None, task: Task) -> bool:
 
 def forget_removed(p: Transaction, task: Task) -> bool:
     """Delete a task with desired state REMOVE once it can no longer be running; returns whether it was deleted."""
-    if task.desired_state != TaskState.REMOVE:
+    if task.desired_state != TaskState.REMOVE or _outlasts_slot(p, task):
         return False
     never_ran = not task.node_id
     if never_ran or task.status.state.terminal or p.view.nodes.get(task.node_id) is None:
@@ -74,6 +74,23 @@ def forget_removed(p: Transaction, task: Task) -> bool:
         p.delete(task)
         return True
     return False
+
+
+def _outlasts_slot(p: Transaction, task: Task) -> bool:
+    """Return whether a removed task stays for its log, because it had ended before a scaling to 0.
+
+    One with a volume or a writable path does not: its container would block ``docker volume rm``, and its node
+    could pass for the data's last one.
+    """
+    service = p.view.services.get(task.service_id)
+    if service is None or not defaults.is_replicated(service.spec) or defaults.replicas(service.spec):
+        return False
+    revision = p.view.revisions.get(task.revision_id)
+    if revision is None or not task.node_id or not task.status.state.terminal:
+        return False
+    mounts = defaults.container(revision.template).mounts or ()
+    has_data = any(one.type == "volume" or not (one.read_only or one.type == "tmpfs") for one in mounts)
+    return not has_data and task.status.timestamp < service.updated_at
 
 
 def history_limit(p: Transaction, service: Service | None) -> int:

@@ -178,6 +178,7 @@ class StackPreparation:
             warnings += stack_warnings.list_unmet(store, spec)
             cautions += renamed_stacks.list_warnings(store, project.name, spec)
             cautions += start_warnings.list_exited_workers(store, spec.services)
+            cautions += databases.list_replaced_volumes(store, spec)
             warned = {
                 one.name
                 for one in spec.services

@@ -1,4 +1,4 @@
-"""Warns of databases that would restart on an empty volume when their host is lost. Pure.
+"""Warns of databases that would lose their volume, through a deployment or a lost host. Pure.
 
 A database is recognized by the path of its volume, so derived and renamed images count too.
 Images that keep their data in ``/data`` are recognized by their name.
@@ -13,6 +13,7 @@ from swarm_agent.backup_methods.catalogue import BY_IMAGE
 from swarm_agent.backup_methods.server_data import is_database_path
 from swarm_agent.backup_methods.servers import get_image_name
 from swarm_agent.control.host_names import slots
+from swarm_agent.objects.kept_volumes import list_kept
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
@@ -36,6 +37,34 @@ def list_warnings(view: View, stack: StackSpec) -> list[str]:
         "the value prefer accepts the risk"
     )
     return [warning]
+
+
+def list_replaced_volumes(view: View, stack: StackSpec) -> list[str]:
+    """Warn of each deployed database that would get another volume, as when two projects share a name."""
+    deployed = {service.spec.name: service.spec for service in view.services.all()}
+    warnings = []
+    for spec in (one for one in stack.services if one.name in deployed):
+        old, new = _map_data(deployed[spec.name]), _map_data(spec)
+        # The leader adds an image's volumes later, so only a mount at their path replaces them.
+        kept = {one.source for one in list_kept(spec.name, deployed[spec.name].task_template).values()}
+        left = [one for one in sorted(old.keys() - new.keys()) if one not in kept or old[one] in new.values()]
+        if left and (added := sorted(new.keys() - old.keys())):
+            warnings.append(
+                f"database {spec.name} gets {', '.join(added)} in place of {', '.join(left)}, where its "
+                "present data stays. To go on using that data, keep the earlier mount. "
+                "If these files are another project, give its stack another name"
+            )
+    return warnings
+
+
+def _map_data(spec: ServiceSpec) -> dict[str, str | None]:
+    """Return the target of each volume and host path that has a database's files."""
+    container = defaults.container(spec.task_template)
+    writable = [one for one in container.mounts or () if one.source and not one.read_only]
+    found = list(filter(is_database_path, writable))
+    if not found and get_image_name(container) in BY_IMAGE:
+        found = writable
+    return {one.source or "": one.target for one in found}
 
 
 def list_renamed_brokers(stack: StackSpec) -> list[str]:

@@ -51,7 +51,7 @@ _KINDS = {
     "nodes": _Kind(Node, nodes.FILTERS, lambda row, view, _: views.node(row, {}, view.managers.get(row.id))),
     "networks": _Kind(
         Network,
-        {key: test for key, test in networks.FILTERS.items() if key != "dangling"},
+        {key: test for key, test in networks.build_tests({}, ()).items() if key != "dangling"},
         lambda row, _view, _cache: views.network(row),
     ),
 }
@@ -91,4 +91,5 @@ def _select(kind: _Kind, view: DiscoveryView, request: Request) -> list[Any]:
         raise HttpError(400, f"invalid filter: more than {DISCOVERY_FILTER_VALUES} values")
     if kind.record is Task:
         return tasks.select(view.store, filters)
-    return keep(view.store.tables[kind.record].all(), filters, kind.filters)
+    tests = networks.build_tests(filters, ()) if kind.record is Network else kind.filters
+    return keep(view.store.tables[kind.record].all(), filters, tests)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
@@ -12,11 +13,13 @@ from swarm_agent.objects.errors import UNDECODABLE
 
 T = TypeVar("T")
 Filters = dict[str, list[str]]
+MAX_BRANCHES = 1 << 14  # that the patterns of one request may try at each position of a name
+_UNBOUNDED = re.compile(r"\)[*+{]|\(\?(?!:|i\))")  # a repeated group, or a flag that could hide one
 
 
 def parse_filters(text: str, known: Iterable[str]) -> Filters:
     """``{"name":["a"]}`` or ``{"name":{"a":true}}``. Raises HttpError 400 for other forms and for unknown keys."""
-    if not text:
+    if text.strip() in ("", "null"):
         return {}
     try:
         raw = msgspec.json.decode(text)
@@ -30,8 +33,8 @@ def parse_filters(text: str, known: Iterable[str]) -> Filters:
             raise HttpError(400, f"invalid filter '{key}'")
         if isinstance(values, dict):
             out[key] = [v for v, wanted in values.items() if wanted]
-        elif isinstance(values, list):
-            out[key] = [str(v) for v in values]
+        elif isinstance(values, list | None):
+            out[key] = [str(v) for v in values or ()]
         else:
             raise HttpError(400, f"invalid filter '{key}': not a list")
     return out
@@ -56,6 +59,25 @@ def label_matches(labels: Mapping[str, str], wanted: str) -> bool:
     """``key`` and ``key=`` match if there is such a label, ``key=value`` only if it has this value."""
     key, _, value = wanted.partition("=")
     return key in labels and (not value or labels[key] == value)
+
+
+def pattern_matches(name: str, pattern: str, patterns: int) -> bool:
+    """Return whether a name contains the text, or matches it as one of several regular expressions.
+
+    Python's matcher backtracks, so a pattern that could occupy the manager counts only as text.
+    """
+    if pattern in name:
+        return True
+    if len(pattern) > 1000 or _UNBOUNDED.search(pattern):
+        return False
+    bars, repeats = pattern.count("|"), sum(map(pattern.count, "*+{"))
+    choices = min(2**bars, (bars + 1) ** (pattern.count("(") + 1))
+    if patterns * choices * 64**repeats * 2 ** pattern.count("?") > MAX_BRANCHES:
+        return False
+    try:
+        return re.search(pattern, name) is not None
+    except (re.error, OverflowError, RecursionError):  # Docker skips an invalid pattern too
+        return False
 
 
 def one_of(value: str, allowed: Iterable[str], word: str) -> None:

@@ -9,11 +9,13 @@ from swarm_agent.objects import features
 from swarm_agent.objects.ids import is_id
 
 _DIGITS = re.compile(r"[0-9]+")
+# Docker reads the last five as true, but force=off must not force anything.
+_FALSE = ("", "0", "no", "false", "none", "f", "n", "off", "null", "undefined")
 
 
 def flag(request: Request, name: str) -> bool:
-    """Whether a parameter is set. Docker's clients write 1, true or t."""
-    return request.query.get(name, "").lower() in ("1", "true", "t")
+    """Return whether a parameter is set. As in Docker, each value counts that is not a word for false."""
+    return request.query.get(name, "").strip().lower() not in _FALSE
 
 
 def given_id(request: Request) -> str:

@@ -355,7 +355,8 @@ def network(record: Network, by: Carrier | None = None) -> Json:
             driver_options[encryption.OPTION] = ""
         if by is not None and spec.ingress:
             driver_options[ROUTED_OPTION] = by.node_network
-        elif by is not None:
+        elif by is not None and VNI_OPTION not in (spec.options or {}):
+            # With a stated id, Docker returns exactly the given options, and Terraform relies on that.
             driver_options[MTU_OPTION] = str(by.mtu - (WIREGUARD_OVERHEAD if encrypted else 0))
     return {
         "Name": spec.name,

@@ -34,7 +34,12 @@ class ServiceFacts(NamedTuple):
 
 
 def get_deployed_image(spec: ServiceSpec, stored: ServiceSpec | None) -> str:
-    """Return the image that the service would run: a tag without a digest keeps the stored one."""
+    """Return the image that the service would run: a tag without a digest keeps the stored one.
+
+    A forced update does not keep it, because that is how Docker's clients ask for a tag's newest image.
+    """
+    if stored and spec.task_template.force_update > stored.task_template.force_update:
+        return get_image(spec)
     return known_digest_kept(get_image(spec), get_image(stored) if stored else "")
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.parity import api_scenarios, container_scenarios
+from tests.parity import api_scenarios, container_scenarios, spellings
 from tests.parity.compare import find_unexplained, is_from_engine_29
 from tests.parity.sequences import run_batch
 from tests.parity.session import Session, clean_up
@@ -19,6 +19,7 @@ SCENARIOS = {
         api_scenarios.networks,
         api_scenarios.filters,
         api_scenarios.events,
+        spellings.spellings,
         container_scenarios.tasks,
         container_scenarios.attached,
         container_scenarios.outcomes,

@@ -7,10 +7,12 @@ from tests.parity import suite
 pytestmark = pytest.mark.part("cluster-core")
 
 
-SLOW = pytest.param("sequences", marks=pytest.mark.part("cluster-parity"))
+SLOW = {
+    name: pytest.param(name, marks=pytest.mark.part("cluster-parity")) for name in ("sequences", "spellings")
+}
 
 
-@pytest.mark.parametrize("name", [SLOW if name == "sequences" else name for name in suite.RECORDED])
+@pytest.mark.parametrize("name", [SLOW.get(name, name) for name in suite.RECORDED])
 def test_results_match_the_recording(ours, name):
     case = suite.RECORDED[name]
     expected = suite.load(case)

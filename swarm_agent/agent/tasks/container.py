@@ -230,7 +230,8 @@ def _mount(mount: Mount) -> dict[str, Any]:
     }
     if mount.consistency:
         out["Consistency"] = mount.consistency
-    if mount.bind_options is not None:
+    # Engines refuse the options of another type, even empty ones.
+    if mount.bind_options is not None and out["Type"] == "bind":
         bind = mount.bind_options
         out["BindOptions"] = {
             "Propagation": bind.propagation or "",
@@ -242,7 +243,7 @@ def _mount(mount: Mount) -> dict[str, Any]:
             "ReadOnlyForceRecursive": bind.read_only_force_recursive,
         }
         out["BindOptions"].update({key: value for key, value in later.items() if value})
-    if mount.volume_options is not None:
+    if mount.volume_options is not None and out["Type"] == "volume":
         driver = mount.volume_options.driver_config
         out["VolumeOptions"] = {
             "NoCopy": bool(mount.volume_options.no_copy),
@@ -255,7 +256,7 @@ def _mount(mount: Mount) -> dict[str, Any]:
             }
         if mount.volume_options.subpath:
             out["VolumeOptions"]["Subpath"] = mount.volume_options.subpath
-    if mount.tmpfs_options is not None:
+    if mount.tmpfs_options is not None and out["Type"] == "tmpfs":
         out["TmpfsOptions"] = {
             "SizeBytes": mount.tmpfs_options.size_bytes or 0,
             "Mode": mount.tmpfs_options.mode or 0,

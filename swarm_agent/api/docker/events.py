@@ -39,7 +39,8 @@ FILTERS = (
     "volume",
 )
 _encode = msgspec.json.Encoder().encode
-_TIME = re.compile(r"(\d{1,12})(?:\.(\d{1,9}))?")
+_TIME = re.compile(r"([-+]?\d{1,12})(?:\.(\d{1,9})\d{0,9})?")
+_GO_ZERO_TIME = -62135596800  # the year 1, which clients send for a time that is not set
 log = logging.getLogger(__name__)
 
 
@@ -71,7 +72,9 @@ def parse_time(text: str, word: str) -> int | None:
     match = _TIME.fullmatch(text)
     if match is None:
         raise HttpError(400, f"invalid {word}: {text!r} is not a number of seconds since 1970")
-    return int(match[1]) * 1_000_000_000 + int((match[2] or "").ljust(9, "0"))
+    if int(match[1]) == _GO_ZERO_TIME:
+        return None
+    return max(0, int(match[1]) * 1_000_000_000 + int((match[2] or "").ljust(9, "0")))
 
 
 def wanted(event: Event, filters: Filters) -> bool:

@@ -25,7 +25,7 @@ from swarm_agent.store import View
 RAW, MULTIPLEXED = "application/vnd.docker.raw-stream", "application/vnd.docker.multiplexed-stream"
 SYSTEM_ERROR = 3  # clients exit with an error at a frame of this stream
 MAX_GAPS = 5
-_LINES = re.compile(r"[0-9]{1,18}")
+_LINES = re.compile(r"\+?[0-9]{1,18}")
 _FLAGS = ("stdout", "stderr", "follow", "timestamps", "details")
 
 
@@ -55,7 +55,7 @@ def parse_tail(request: Request) -> str:
     tail = request.query.get("tail") or "all"
     if tail != "all" and not _LINES.fullmatch(tail):
         raise HttpError(400, f'invalid tail: {tail[:40]!r} is neither a number of lines nor "all"')
-    return tail
+    return tail.removeprefix("+")
 
 
 def _options(request: Request) -> dict[str, str]:

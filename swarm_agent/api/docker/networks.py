@@ -6,6 +6,7 @@ the network is its own, or if this node is not a manager.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Container
 from typing import Any
 from urllib.parse import quote
 
@@ -15,7 +16,7 @@ from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.docker import prune_filters
 from swarm_agent.api.docker.given_names import GATEWAY_BRIDGE, engine_name, given_names, told
 from swarm_agent.api.docker.other_swarm import engine_network, is_other_swarms, prune_beside
-from swarm_agent.api.filters import keep, parse_filters
+from swarm_agent.api.filters import Filters, keep, parse_filters, pattern_matches
 from swarm_agent.api.query import flag, given_id
 from swarm_agent.api.readiness import STALE_HEADER, current, is_managing, must_be_manager, without_leader
 from swarm_agent.api.resolve import resolve
@@ -32,17 +33,20 @@ from swarm_agent.objects.spec.validate import PREDEFINED_NETWORKS
 from swarm_agent.objects.stored.records import Network
 
 ENGINE_S = 5.0  # how long the engine may take to list a network's containers
-FILTERS = {
-    "driver": lambda n, v: v == (n.spec.driver or "overlay"),
-    "id": lambda n, v: n.id.startswith(v),
-    "name": lambda n, v: v in (n.spec.name or ""),
-    "label": lambda n, v: _has_label(n.spec.labels or {}, v),
-    "scope": lambda n, v: v == "swarm",  # noqa: ARG005
-    "type": lambda n, v: v == "custom",  # noqa: ARG005
-    "dangling": lambda _, v: v in ("0", "false"),
-}
+FILTERS = ("driver", "id", "name", "label", "scope", "type", "dangling")
 
-_BRIDGE_TESTS = FILTERS | {"scope": lambda _, v: v == "local"}
+
+def build_tests(filters: Filters, used: Container[str | None]) -> dict[str, Callable[[Network, str], bool]]:
+    """Return the test of each filter. ``used``: the ids of the networks that are not dangling."""
+    return {
+        "driver": lambda n, v: v == (n.spec.driver or "overlay"),
+        "id": lambda n, v: n.id.startswith(v),
+        "name": lambda n, v: pattern_matches(n.spec.name or "", v, len(filters["name"])),
+        "label": lambda n, v: _has_label(n.spec.labels or {}, v),
+        "scope": lambda _, v: v == "swarm",
+        "type": lambda _, v: v == "custom",
+        "dangling": lambda n, v: (n.id in used or bool(n.spec.ingress)) == (v in ("0", "false")),
+    }
 
 
 def _has_label(labels: dict[str, str], wanted: str) -> bool:
@@ -64,7 +68,7 @@ async def list_(backend: Backend, request: Request) -> Any:
     known = backend.store.networks.all() if is_managing(backend) else told(view)
     by = views.carrier(backend.store) if is_managing(backend) else None
     used = _find_used(backend) if "dangling" in filters else set()
-    tests = FILTERS | {"dangling": lambda n, v: (n.id in used) == (v in ("0", "false"))}
+    tests = build_tests(filters, used)
     ours = [views.network(n, by) for n in keep(known, filters, tests)]
     ids = {n["Id"] for n in ours}
     names = given_names(backend)
@@ -77,7 +81,7 @@ async def list_(backend: Backend, request: Request) -> Any:
     )
     if bridge is not None and not dockers_own:
         row = Network(id=bridge["Id"], spec=NetworkCreate(name=GATEWAY_BRIDGE, driver="bridge"))
-        if keep([row], filters, _BRIDGE_TESTS):
+        if keep([row], filters, build_tests(filters, {row.id}) | {"scope": lambda _, v: v == "local"}):
             shown.append(bridge)
     answer = json_response(shown + ours)
     answer.headers += stale
@@ -89,7 +93,6 @@ def _find_used(backend: Backend) -> set[str]:
     used = {network.id for network in told(backend.network_view())}
     if is_managing(backend):
         store = backend.store
-        used |= {network.id for network in store.networks.all() if network.spec.ingress}
         used |= {n.target or "" for s in store.services.all() for n in s.spec.task_template.networks or ()}
         used |= {n.network_id for attachment in store.attachments.all() for n in attachment.networks}
     return used

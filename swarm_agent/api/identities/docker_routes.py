@@ -103,9 +103,7 @@ async def list_networks(backend: Reader, request: Request) -> Response:
     store = backend.store
     filters = parse_filters(request.query.get("filters", ""), networks.FILTERS)
     used = {n.target for s in store.services.all() for n in s.spec.task_template.networks or ()}
-    tests = networks.FILTERS | {
-        "dangling": lambda n, v: (n.id in used or bool(n.spec.ingress)) == (v in ("0", "false"))
-    }
+    tests = networks.build_tests(filters, used)
     carrier = views.carrier(store)
     return json_response([views.network(n, carrier) for n in keep(store.networks.all(), filters, tests)])
 

@@ -26,7 +26,6 @@ from swarm_agent.control.volumes.stores import standby_needs
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import features, kept_volumes, ports
 from swarm_agent.objects.errors import Conflict, FailedPrecondition, InvalidSpec, Unimplemented
-from swarm_agent.objects.images import known_digest_kept
 from swarm_agent.objects.labels import host_paths, http_routes
 from swarm_agent.objects.labels.options import (
     PREFIX,
@@ -58,6 +57,7 @@ from swarm_agent.objects.stored.records import (
 )
 from swarm_agent.policy.admission import prefer_violations
 from swarm_agent.recommended import defaulted, table
+from swarm_agent.recommended.image_volumes import get_deployed_image
 from swarm_agent.recommended.start_checks import check_startable
 from swarm_agent.store import Delete, Put, View
 from swarm_agent.store.uniqueness import ingress_network
@@ -288,8 +288,7 @@ def warnings(view: View, usage: ClusterUsage, service: Service, *, forecast: boo
 def with_known_digest(spec: ServiceSpec, before: ServiceSpec) -> tuple[ServiceSpec, list[str]]:
     """An updated ``spec``, and warnings. Clients ask a registry for the digest of a tag, and send the tag alone if it does not answer: the same tag then keeps
     its digest, and the platforms that the registry has named with it, as its tasks would be replaced otherwise."""
-    container, known = defaults.container(spec.task_template), defaults.container(before.task_template)
-    image = known_digest_kept(container.image or "", known.image or "")
+    container, image = defaults.container(spec.task_template), get_deployed_image(spec, before)
     if image == (container.image or ""):
         return spec, []
     template = msgspec.structs.replace(

@@ -11,6 +11,7 @@ import posixpath
 import re
 from collections.abc import Iterable
 
+from swarm_agent.objects.enums import PROPAGATIONS
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec.specs import ContainerSpec, Mount, Ulimit
 
@@ -47,7 +48,7 @@ def check(spec: ContainerSpec, sample: ContainerSpec) -> None:
     """
     for i, mount in enumerate(spec.mounts or ()):
         templated = "{{" in f"{mount.source} {mount.target}"
-        if not templated and (why := wrong_mount(mount)):
+        if why := _wrong_options(mount) if templated else wrong_mount(mount):
             raise InvalidSpec(why, f"{_PATH}.Mounts[{i}]")
     length = len((sample.hostname or "").encode())
     if length > _LONGEST_HOSTNAME:
@@ -70,7 +71,8 @@ def check(spec: ContainerSpec, sample: ContainerSpec) -> None:
                 f"invalid environment variable at index {i}: it has no name", f"{_PATH}.Env[{i}]"
             )
     for i, line in enumerate(spec.hosts or ()):
-        _host(line, f"{_PATH}.Hosts[{i}]")
+        if line.strip():
+            _host(line, f"{_PATH}.Hosts[{i}]")
     _capabilities(spec.capability_add, f"{_PATH}.CapabilityAdd")
     _capabilities(spec.capability_drop, f"{_PATH}.CapabilityDrop")
     for i, limit in enumerate(spec.ulimits or ()):
@@ -101,7 +103,17 @@ def wrong_mount(mount: Mount) -> str:
         return f"invalid volume name {source!r}: use two or more letters, digits, '_', '.' and '-', beginning with a letter or digit"
     if kind == "tmpfs" and source:
         return "invalid tmpfs source, source must be empty"
-    return _wrong_tmpfs(mount) if kind == "tmpfs" else ""
+    return _wrong_tmpfs(mount) if kind == "tmpfs" else _wrong_options(mount)
+
+
+def _wrong_options(mount: Mount) -> str:
+    propagation = mount.bind_options and mount.bind_options.propagation
+    if propagation and propagation not in PROPAGATIONS:
+        return f'invalid MountPropagation: "{propagation}"'
+    subpath = mount.volume_options and mount.volume_options.subpath
+    if subpath and posixpath.normpath(subpath).partition("/")[0] in ("", ".."):
+        return f"invalid subpath, must be a relative path within the volume: {subpath}"
+    return ""
 
 
 def _wrong_tmpfs(mount: Mount) -> str:

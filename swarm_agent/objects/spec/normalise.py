@@ -2,20 +2,24 @@
 
 Docker's clients write keys in any case, send ``null`` for absent fields and add keys that we do not know. :func:`normalise` matches keys
 case-insensitively (but not inside free-form maps such as labels), drops ``null`` and unknown keys, and refuses a value of the wrong type
-with its path.
+with its path. Where Docker reads several spellings of a value, it returns the one that Docker shows.
 """
 
 from __future__ import annotations
 
+import base64
 import functools
 import types
 import typing
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 import msgspec
 
+from swarm_agent.objects import enums
 from swarm_agent.objects.base import Spec
 from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.spec import specs
 
 S = TypeVar("S", bound=Spec)
 
@@ -76,8 +80,62 @@ def _struct(raw: Any, cls: type[Spec], path: str) -> Spec:
         if known is None or value is None:
             continue
         name, hint = known
-        out[name] = _value(value, hint, f"{path}.{key}")
+        respell = _SPELLINGS.get((cls, name))
+        if (usual := respell(value) if respell else value) is not None:
+            out[name] = _value(usual, hint, f"{path}.{key}")
     return cls(**out)
+
+
+def _lower_word(words: tuple[str, ...], raw: Any) -> Any:
+    """Return a known word in small letters. Another value stays, so that its error quotes it as written."""
+    return raw.lower() if isinstance(raw, str) and raw.lower() in words else raw
+
+
+def _encode_bytes(raw: Any) -> Any:
+    """Return plain base64 for Go's other forms of bytes: base64 in several lines, and a list of numbers."""
+    if isinstance(raw, list) and all(type(item) is int and 0 <= item < 256 for item in raw):
+        return base64.b64encode(bytes(raw)).decode()
+    return raw.replace("\r", "").replace("\n", "") if isinstance(raw, str) else raw
+
+
+def _capitalise_keys(raw: Any) -> Any:
+    """Correct the keys of a Go struct that is stored as a map."""
+    if not isinstance(raw, dict):
+        return raw
+    fields = {key.capitalize() if key.capitalize() in _MAP_FIELDS else key: item for key, item in raw.items()}
+    return {key: _encode_bytes(item) if key == "Profile" else item for key, item in fields.items()}
+
+
+def _drop_unnamed(raw: Any) -> Any:
+    """Return None for a template driver without a name, which means no templating."""
+    return None if isinstance(raw, dict) and not _capitalise_keys(raw).get("Name") else raw
+
+
+_MAP_FIELDS = ("Kind", "Mode", "Name", "Network", "Profile", "Value")
+_WORDS: dict[tuple[type[Spec], str], tuple[str, ...]] = {
+    (specs.BindOptions, "propagation"): enums.PROPAGATIONS,
+    (specs.ContainerSpec, "isolation"): ("default",),
+    (specs.ExternalCA, "protocol"): ("cfssl",),
+    (specs.InitRequest, "availability"): enums.AVAILABILITIES,
+    (specs.IPAM, "driver"): ("default",),
+    (specs.JoinRequest, "availability"): enums.AVAILABILITIES,
+    (specs.Mount, "type"): enums.MOUNT_TYPES,
+    (specs.NodeSpec, "availability"): enums.AVAILABILITIES,
+    (specs.NodeSpec, "role"): enums.ROLES,
+    (specs.PortConfig, "protocol"): enums.PROTOCOLS,
+    (specs.PortConfig, "publish_mode"): enums.PUBLISH_MODES,
+}
+_SPELLINGS: dict[tuple[type[Spec], str], Callable[[Any], Any]] = {
+    **{field: functools.partial(_lower_word, words) for field, words in _WORDS.items()},
+    (specs.ConfigSpec, "data"): _encode_bytes,
+    (specs.ConfigSpec, "templating"): _drop_unnamed,
+    (specs.GenericResource, "named_resource_spec"): _capitalise_keys,
+    (specs.NetworkCreate, "config_from"): _capitalise_keys,
+    (specs.Privileges, "app_armor"): _capitalise_keys,
+    (specs.Privileges, "seccomp"): _capitalise_keys,
+    (specs.SecretSpec, "data"): _encode_bytes,
+    (specs.SecretSpec, "templating"): _drop_unnamed,
+}
 
 
 def _value(raw: Any, hint: Any, path: str) -> Any:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+from msgspec.structs import astuple
+
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.container_checks import SMALLEST_MEMORY
 from swarm_agent.objects.spec.specs import ClusterSpec, ServiceSpec
@@ -31,6 +33,13 @@ def in_service(spec: ServiceSpec) -> list[str]:
     limit = (wanted and wanted.limits and wanted.limits.memory_bytes) or 0
     if 0 < limit < SMALLEST_MEMORY:
         found.append("no task will start, as engines refuse memory limits below 6 MiB")
+    for mount in defaults.container(template).mounts or ():
+        sections = {"bind": mount.bind_options, "volume": mount.volume_options, "tmpfs": mount.tmpfs_options}
+        found += [
+            f"the {kind} options of mount {mount.target} have no effect, because it has another type"
+            for kind, section in sections.items()
+            if kind != (mount.type or "bind") and section and any(astuple(section))
+        ]
     return found
 
 

@@ -134,7 +134,7 @@ def test_filters(tmp_path: Path) -> None:
         assert json.loads(engine.asked[-1]["filters"]) == {"label": ["name=db"]}
         for query, text in (
             ("since=x", "since"),
-            ("until=-1", "until"),
+            ("until=1e3", "until"),
             ("since=5&until=4", "cannot be after"),
             ("filters=" + quote('{"bogus":["a"]}'), "invalid filter"),
         ):

@@ -42,7 +42,7 @@ def test_capabilities_of_newer_engines() -> None:
 
 def test_a_host_needs_a_name() -> None:
     """Docker leaves such a line out."""
-    for line in ("", "db", "192.0.2.1 "):
+    for line in ("db", "192.0.2.1 "):
         assert "use an IP address, a space and a name" in str(refusal({"Hosts": [line]}))
 
 

@@ -66,7 +66,7 @@ def container(service: ComposeFields, names: StackNames, image: str | None) -> C
             ConfigReference(file=file, config_name=name) for name, file in _files(service, "configs", names)
         )
         or None,
-        isolation=service.text("isolation"),
+        isolation=(isolation := service.text("isolation")) and isolation.lower(),
         sysctls=service.labels("sysctls"),
         capability_add=add,
         capability_drop=drop,

@@ -69,7 +69,7 @@ def _bind(given: ComposeFields | None) -> BindOptions | None:
         given.error("recursive", f"{recursive!r} is not one of {', '.join(_RECURSIVE)}")
     given.ignore(selinux="label the directory on the hosts")
     out = BindOptions(
-        propagation=given.text("propagation"),
+        propagation=(propagation := given.text("propagation")) and propagation.lower(),
         create_mountpoint=given.truth("create_host_path") or None,
         **_RECURSIVE.get(recursive, {}),
     )

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from swarm_agent.compose.fields import ComposeFields
+from swarm_agent.compose.sources import Remark
 from swarm_agent.objects.spec.specs import STACK_LABEL
 
 DEFAULT_NETWORK = "default"
@@ -43,6 +44,26 @@ def read_names(stack: str, project: ComposeFields) -> StackNames:
         },
         frozenset((*project.entries("services"), *project.entries("jobs"))),
     )
+
+
+def list_case_cautions(project: ComposeFields, names: StackNames) -> list[Remark]:
+    """Warn if a new stack has a capital in its name, because Compose's volumes have the lower-case name."""
+    stack, lower, sources = names.stack, names.stack.lower(), project.reading.sources
+    if stack == lower or any(one.labels.get(STACK_LABEL) == stack for one in sources.deployed.values()):
+        return []
+    existing = sources.volumes or frozenset()
+    if any(one.startswith(f"{stack}_") for one in existing):  # another name would leave these behind
+        return []
+    keys = (key for key, one in names.declared["volumes"].items() if one.name == names.scoped(key))
+    left = sorted(existing.intersection(f"{lower}_{key}" for key in keys))
+    if not left and project.text("name") != stack:
+        return []
+    missed = f"the data in {', '.join(left)}" if left else "the volumes that Compose creates for it"
+    text = (
+        f"docker compose calls this project {lower}, so stack {stack} starts without {missed}. "
+        f"To use Compose's data, stop that project, and deploy under the name {lower} instead"
+    )
+    return [Remark(*project.place_of("name"), "name", text)]
 
 
 def _declared(stack: str, name: str, entry: ComposeFields) -> Declared:

@@ -65,6 +65,15 @@ class YamlNode(NamedTuple):
     def sequence(self) -> list[YamlNode]:
         return self.value if isinstance(self.value, list) else []
 
+    def get(self, key: str) -> YamlNode:
+        """Return a field, or a node without a value."""
+        return self.mapping.get(key) or YamlNode(None, self.place)
+
+    def put(self, keys: tuple[str, ...], node: YamlNode) -> YamlNode:
+        """Return a copy with the node at these nested keys. Anchors share nodes, so none is changed."""
+        inner = self.get(keys[0]).put(keys[1:], node) if keys[1:] else node
+        return self._replace(value={**self.mapping, keys[0]: inner})
+
 
 def parse_documents(text: str, file: str, budget: ExpansionBudget) -> list[YamlNode]:
     """All documents of a file.

@@ -58,10 +58,10 @@ def _read_binding(item: ComposeFields, default: str) -> _Binding:
         published = None
     port = PortConfig(
         name=item.text("name"),
-        protocol=item.text("protocol") or "tcp",
+        protocol=(item.text("protocol") or "tcp").lower(),
         target_port=item.whole("target"),
         published_port=int(published) if published else None,
-        publish_mode=item.text("mode") or "ingress",
+        publish_mode=(item.text("mode") or "ingress").lower(),
     )
     address, subnet = item.text("host_ip") or default, ""
     try:

@@ -297,7 +297,9 @@ def _pre_start(given: ComposeFields) -> dict[str, str]:
     if len(hooks) > 1 or not each or not command or hook.others():
         given.warn(
             "pre_start",
-            "has no effect on a swarm, unless it is a single command with per_replica: true and at most an image; or write a job, and wait for it in depends_on:",
+            "has no effect in this form. With per_replica: true, it must be a single command with at most an image. "
+            "Otherwise, each step needs a command, SERVICE-pre-start must be a valid and unused name, and the "
+            f"service cannot have the label {PREFIX}depends-on. Or write a job, and wait for it in depends_on:",
         )
         return {}
     labels = {f"{PREFIX}pre-start": msgspec.json.encode(command).decode()}

@@ -13,14 +13,15 @@ from typing import NamedTuple
 
 from swarm_agent.compose.budget import ExpansionBudget
 from swarm_agent.compose.nodes import ComposeError, YamlNode, scalar_text
+from swarm_agent.objects.enums import PROPAGATIONS
 
 UNKNOWN_OPTIONS = "x-unknown-options"  # of a short mount; Docker's tools drop them, and we warn
 RELATIVE = "x-relative"  # of a bind mount: whether its source was written as a relative path
 DEFAULT_CONTEXT = "x-default-context"  # of a build; apart from context:, which an earlier file may have set
+DEVICE_FOLDER = "x-device-folder"  # of a volume: where a relative device: begins
 BUILD_ERROR = "x-error"  # of a build; reported only if the service is built
 SHORT_ABSOLUTE = "x-short-absolute"  # of a mount: it has an absolute source in the short syntax
 _REMOTE_CONTEXT = re.compile(r"[a-z][a-z0-9+.-]*://|git@|github\.com/|service:")
-_PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _CONSISTENCIES = ("consistent", "cached", "delegated")
 _PORT = re.compile(
     r"(?:(?P<ip>\[[0-9a-fA-F:.]+\]|[0-9]+(?:\.[0-9]+){3}|(?:[0-9a-fA-F]*:){2,7}[0-9a-fA-F]*(?=:.*:))?:)?"
@@ -63,6 +64,8 @@ def long_resource(node: YamlNode, folder: Folder) -> YamlNode:
     """The same for an entry of the top-level ``networks``, ``volumes``, ``secrets`` or ``configs``."""
     if not isinstance(node.value, dict):
         return node
+    if "device" in node.get("driver_opts").mapping:
+        node = node.put((DEVICE_FOLDER,), YamlNode(folder.path, node.place))
     return node._replace(value={key: _long(_RESOURCE, key, part, folder) for key, part in node.value.items()})
 
 
@@ -322,7 +325,7 @@ def _short_mount(item: YamlNode, budget: ExpansionBudget) -> YamlNode:
     for option in filter(None, parts[2].split(",")) if len(parts) == 3 else ():
         if option in ("ro", "rw"):
             mount["read_only"] = at(option == "ro")
-        elif option in _PROPAGATIONS and kind == "bind":
+        elif option in PROPAGATIONS and kind == "bind":
             options["propagation"] = at(option)
         elif option in ("z", "Z") and kind == "bind":
             options["selinux"] = at(option)

@@ -12,10 +12,12 @@ from swarm_agent.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
 from swarm_agent.compose.conventions import apply_conventions
 from swarm_agent.compose.fields import ComposeFields
-from swarm_agent.compose.names import DEFAULT_NETWORK, read_names
+from swarm_agent.compose.names import DEFAULT_NETWORK, list_case_cautions, read_names
 from swarm_agent.compose.nodes import ComposeError, Place, YamlNode
 from swarm_agent.compose.project import load_project
 from swarm_agent.compose.relations import apply_relations
+from swarm_agent.compose.rewrites import devices, pre_start
+from swarm_agent.compose.short_forms import DEVICE_FOLDER
 from swarm_agent.compose.sources import FilesNeeded, Reading, Remark, Sources
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec.project_files import DATA_KEY
@@ -64,7 +66,7 @@ def read_stack(sources: Sources, name: str = "") -> Project:
     reading = Reading(sources)
     try:
         name = _provide_name(reading, name)
-        stack = _stack(ComposeFields(reading, load_project(reading), ""), name, reading)
+        stack = _stack(ComposeFields(reading, _load_rewritten(reading, name), ""), name, reading)
     except ComposeError as err:
         reading.errors[Remark(*err.place, "", err.message)] = None
     except ProjectTooLarge as err:
@@ -75,6 +77,16 @@ def read_stack(sources: Sources, name: str = "") -> Project:
     if reading.errors:
         raise BadProject(tuple(reading.errors))
     return stack
+
+
+def _load_rewritten(reading: Reading, name: str) -> YamlNode:
+    tree = load_project(reading)
+    has_steps = any("pre_start" in one.mapping for one in tree.get("services").mapping.values())
+    if not (has_steps or any(DEVICE_FOLDER in one.mapping for one in tree.get("volumes").mapping.values())):
+        return tree
+    project = ComposeFields(reading, tree, "")
+    names = read_names(_read_name(project, name), project)
+    return pre_start.add_jobs(devices.mount_devices(tree, project, names), reading, names)
 
 
 def read_defaults(sources: Sources, name: str = "") -> str:
@@ -194,7 +206,10 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         spec=spec,
         defaults=chosen,
         warnings=condense_warnings(reading.warnings),
-        cautions=tuple(standbys.list_cautions(project, (entries | jobs).values())),
+        cautions=(
+            *standbys.list_cautions(project, (entries | jobs).values()),
+            *list_case_cautions(project, names),
+        ),
         notes=tuple(reading.notes),
         builds=tuple(builds.values()),
         fields=fields,

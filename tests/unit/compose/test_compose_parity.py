@@ -85,3 +85,42 @@ def list_differences(folder, texts):
 def test_generated_project_is_read_as_by_compose(generate, seed, tmp_path):
     differences = list_differences(tmp_path, generate(seed, CASES))
     assert not differences, "\n".join([f"the files are in {tmp_path}", *differences])
+
+
+PATHS = {
+    FILES[0]: """
+name: Notes
+include: [sub/compose.yaml]
+services:
+  web:
+    image: images.test/web
+    ports: [{target: 80, published: 80, protocol: UDP, mode: Host}]
+    volumes: [./a:/a, ../b:/b, data:/data, named:/named, media:/media, up:/up, fixed:/fixed, inner:/inner]
+    environment: {A: a}
+    pre_start: [{command: migrate --all, environment: [B=b]}, {image: images.test/seed, command: [seed]}]
+volumes:
+  data:
+  named: {name: Other}
+  media: {driver: local, driver_opts: {type: none, o: bind, device: ./media}}
+  up: {driver: local, driver_opts: {type: none, o: bind, device: ../up/}}
+  fixed: {driver: local, driver_opts: {type: none, o: bind, device: /srv}}
+""",
+    "sub/compose.yaml": "volumes: {inner: {driver: local, driver_opts: {type: none, o: bind, device: in}}}",
+}
+
+
+def test_mounts_lead_where_they_do_under_compose(tmp_path):
+    """Compose's output is compared as it is, because our reader would repeat its own mistakes on it."""
+    project, ours = json.loads(run_compose(tmp_path, PATHS)), read_values(tmp_path, PATHS)
+    for number, mount in enumerate(project["services"]["web"]["volumes"]):
+        volume = project["volumes"].get(mount["source"], {"name": mount["source"]})
+        path = f".services.s_web.TaskTemplate.ContainerSpec.Mounts.{number}"
+        source = ours.get(f"{path}.VolumeOptions.DriverConfig.Options.device", ours[f"{path}.Source"])
+        assert source == volume.get("driver_opts", {}).get("device", volume["name"])
+
+
+def test_steps_and_ports_are_read_as_by_compose(tmp_path):
+    both = read_values(tmp_path, {FILES[0]: run_compose(tmp_path, PATHS)}), read_values(tmp_path, PATHS)
+    theirs, ours = ({path: value for path, value in one.items() if ".Mounts." not in path} for one in both)
+    assert ours == theirs
+    assert ours[".services.s_web-pre-start.TaskTemplate.ContainerSpec.Env.1"] == "B=b"

@@ -1,0 +1,68 @@
+"""Turns the steps of ``pre_start`` into jobs that run in order, and that their service awaits.
+
+As under Compose, a step has its service's image, variables, mounts and networks, but not its entrypoint, user
+or working directory. ``services.py`` reads a step with ``per_replica: true``, and warns of all that remain.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from swarm_agent.compose.names import StackNames
+from swarm_agent.compose.nodes import YamlNode
+from swarm_agent.compose.short_forms import Folder, long_service
+from swarm_agent.compose.sources import Reading
+from swarm_agent.objects.labels.options import PREFIX
+
+_STEP_FIELDS = ("command", "environment", "image", "privileged", "user", "working_dir")
+_INHERITED = ("configs", "depends_on", "env_file", "image", "network_mode", "platform", "secrets", "volumes")
+_MAX_NAME = 63
+
+
+def add_jobs(tree: YamlNode, reading: Reading, names: StackNames) -> YamlNode:
+    """Return the tree with the jobs ``SERVICE-pre-start``, ``SERVICE-pre-start-2`` and so on."""
+    services: dict[str, YamlNode] = {}
+    for key, service in tree.get("services").mapping.items():
+        steps = {
+            f"{key}-pre-start{f'-{number}' if number > 1 else ''}": step
+            for number, step in enumerate(service.get("pre_start").sequence, 1)
+        }
+        are_free = all(one not in names.services and len(names.scoped(one)) <= _MAX_NAME for one in steps)
+        can_wait = f"{PREFIX}depends-on" not in service.get("deploy").get("labels").mapping
+        if steps and are_free and can_wait and all(map(_runs_once, steps.values())):
+            services |= _split_service(key, service, steps, reading)
+        else:
+            services[key] = service
+    return tree.put(("services",), tree.get("services")._replace(value=services)) if services else tree
+
+
+def _runs_once(step: YamlNode) -> bool:
+    fields = {key for key in step.mapping if key != "per_replica" and not key.startswith("x-")}
+    is_once = step.get("per_replica").value in (None, False, "false")
+    return is_once and bool(fields & {"command", "image"}) and fields <= {*_STEP_FIELDS}
+
+
+def _split_service(
+    key: str, service: YamlNode, steps: dict[str, YamlNode], reading: Reading
+) -> dict[str, YamlNode]:
+    jobs = {}
+    waiting = plain = service.put(("pre_start",), YamlNode(None, service.place))
+    counts = (service.get("scale").value, service.get("deploy").get("replicas").value)
+    for name, step in () if 0 in counts or "0" in counts else steps.items():
+        reading.input.charge_copy(step.place, sum(len(one.mapping) + 1 for one in service.mapping.values()))
+        jobs[name] = _build_job(waiting, long_service(step, Folder("", "", reading.input)))
+        completed = YamlNode("service_completed_successfully", step.place)
+        waiting = plain.put(("depends_on", name, "condition"), completed)
+    return {key: waiting, **jobs}
+
+
+def _build_job(service: YamlNode, step: YamlNode) -> YamlNode:
+    at = partial(YamlNode, place=step.place)
+    fields = {key: node for key, node in service.mapping.items() if key in _INHERITED}
+    fields |= {key: node for key, node in step.mapping.items() if key in _STEP_FIELDS}
+    if "image" not in fields:  # services with the same image: share a build anyway
+        fields["build"] = service.get("build")
+    fields["environment"] = at(service.get("environment").mapping | step.get("environment").mapping)
+    fields["networks"] = at(dict.fromkeys(service.get("networks").mapping, at(None)))  # without the aliases
+    fields["deploy"] = at({"mode": at("replicated-job"), "placement": service.get("deploy").get("placement")})
+    return at({**fields, "restart": at("no")})

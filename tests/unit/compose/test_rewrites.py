@@ -1,0 +1,105 @@
+"""Relative devices, steps of pre_start, and capitals in a project's name."""
+
+import json
+
+import pytest
+
+from swarm_agent.compose.relative.paths import list_paths
+from swarm_agent.compose.sources import Sources
+from swarm_agent.compose.stack import read_stack
+from swarm_agent.compose.validation import check_project
+
+WEB = {"image": "web:1", "volumes": ["media:/data"]}
+MIGRATE = {"command": "migrate --all"}
+DEPENDS_ON = "swarm-agent.depends-on"
+
+
+def read(web=WEB, volume=None, name="shop", others=None, **known):
+    text = json.dumps(
+        {"name": name, "services": {"web": web, **(others or {})}, "volumes": {"media": volume}}
+    )
+    project = read_stack(Sources(files=("/p/c.yml",), contents={"/p/c.yml": text.encode()}, **known))
+    check_project(project)
+    return project
+
+
+def bind(device, flags="bind"):
+    return {"driver": "local", "driver_opts": {"type": "none", "o": flags, "device": device}}
+
+
+def list_deployed(project):
+    return {spec.name: spec for spec in project.spec.services}
+
+
+@pytest.mark.parametrize(("device", "flags"), [("./media", "bind"), ("media/", "ro,rbind")])
+def test_relative_device_is_a_relative_mount(device, flags):
+    (path,) = list_paths(read(volume=bind(device, flags)), "/p")
+    assert (str(path), path.is_writable) == ("./media", flags == "bind")
+
+
+@pytest.mark.parametrize("volume", [bind("/srv"), bind("tmpfs", "size=1m"), bind("a") | {"driver": "other"}])
+def test_other_device_stays_a_volume(volume):
+    assert list_paths(read(volume=volume), "/p") == []
+
+
+def test_existing_volume_keeps_its_relative_device():
+    for known in ({"deployed": list_deployed(read())}, {"volumes": frozenset({"shop_media"})}):
+        project = read(volume=bind("./media"), **known)
+        assert (list_paths(project, "/p"), project.warnings) == ([], ())
+        assert any("keeps its directory on the server" in note.text for note in project.notes)
+
+
+def test_deployed_mount_stays_when_the_volume_appears():
+    first = read(volume=bind("./media"))
+    later = read(volume=bind("./media"), deployed=list_deployed(first), volumes=frozenset({"shop_media"}))
+    assert later.spec == first.spec
+
+
+def test_steps_become_jobs_that_run_in_order():
+    steps = [MIGRATE | {"environment": ["B=step"]}, {"image": "seed:1", "user": "1"}]
+    own = {"environment": {"A": "a", "B": "b"}, "entrypoint": "serve", "ports": ["80:80"], "user": "9"}
+    own |= {"depends_on": ["db"], "networks": {"default": {"aliases": ["www"]}}, "pre_start": steps}
+    project = read(WEB | own, others={"db": {"image": "db:1"}})
+    web, first, second, _ = project.spec.services
+    assert [one.labels[DEPENDS_ON] for one in (first, second, web)] == [
+        "db:started",
+        "db:started, web-pre-start:completed",
+        "db:started, web-pre-start-2:completed",
+    ]
+    assert [
+        (one.image, one.command, one.args, one.env, one.user, one.mounts[0].source)
+        for one in (first.task_template.container_spec, second.task_template.container_spec)
+    ] == [
+        ("web:1", None, ("migrate", "--all"), ("A=a", "B=step"), None, "shop_media"),
+        ("seed:1", None, None, ("A=a", "B=b"), "1", "shop_media"),
+    ]
+    assert (first.endpoint_spec.ports, first.task_template.networks[0].aliases) == (None, ("web-pre-start",))
+    assert (first.task_template.restart_policy.condition, project.warnings) == ("none", ())
+
+
+@pytest.mark.parametrize("image", [{}, {"image": "web:1"}])
+def test_step_of_a_built_service_uses_its_build(image):
+    web, job = read({"build": ".", "pre_start": [MIGRATE]} | image, build="all").builds
+    assert (job.service, job.options) == ("shop_web-pre-start", web.options)
+
+
+def test_service_without_replicas_runs_no_step():
+    assert list(list_deployed(read(WEB | {"scale": 0, "pre_start": [MIGRATE]}))) == ["shop_web"]
+
+
+@pytest.mark.parametrize("more", [{"others": {"web-pre-start": WEB}}, {"name": "s" * 55}])
+def test_step_without_a_usable_name_gets_a_warning(more):
+    (warning,) = read(WEB | {"pre_start": [MIGRATE]}, **more).warnings
+    assert warning.path == "services.web.pre_start"
+
+
+def test_capital_in_a_new_name_gets_a_warning():
+    project = read(name="Notes", volumes=frozenset({"notes_media", "notes_other"}))
+    assert (project.name, project.warnings) == ("Notes", ())
+    assert "starts without the data in notes_media." in project.cautions[0].text
+    assert "calls this project notes" in read(name="Notes").cautions[0].text
+
+
+def test_stack_with_its_own_data_is_not_advised_to_change_its_name():
+    assert not read(name="Notes", volumes=frozenset({"notes_media", "Notes_media"})).cautions
+    assert not read(name="Notes", deployed=list_deployed(read(name="Notes"))).cautions

@@ -203,7 +203,12 @@ LEVELS: dict[int, Level] = {
             "services that finish when they exit with 0 by themselves",
         ),
     ),
-    LEVEL_13: Level(("failovers that depend on the state of the owner's data",)),
+    LEVEL_13: Level(
+        (
+            "failovers that depend on the state of the owner's data",
+            "the label placement.peers",
+        )
+    ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))
 

@@ -15,16 +15,23 @@ from typing import NamedTuple
 from swarm_agent.control.data import data_map
 from swarm_agent.control.names import named_service
 from swarm_agent.control.scheduler.feasibility import local_volumes, options_of
+from swarm_agent.control.tasks import at_work, group_by_slot
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.control.volumes.stores import groups, sharing
 from swarm_agent.objects import features
 from swarm_agent.objects.kept_volumes import list_local_data, shares_local_data
-from swarm_agent.objects.labels.backup_scope import is_path_volume
+from swarm_agent.objects.labels.backup_scope import is_path_volume, is_system_path
 from swarm_agent.objects.spec.project_files import DATA_INFIX
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Revision, Service, VolumeCopy
-from swarm_agent.objects.volumes import is_shared, list_binds, needs_several_nodes, resolve_path_mounts
+from swarm_agent.objects.volumes import (
+    is_shared,
+    is_within,
+    list_binds,
+    needs_several_nodes,
+    resolve_path_mounts,
+)
 from swarm_agent.store import View
 
 MAX_MEMBERS = 32  # a stack with more is spread as usual
@@ -37,6 +44,14 @@ class PlacedData(NamedTuple):
     service: Service
     copy: VolumeCopy
     is_path: bool = False
+
+
+class PathUse(NamedTuple):
+    """``is_current``: the node is known to have the data that the service last wrote."""
+
+    path: str
+    service: Service
+    is_current: bool
 
 
 def is_member(view: View, service: Service) -> bool:
@@ -64,8 +79,8 @@ def _list_paths(view: View, service: Service) -> list[HostPath]:
     wanted = options_of(service)
     if not (known := {*wanted.created_paths, *wanted.required_paths, *wanted.backed_up_paths}):
         return []
-    written = {one.source or "" for one in list_binds(service.spec.task_template) if not one.read_only}
-    records = (view.tables[HostPath].get(path) or HostPath(id=path) for path in sorted(written & known))
+    paths = (path for path in _list_written_paths(service) if path in known)
+    records = (view.tables[HostPath].get(path) or HostPath(id=path) for path in paths)
     return [record for record in records if len(set(record.seen.values())) <= 1]
 
 
@@ -83,6 +98,38 @@ def locate_data(view: View, service: Service) -> Iterator[PlacedData]:
             for node_id in record.present or record.creating or record.seen:
                 copy = claims.make_copy(view, node_id)
                 yield PlacedData(record.id, service, copy, is_path=True)
+
+
+def list_path_uses(view: View, node_id: str) -> Iterator[PathUse]:
+    """Yield the host paths in which a node has or may have data, except system paths and backed-up ones.
+
+    Only paths with labels have a record. Of the others, nothing is known once a service's tasks are deleted.
+    """
+    for service in sorted(view.services.all(), key=lambda one: one.spec.name or ""):
+        for path in _list_plain_paths(service):
+            record = view.tables[HostPath].get(path) or HostPath(id=path)
+            ran = [
+                t
+                for t in view.tasks.by("service", service.id)
+                if t.node_id and (t.status.started_at or at_work(t))
+            ]
+            last = {max(tasks, key=lambda t: t.created_at).node_id for tasks in group_by_slot(ran).values()}
+            earlier = {task.node_id for task in ran} or record.seen.keys()
+            if node_id in (last or record.present):
+                yield PathUse(path, service, is_current=True)
+            elif node_id not in record.absent and (node_id in earlier or not earlier):
+                yield PathUse(path, service, is_current=False)
+
+
+def _list_plain_paths(service: Service) -> Iterator[str]:
+    for path in _list_written_paths(service) if service.one_off is None else ():
+        is_data = path == "/home" or not is_system_path(path)
+        if is_data and not any(is_within(path, one) for one in options_of(service).backed_up_paths):
+            yield path
+
+
+def _list_written_paths(service: Service) -> list[str]:
+    return sorted({one.source or "" for one in list_binds(service.spec.task_template) if not one.read_only})
 
 
 def list_members(view: View, services: Iterable[Service]) -> list[Service]:

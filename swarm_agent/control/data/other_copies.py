@@ -16,7 +16,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
 from swarm_agent.control.data import data_map
@@ -91,6 +91,12 @@ def list_existing(view: View) -> set[str]:
 def list_restorable(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     """Return the complete copies that the record has."""
     return [one.source for one in _list_recorded(view, volume) if one.kind != "partial"]
+
+
+def list_snapshots(view: View, volumes: Sequence[ManagedVolume]) -> list[KeptCopy]:
+    """Return the snapshots that a standby has of all these volumes from one instant, newest first."""
+    each = ({one.source for one in _list_recorded(view, v) if one.kind == "standby"} for v in volumes)
+    return sorted(set.intersection(*each), key=lambda copy: (-copy.snapshot, copy.node_id))
 
 
 def list_unrecorded(view: View, volume: ManagedVolume) -> list[KeptCopy]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.departures import data
 from swarm_agent.control.departures.data import NeededVolume, join_names
 from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
@@ -164,10 +164,12 @@ class _AbsentNode:
     def _has_last_copy(self, volume: ManagedVolume) -> bool:
         """Whether no staying node has a standby, and this one has, or has just handed the volume over."""
         view, id_ = self._view, self._node.id
-        if any(one.node_id not in self._scope.leaving for one in managed.list_promotable(view, volume)):
+        standbys = {one.node_id for one in managed.list_current_standbys(view, volume)}
+        standbys = standbys or other_copies.list_nodes(view, volume.id, "standby")
+        if any(node.id in standbys and not lost_node(node) for node in self._scope.list_staying()):
             return False
         is_source = any(c.node_id == id_ and c.name and c.at >= self._departure.since for c in volume.copies)
-        return is_source or any(one.node_id == id_ for one in managed.list_current_standbys(view, volume))
+        return is_source or id_ in standbys
 
     def _refuse(self, code: str, name: str, text: str, remedy: str, *, is_awaited: bool = False) -> None:
         if is_awaited:

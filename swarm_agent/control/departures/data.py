@@ -12,12 +12,14 @@ A global service follows no volume: each of its tasks has the copy of its own no
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, homes, other_copies
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.scheduler.feasibility import options_of
-from swarm_agent.control.tasks import at_work, group_by_slot, live
+from swarm_agent.control.tasks import at_work, live, lost_node
 from swarm_agent.control.volumes import claims, location
 from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.enums import TaskState
@@ -25,16 +27,21 @@ from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.labels import backup_scope
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
-from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.objects.volumes import has_copy, is_shared, is_within, list_binds
+from swarm_agent.objects.volumes import has_copy, is_shared
 from swarm_agent.store import View
+
+_REMAINS = {
+    "current": "the only current data of volumes that are not in use",
+    "unrecorded": "volumes that no task needs there",
+    "diverged": "copies with data that the current ones may lack, and the swarm forgets them",
+    "moved": "earlier copies of volumes",
+}
 
 
 class NeededVolume(NamedTuple):
     name: str
-    users: tuple[data_map.VolumeUser, ...]  # without global services; empty for a slot that was scaled away
     services: tuple[Service, ...]
     is_awaited: bool  # its tasks would wait for the node instead of starting without the data
 
@@ -53,8 +60,7 @@ def list_needed(view: View, node: Node) -> list[NeededVolume]:
 
 def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
     volume, everybody = view.volumes.get(name), data_map.list_users(view, name)
-    users = tuple(user for user in everybody if _follows(user.service))
-    services = [user.service for user in users]
+    services = [user.service for user in everybody if _follows(user.service)]
     own = _list_own_claims(view, node, name)
     is_pinned = volume is not None and data_map.is_pinned(view, volume) and bool(volume.epoch)
     if own:
@@ -69,7 +75,7 @@ def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
         return None
     requires = any(options_of(service).volume_affinity == "require" for service in services)
     is_awaited = is_pinned or requires or any(claim.pending for claim in own)
-    return NeededVolume(name, users, tuple({one.id: one for one in services}.values()), is_awaited)
+    return NeededVolume(name, tuple({one.id: one for one in services}.values()), is_awaited)
 
 
 def _follows(service: Service) -> bool:
@@ -78,7 +84,7 @@ def _follows(service: Service) -> bool:
 
 
 def _list_own_claims(view: View, node: Node, name: str) -> list[VolumeClaim]:
-    declared = [c for c in view.volume_claims.by("volume", name) if claims.is_declared(view, c)]
+    declared = _list_declared(view, name)
     current = [claim for claim in declared if claims.is_active(view, claim)] or declared
     return [c for c in current if location.locate(view, c) == node.id and not c.current.deleted]
 
@@ -118,26 +124,9 @@ def list_global_volumes(view: View, node: Node, needed: Container[str]) -> Itera
             yield name, service
 
 
-def list_written_paths(view: View, node: Node) -> Iterator[tuple[str, Service]]:
-    """Yield the host paths that services write to on the node, except system paths and backed-up ones."""
-    for service in sorted(view.services.all(), key=lambda one: one.spec.name or ""):
-        written = {m.source or "" for m in list_binds(service.spec.task_template) if not m.read_only}
-        backed_up = options_of(service).backed_up_paths
-        for path in sorted(written) if service.one_off is None else ():
-            is_data = path == "/home" or not backup_scope.is_system_path(path)
-            is_plain = is_data and not any(is_within(path, one) for one in backed_up)
-            if is_plain and _has_used(view, service, node, path):
-                yield path, service
-
-
-def _has_used(view: View, service: Service, node: Node, path: str) -> bool:
-    """Whether a slot last ran on the node. Without any task, the nodes that have the path decide."""
-    started = (t for t in view.tasks.by("service", service.id) if t.status.started_at or at_work(t))
-    slots = group_by_slot(task for task in started if task.node_id).values()
-    if slots:
-        return any(max(tasks, key=lambda task: task.created_at).node_id == node.id for tasks in slots)
-    record = view.tables[HostPath].get(path)
-    return record is not None and node.id in record.present
+def list_written_paths(view: View, node: Node) -> list[tuple[str, Service]]:
+    """Return the host paths whose current data is on the node, each with a service that writes to it."""
+    return [(use.path, use.service) for use in homes.list_path_uses(view, node.id) if use.is_current]
 
 
 def list_replicated(view: View, node: Node) -> list[Service]:
@@ -156,31 +145,42 @@ def list_anonymous(view: View, node: Node, images: Mapping[str, ImageFacts]) -> 
 
 
 def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[str]:
-    """Yield a sentence for each kind of data that stays on the host although no task needs it."""
-    host = node.description.hostname
-    kept = [(v, copy) for v in view.volumes.all() for copy in v.copies if copy.node_id == node.id and copy.id]
-    copies = {copy.name for _, copy in kept}
-    kept = [(v, copy) for v, copy in kept if copy.name != v.id or not _is_unchanged(view, node, v.id)]
-    names = (name for name in node.description.volumes if name not in known and name not in copies)
-    if unused := [name for name in names if not is_shared(node, name) and not _is_standby(view, node, name)]:
-        yield f"{host} keeps volumes that no task needs there: {join_names(unused)}"
-    if diverged := [c.name or f"a snapshot of {v.id}" for v, c in kept if c.reason == "diverged"]:
-        yield (
-            f"{host} keeps copies with data that the current ones may lack, and the swarm forgets them: "
-            f"{join_names(diverged)}"
-        )
-    if earlier := [c.name or f"a snapshot of {v.id}" for v, c in kept if c.reason != "diverged"]:
-        yield f"{host} keeps earlier copies of volumes: {join_names(earlier)}"
+    """Yield a sentence for each kind of data that stays on the host. ``known``: what the plan covers."""
+    host, found = node.description.hostname, defaultdict(list)
+    for kind, name in _list_remains(view, node, known):
+        found[kind].append(name)
+    for name in found["left"]:
+        text = f"{host} has earlier data of volume {name}, which the present copy lacks, so do not wipe it"
+        yield text if lost_node(node) else f"{text}. {_format_return(view, node, name)}"
+    yield from (
+        f"{host} keeps {text}: {join_names(found[kind])}" for kind, text in _REMAINS.items() if found[kind]
+    )
+    for path, service, is_current in homes.list_path_uses(view, node.id):
+        if not is_current:
+            what = f"host path {path} of service {service.spec.name}"
+            yield f"{host} may have data in {what}: check that before you wipe it"
 
 
-def _is_unchanged(view: View, node: Node, name: str) -> bool:
-    """Whether the node's former copy has only the project's files."""
-    return any(c.node_id == node.id for one in view.volume_claims.by("volume", name) for c in one.unchanged)
+def _list_remains(view: View, node: Node, known: Container[str]) -> Iterator[tuple[str, str]]:
+    """Yield "left" or a key of ``_REMAINS`` for each copy on the node, with its name."""
+    names = other_copies.list_existing(view).intersection(node.description.volumes)
+    names.update(v.id for v in view.volumes.all() for copy in v.copies if copy.node_id == node.id)
+    for name in sorted(one for one in names if not is_shared(node, one)):
+        if name not in known and node.id in data_map.locate(view, name, PlaceEvidence.STORED):
+            yield "current", name
+        for kind, copy, _ in (c for c in other_copies.list_all(view, name) if c.source.node_id == node.id):
+            if kind == "kept":
+                yield copy.reason, copy.name or f"a snapshot of {name}"
+            elif kind in ("left", "unrecorded") and name not in known:
+                yield kind, name
 
 
-def _is_standby(view: View, node: Node, name: str) -> bool:
-    volume = view.volumes.get(name)
-    return volume is not None and any(standby.node_id == node.id for standby in volume.standbys)
+def _format_return(view: View, node: Node, name: str) -> str:
+    host, stored = node.description.hostname, list(view.volume_claims.by("volume", name))
+    claim = max(stored, key=lambda one: any(copy.hostname == host for copy in one.previous))
+    slot = f" --service {claim.service} --slot {claim.slot}" if stored[1:] else ""
+    command = f"swarmctl volume use {name} {host}{slot}"
+    return f"To return to that data, keep the node and make it active, and run {command}"
 
 
 def list_bundles(volumes: list[NeededVolume]) -> list[list[NeededVolume]]:

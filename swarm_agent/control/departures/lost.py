@@ -5,9 +5,11 @@ The first rule that applies to a volume of the node decides. No volume of anothe
 1. No task has changed the project's files in it: they are made again (``restore.project_files``).
 2. Its group has a standby that is not lost too, and no newer backups: it fails over. A failover that fails is
    retried, and never gives way to an older backup.
-3. Another node may have a newer copy than the last backup: the user has to choose.
-4. It has a backup: it is restored where its tasks' other data is, with the lost volumes of the same backup.
-5. It is an obstacle, as is a host path that a task writes to.
+3. Its group cannot fail over, but a standby has a newer snapshot of it than its backup, as of all volumes of
+   that backup: the snapshot is restored there.
+4. Another node may have a newer copy than the last backup: the user has to choose.
+5. It has a backup: it is restored where its tasks' other data is, with the lost volumes of the same backup.
+6. It is an obstacle, as is a host path that a task writes to.
 
 Nothing begins before the node's leases have ended. No data is replaced before the departure is final
 (``restore.finality``).
@@ -15,9 +17,11 @@ Nothing begins before the node's leases have ended. No data is replaced before t
 
 from __future__ import annotations
 
+import contextlib
+
 from msgspec.structs import replace
 
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.departures import data, losses
 from swarm_agent.control.departures.data import NeededVolume, join_names
 from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
@@ -126,10 +130,10 @@ class _LostNode:
             self._transfers.append(self._describe(members)._replace(state="running"))
 
     def _add_bundle(self, bundle: list[NeededVolume]) -> None:
-        """Failovers come first, because restores can follow them to any node."""
+        """Standbys come first, because backups can follow them to any node."""
         refusals: dict[str, _Refusal] = {}
         wanted = [one for one in bundle if one.name not in self._planned and not self._is_settled(one)]
-        for add in (self._add_failover, self._add_restore):
+        for add in (self._add_failover, self._add_snapshot, self._add_restore):
             for name in (one.name for one in wanted if one.name not in (*self._planned, *refusals)):
                 try:
                     add(name)
@@ -185,16 +189,34 @@ class _LostNode:
         is_backed_up = managed.find_backup(self._view, volume.id) is not None
         return volume.last_backup.at if volume.last_backup and is_backed_up else 0
 
-    def _add_restore(self, name: str) -> None:
-        view, volume = self._view, self._view.volumes.get(name)
-        backup = managed.find_backup(view, name)
-        if volume is None or backup is None or volume.last_backup is None:
+    def _list_backed_up(self, name: str) -> list[ManagedVolume]:
+        """Return the node's volumes that a restore of this one's backup replaces; none without a backup."""
+        volume = self._view.volumes.get(name)
+        if volume is None or volume.last_backup is None:
+            return []
+        group = self._scope.planner().list_backed_up(name)
+        return [one for one in group if one.owner == volume.owner and one.id not in self._planned]
+
+    def _add_snapshot(self, name: str) -> None:
+        view, members = self._view, self._list_backed_up(name)
+        if not members or managed.list_promotable(view, members[0]):
             return
-        others = (view.volumes.get(one) for one in managed.list_backup_group(view, name)[1:])
-        members = [
-            volume,
-            *(v for v in others if v and v.owner == volume.owner and v.id not in self._planned),
-        ]
+        bound = {node.id for node in data_map.list_holders(view, data_map.list_group(view, name, "readers"))}
+        for copy in other_copies.list_snapshots(view, members):
+            if copy.snapshot > self._find_backup_time(members[0]) and bound <= {copy.node_id}:
+                with contextlib.suppress(UserError):  # the next rule then leaves the choice to the user
+                    copies = {volume.id: copy for volume in members}
+                    self._add_restored(self._scope.planner().plan_copy_restore(copies, force=True))
+                    return
+
+    def _add_restored(self, members: list[ManagedVolume]) -> None:
+        """``source`` marks a restore as the departure's own."""
+        self._add_planned([operations.update(v, replace(_get_operation(v), source=v.owner)) for v in members])
+
+    def _add_restore(self, name: str) -> None:
+        backup, members = managed.find_backup(self._view, name), self._list_backed_up(name)
+        if backup is None or not members:
+            return
         ids = self._choose_backups(members)
         error = None
         for target in self._list_targets(members):
@@ -205,8 +227,7 @@ class _LostNode:
             except UserError as refusal:
                 error = refusal
                 continue
-            marked = (operations.update(v, replace(_get_operation(v), source=v.owner)) for v in changed)
-            self._add_planned(list(marked))
+            self._add_restored(changed)
             return
         assert error is not None
         raise error
@@ -268,7 +289,7 @@ class _LostNode:
         if failure := self._find_failure(members, kind):
             first = RETRY_AFTER_CANCEL if failure.error == operations.CANCELLED else RETRY
             retry_at = failure.finished_at + compute_retry_delay(failure.failures, first)
-            error = failure.error + self._offer_backup(members[0], kind)
+            error = failure.error + self._offer_backup(members[0])
             transfer = transfer._replace(state="failed", error=error, retry_at=retry_at)
         busy = [self._busy[name] for name in transfer.volumes if name in self._busy]
         if self._node.status.fenced and busy:
@@ -279,8 +300,8 @@ class _LostNode:
         for volume in members:
             view.put(volume)
 
-    def _offer_backup(self, volume: ManagedVolume, kind: str) -> str:
-        at = self._find_backup_time(volume) if kind == "failover" else 0
+    def _offer_backup(self, volume: ManagedVolume) -> str:
+        at = 0 if _get_operation(volume).backup else self._find_backup_time(volume)
         restore = advice.format_backup_restore(self._view, volume) if at else ""
         return restore and f"; to continue from the older backup of {losses.format_time(at)}, {restore}"
 
@@ -314,11 +335,17 @@ class _LostNode:
             self._obstacles.append(DepartureObstacle(self._node.id, refusal.code, str(refusal)))
             return
         services = join_names([service.spec.name or "" for service in volume.services])
-        text = f"volume {name} of {services} is on {self._host}, and has neither a standby nor a backup"
+        text = f"volume {name} of {services} is on {self._host}, and has "
+        if standbys := list(filter(self._is_spared, other_copies.list_nodes(view, name, "standby"))):
+            hosts = join_names(sorted(managed.get_hostname(view, node_id) for node_id in standbys))
+            text += f"a snapshot on {hosts}, but its group has none from one instant"
+        else:
+            text += "neither a standby nor a backup"
         record = view.volumes.get(name)
         if record is not None and record.epoch and data_map.is_pinned(view, record):
             text += f": {advice.format_recovery(view, record)}"
-            text += "" if "--allow-empty" in text else f"; {self._offer_empty(name)}"
+            is_complete = standbys or "--allow-empty" in text or advice.describe_prerequisite(view, name)
+            text += "" if is_complete else f"; {self._offer_empty(name)}"
         elif any(view.volume_claims.by("volume", name)):
             text += f": {self._offer_empty(name)}"
         self._refuse("no-copy", name, text, may_leave=not volume.is_awaited)

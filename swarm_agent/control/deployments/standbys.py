@@ -22,11 +22,13 @@ from swarm_agent.objects.labels import backup_scope, http_routes
 from swarm_agent.objects.labels.volume_options import GROUP_LABEL
 from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.data_peers import PEERS_LABEL, find_peers
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.volumes import list_binds
 from swarm_agent.store import View
+from swarm_agent.store.volume_index import make_group_key
 
 _MAX_GROUPS = 100  # in a report; each replica may have its own
 
@@ -67,6 +69,7 @@ def build_report(
         *(text for text, is_declared in unprotected if not is_declared),
         *_list_confined(view, services, groups),
         *_list_scattered(view, services, groups),
+        *_list_assumed_peers(view, services),
         *_list_single_hosts(view, services),
     ]
     return StandbyReport(
@@ -254,8 +257,6 @@ def _list_scattered(
     view: View, services: Sequence[Service], groups: Sequence[ProtectedGroup]
 ) -> Iterator[str]:
     """The label joins only data that is on one node, because data moves only on request."""
-    stack = next((one.spec.labels.get(STACK_LABEL) for one in services), None)
-    command = f"swarmctl stack move {stack}" if stack else "swarmctl volume move"
     for group in groups:
         names = sorted({group.volumes[0], *data_map.list_labelled(view, group.volumes[0])})
         nodes = {node_id for name in names for node_id in list(data_map.locate(view, name))[:1]}
@@ -263,8 +264,35 @@ def _list_scattered(
             hosts = join_names(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
             yield (
                 f"the data is on {hosts}, so the loss of any of them causes a failover, and the volumes do "
-                f"not fail over from one instant: bring them together with {command}"
+                f"not fail over from one instant: bring them together with {_format_gathering(services)}"
             )
+
+
+def _list_assumed_peers(view: View, services: Sequence[Service]) -> Iterator[str]:
+    """Name the services that ``standby-group`` leaves out only because they look like a cluster."""
+    for key in sorted(set(map(make_group_key, services)) - {""}):
+        members = sorted(view.services.by("volume-group", key), key=lambda one: one.spec.name or "")
+        peers = find_peers(one.spec for one in members)
+        assumed = (one for one in members if one.spec.name in peers and not options_of(one).peers)
+        if apart := [one for one in assumed if _is_left_out(view, one)]:
+            yield (
+                f"the volumes of {_join_services(apart)} do not fail over from the same instant as the other "
+                "data, because services with one image and data path count as members of a cluster: "
+                f"if they are unrelated, give them the label {PEERS_LABEL}: none, deploy, and run "
+                f"{_format_gathering(apart)}; otherwise set that label to alike"
+            )
+
+
+def _is_left_out(view: View, service: Service) -> bool:
+    names = (name for user in data_map.list_slots(view, service) for name in user.written)
+    return any(
+        data_map.wants_standbys(view, name) and not data_map.list_labelled(view, name) for name in names
+    )
+
+
+def _format_gathering(services: Sequence[Service]) -> str:
+    stack = services[0].spec.labels.get(STACK_LABEL)
+    return f"swarmctl stack move {stack}" if stack else "swarmctl volume move"
 
 
 def _list_single_hosts(view: View, services: Sequence[Service]) -> Iterator[str]:

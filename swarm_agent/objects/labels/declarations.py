@@ -226,6 +226,9 @@ OPTIONS = {
     "placement.data": ServiceLabel("data_placement", one_of("together", "spread"), _LEVEL_12, _FREE, _PUBLIC,
         "Decides whether new data starts [with the stack's other data](../defaults.md#data-on-one-node). "
         "With the recommended defaults, it does."),
+    "placement.peers": ServiceLabel("peers", one_of("none", "alike"), LabelLevel(13), _FREE, _PUBLIC,
+        "Declares whether services with its image and data path are [members of its cluster]"
+        "(default-rules.md#data-on-one-node), whose data stays apart. Without the label, that is assumed."),
     "host-paths.require": ServiceLabel("required_paths", LabelValue(host_paths.parse_paths, "`/a, /b`"),
         _HOST_PATHS, LabelRule.HOST_PATHS, _PUBLIC,
         "Places tasks on nodes that have these sources of their bind mounts. A path's comma is `%2C`."),

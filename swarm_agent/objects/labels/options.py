@@ -108,6 +108,7 @@ class Options(NamedTuple):
     names: str = "swarm"
     strategy: str = "spread"
     affinities: tuple[Affinity, ...] = ()
+    peers: str = ""  # "": as "alike", but a plan with standbys names the assumption
     data_placement: str = ""  # "": together with the recommended defaults, otherwise spread
     volume_affinity: str = "prefer"
     required_paths: tuple[str, ...] = ()

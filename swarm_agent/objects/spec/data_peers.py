@@ -1,7 +1,8 @@
 """Recognizes services that are members of one cluster, such as etcd's, whose data belongs on different nodes.
 
 Two services are peers if their images have the same repository, they write to different volumes or host
-paths at the same path, and neither mounts a volume that the other writes to.
+paths at the same path, and neither mounts a volume that the other writes to. That is a guess, which the label
+``placement.peers: none`` overrules.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from swarm_agent.objects.images import complete_image, parse_image
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec
 
+PEERS_LABEL = "swarm-agent.placement.peers"
+
 
 class _Writer(NamedTuple):
     """A writable mount, with the sources of all mounts of its service, and of its writable volumes."""
@@ -29,7 +32,7 @@ class _Writer(NamedTuple):
 def find_peers(specs: Iterable[ServiceSpec]) -> dict[str, set[str]]:
     """Return the names of each service's peers, by its name. A service without any is left out."""
     alike: defaultdict[tuple[str, str], list[_Writer]] = defaultdict(list)
-    for spec in (one for one in specs if not defaults.is_job(one)):
+    for spec in (one for one in specs if not defaults.is_job(one) and one.labels.get(PEERS_LABEL) != "none"):
         mounts = [mount for mount in defaults.container(spec.task_template).mounts or () if mount.source]
         writable = [mount for mount in mounts if not mount.read_only]
         used, written = (

@@ -1,0 +1,145 @@
+"""Records for tests of the map of the data. No controller runs, so each test states all that it needs."""
+
+from msgspec.structs import replace
+
+from swarm_agent.control.departures.plan import plan_departures
+from swarm_agent.control.scheduler.usage import ClusterUsage
+from swarm_agent.control.volumes import claims
+from swarm_agent.objects import features
+from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.spec.normalise import normalise
+from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.objects.stored.departure_records import Departure
+from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation, VolumeStandby
+from tests.lib.model_cluster import GiB, ModelCluster
+
+
+def label(text):
+    return dict(f"swarm-agent.{pair}".split("=", 1) for pair in text.split())
+
+
+GROUP, STANDBYS, MOVES = label("standby-group=g"), label("volume.standbys=1"), label("volume.on-drain=move")
+BACKUP = label("volume.backup.repository=s3:r volume.backup.secret=key")
+STOP_BACKUP = BACKUP | label("volume.backup.consistency=stop")
+IGNORE, REQUIRE = label("volume-affinity=ignore"), label("volume-affinity=require")
+SHOP, RECOMMENDED = {STACK_LABEL: "shop"}, label("defaults=recommended")
+HOME = SHOP | RECOMMENDED
+GLOBAL, JOB = {"Global": {}}, {"ReplicatedJob": {}}
+
+
+def operate(kind, target, *steps, **fields):
+    """Return the ``operations`` of a volume."""
+    return (VolumeOperation(id="op", kind=kind, target=target, steps=steps or ("copy",), **fields),)
+
+
+def keep(node, name="a", reason="moved", **fields):
+    return KeptCopy(node_id=node, name=name, reason=reason, **fields)
+
+
+class DataWorld(ModelCluster):
+    """The nodes n1 to n4 have all tools, and n4 is the manager."""
+
+    def __init__(self, level=None):
+        super().__init__(level=level or features.latest())
+        for number in range(1, 5):
+            self.write(replace(self.add_node(f"n{number}"), number=number))
+            self.describe(f"n{number}", volume_tools=("btrfs", "restic", "rsync"))
+        node = self.node("n4")
+        self.write(replace(node, role="manager", spec=replace(node.spec, role="manager")))
+
+    def settle(self):
+        """Leave the records as the test wrote them."""
+
+    @property
+    def usage(self):
+        return ClusterUsage(self.store)
+
+    def describe(self, name, **fields):
+        node = self.node(name)
+        self.write(replace(node, description=replace(node.description, **fields)))
+
+    def report(self, volume, *nodes):
+        for name in nodes:
+            self.describe(name, volumes=tuple(sorted({*self.node(name).description.volumes, volume})))
+
+    def lose(self, name, fenced=True):
+        node = self.node(name)
+        self.write(
+            replace(node, status=replace(node.status, state=NodeState.DOWN, fenced=fenced, since=self.now))
+        )
+
+    def declare(self, name, mounts="", labels=None, *, replicas=1, mode=None, image="", where="", memory=0):
+        """Create a service. ``mounts``: such as ``data /srv/logs conf:ro``. ``where``: such as ``==n1``."""
+        mounted = [
+            {
+                "Type": "bind" if one.startswith("/") else "volume",
+                "Source": one.removesuffix(":ro"),
+                "Target": f"/m{index}",
+                "ReadOnly": one.endswith(":ro"),
+            }
+            for index, one in enumerate(mounts.split())
+        ]
+        template = {
+            "ContainerSpec": {"Image": image or name, "Mounts": mounted},
+            "Placement": {"Constraints": [f"node.hostname{one}" for one in where.split()]},
+            "Resources": {"Reservations": {"MemoryBytes": memory * GiB}},
+        }
+        mode = mode or {"Replicated": {"Replicas": replicas}}
+        raw = {"Name": name, "Labels": labels, "Mode": mode, "TaskTemplate": template}
+        return self.service(self.create(normalise(raw, ServiceSpec)))
+
+    def run(self, service, node, slot=1, state=TaskState.RUNNING):
+        """Add a task, which is newer than all others."""
+        self.now += 1
+        task = claims.sketch_task(service, slot)
+        has_run = state in (TaskState.RUNNING, TaskState.SHUTDOWN)
+        status = replace(task.status, state=state, started_at=self.now if has_run else 0)
+        desired = TaskState.SHUTDOWN if state.terminal else TaskState.RUNNING
+        task = replace(
+            task, id=self.id(), node_id=node, status=status, desired_state=desired, created_at=self.now
+        )
+        self.write(task)
+        return task
+
+    def copy(self, node, **fields):
+        return replace(claims.make_copy(self.store, node), **fields)
+
+    def claim(self, service, volume, node, slot=1, **fields):
+        self.now += 1
+        claim = claims.make_claim(claims.sketch_task(service, slot), volume, self.copy(node))
+        self.write(replace(claim, used_at=self.now, confirmed=True, **fields))
+        self.report(volume, node)
+
+    def place(self, name, mounts, node, labels=None, **more):
+        """Create a service whose task runs on a node, and has claimed the volumes that it writes to."""
+        service = self.declare(name, mounts, labels, **more)
+        for volume in claims.list_owned(self.store, self.run(service, node)):
+            self.claim(service, volume, node)
+        return service
+
+    def record(self, name, owner, snapshots=None, **fields):
+        """Store a volume's record. ``snapshots``: the number that each standby has, by node."""
+        standbys = tuple(
+            VolumeStandby(node_id=n, snapshot=at, epoch=1) for n, at in (snapshots or {}).items()
+        )
+        fields = {"replicated": snapshots is not None, "standbys": standbys} | fields
+        self.write(ManagedVolume(id=name, owner=owner, hostname=owner, **fields))
+        if fields.get("epoch", 1):
+            self.report(name, owner)
+        return self.store.volumes.get(name)
+
+    def plan(self, mode, *others, images=None, **fields):
+        """Return the plan for n1, which leaves with ``others``. ``fields``: of their departures."""
+        nodes = [
+            replace(self.node(name), departure=Departure(mode=mode, **fields)) for name in ("n1", *others)
+        ]
+        return plan_departures(self.store, self.usage, self.now, self.id, nodes, images=images).plans["n1"]
+
+
+def list_transfers(plan):
+    return [f"{one.method} {' '.join(one.volumes)} {one.target}" for one in plan.transfers]
+
+
+def list_obstacles(plan):
+    """Return each code, followed by the data that ``--leave-data`` would give up."""
+    return [f"{one.code} {one.data}".strip() for one in plan.obstacles]

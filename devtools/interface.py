@@ -54,7 +54,7 @@ def _read_constant(path: Path, name: str) -> Any:
 
 
 def _list_collection() -> Entries:
-    yield from (("playbooks", path.stem) for path in COLLECTION.glob("playbooks/*.yml"))
+    yield from (("playbooks", path.stem) for path in COLLECTION.glob("playbooks/[!_]*.yml"))
     for path in COLLECTION.glob("roles/*/meta/argument_specs.yml"):
         yield "roles", path.parts[-3]
         for spec in _parse_yaml(path.read_text())["argument_specs"].values():

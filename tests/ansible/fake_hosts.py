@@ -15,9 +15,21 @@ class FakeRun(NamedTuple):
     code: int
     output: str
     calls: list  # (host, module or event, some of the module's arguments)
+    lines: list
 
     def list_calls(self):
         return [(host, what) for host, what, _arguments in self.calls]
+
+
+def write_members(folder, nodes, services=1, **results):
+    """Make the hosts that are named like these nodes' IDs members without drift."""
+    results["swarm_info"] = {"nodes": nodes, "service_count": services}
+    results["swarm_drift_info"] = {"differences": [], "has_work": False}
+    results["swarm_drift_info"] |= {"node_as_desired": True, "proxy_as_desired": True}
+    for node in nodes:
+        swarm = {"manager": node["Spec"]["Role"] == "manager", "state": "active", "reason": ""}
+        results[f"{node['ID']} swarm_host_info"] = {"swarm": swarm | {"node_id": node["ID"]}}
+    (folder / "results.json").write_text(json.dumps(results))
 
 
 def run_playbook(folder, inventory, *words, config="", **environment):
@@ -50,4 +62,4 @@ def run_playbook(folder, inventory, *words, config="", **environment):
     )
     print(done.stdout)
     calls = list(map(json.loads, (folder / "calls").read_text().splitlines()))
-    return FakeRun(done.returncode, " ".join(done.stdout.split()), calls)
+    return FakeRun(done.returncode, " ".join(done.stdout.split()), calls, done.stdout.splitlines())

@@ -1,6 +1,7 @@
 """An ``ssh`` for Ansible that runs nothing. A host's name selects how it responds.
 
 Run as a program, it records each module and each probe in the file ``calls`` of the working directory.
+The file ``results.json`` there may have the results of modules, by module or by "HOST MODULE".
 """
 
 import json
@@ -17,23 +18,40 @@ SWARMS = {
     "stopped": {"manager": False, "state": "absent", "reason": "connection refused"},
     "leaderless": {"reason": "the swarm does not have a leader"},
 }
+FIT_FOR_AGENT = {
+    "machine": "x86_64",
+    "bits": 64,
+    "libc": ["glibc"],
+    "python": {"version": [3, 11]},
+    "agent_python": {"error": "", "package": ""},
+    "platform": {"has_repository": False, "has_engine": True},
+    "kernel": {"wireguard": True},
+    "units": {"swarm-agent.service": {"there": True}},
+    "proxy": {"installed": False, "present": True, "version": [3, 0], "users": []},
+    "selinux": False,
+    "unfinished_upgrade": False,
+    "free_mb": {},
+    **{name: [] for name in ("ports", "missing", "missing_recommends", "ssh_accounts")},
+}
 
 
 def build_facts(kind):
     engine = {"answers": True, "version": "28.5.2", "unit": {"there": True}, "socket": "/run/docker.sock"}
+    engine |= {"taken_up": None, "aside": False}
     return {
+        **FIT_FOR_AGENT,
         "time": time.time() + 3600 * (kind == "skewed"),
         "root": kind != "unprivileged",
         "systemd": True,
-        "daemon_json": {"error": ""},
-        "metrics": {"conflicts_with_engine": False},
+        "daemon_json": {"error": "", "settings": {}},
+        "metrics": {"conflicts_with_engine": False, "blocks_engine": False, "users": [], "address": ""},
         "engine": {**engine, "swarm": "active" if kind == "guest" else "inactive"},
         "swarm": {"manager": True, "state": "active", "reason": "", "node_id": "", **SWARMS.get(kind, {})},
         "stored": {"node_id": "", "role": ""},
         "hostname": kind,
         "addresses": {},
         "smoke_test": {"passed": True},
-        "confinement": {},
+        "confinement": {"namespaces": True, "memory_cgroup": True, "user_namespace": False},
         "programs": {},
         "ufw_closed": [],
     }
@@ -54,8 +72,11 @@ def run_module(host, kind):
             os.getppid(), signal.SIGALRM
         )  # as the task's timeout does; without one, Ansible's worker dies
         return
-    facts = {"ansible_facts": {"cluster_host": build_facts(kind)}} if name == "swarm_host_info" else {}
-    print(json.dumps({"changed": False, **facts}))
+    results = json.loads(Path("results.json").read_text()) if Path("results.json").exists() else {}
+    result = {**results.get(name, {}), **results.get(f"{host} {name}", {})}
+    if name == "swarm_host_info":
+        result = {"ansible_facts": {"cluster_host": {**build_facts(kind), **result}}}
+    print(json.dumps({"changed": False, **result}))
 
 
 def main():

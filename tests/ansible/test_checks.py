@@ -170,13 +170,17 @@ def test_options_of_playbooks(playbook: str, given: dict[str, Any], said: str) -
 
 def test_every_playbook_checks_its_options() -> None:
     playbooks = swarm_inventory.PLAYBOOKS.parents[1] / "playbooks"
-    assert {path.stem for path in playbooks.glob("*.yml")} == set(OPTIONS)
+    assert {path.stem for path in playbooks.glob("[!_]*.yml")} == set(OPTIONS)
     for name, options in OPTIONS.items():
         text = (playbooks / f"{name}.yml").read_text()
         assert re.search(rf"playbook: .*\b{name}\b", text), name
         used = text
         for _ in range(2):  # task files include others
-            used += "".join(p.read_text() for p in playbooks.glob("*/*.yml") if p.name in used)
+            used += "".join(
+                p.read_text()
+                for p in (*playbooks.glob("_*.yml"), *playbooks.glob("*/*.yml"))
+                if p.name in used
+            )
         assert [option for option in options if option not in used] == [], name
 
 

@@ -3,13 +3,13 @@
 import hashlib
 import json
 import random
-import re
 
 import pytest
 import yaml
 from ansible.errors import AnsibleActionFail
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, compute_version
 from ansible_collections.swarm.cluster.plugins.module_utils import _drift
+from ansible_collections.swarm.cluster.plugins.modules import swarm_drift_info
 from ansible_collections.swarm.cluster.plugins.modules.swarm_engine_settings import SettingsModule
 
 from tests.ansible.test_playbooks import COLLECTION, tasks
@@ -55,6 +55,25 @@ COVERED = {
         "Move the engine's socket": "swarm_agent_due",
         "Update the Docker socket link": "files",
     },
+    "swarm_agent/tasks/proxy_install.yml": {
+        "Install HAProxy without starting its own unit": "PROXY_PATHS",
+        "Mask the unit of the HAProxy package": "PROXY_PATHS",
+        "Install HAProxy": "PROXY_PATHS",
+        "Leave the unit of the HAProxy package disabled": "PROXY_PATHS",
+        "Check that the host can run the reverse proxy": "facts.yml",
+        "Write the reverse proxy's unit": "proxy_files",
+        "Load the reverse proxy's SELinux module": "swarm_agent_compares_proxy",
+        "Create the reverse proxy's user and directories": "PROXY_PATHS",
+        "Open ports 80 and 443": "swarm_agent_compares_proxy",
+    },
+    "swarm_agent/tasks/requirements.yml": dict.fromkeys(
+        (
+            *("Keep the host's settings", "Check that two swarms can share the engine"),
+            *("Check the volume pool's variables", "Check the host", "Check that the API has certificates"),
+            "Check that the engine's socket can be moved",
+        ),
+        "inspect.yml",
+    ),
     "swarm_manager/tasks/main.yml": dict.fromkeys(
         (
             *("Preflight", "Find the swarm", "Fail if a swarm may already exist", "Create a swarm"),
@@ -87,14 +106,16 @@ def test_each_task_has_a_comparison(path):
     assert names == list(COVERED[path])
 
 
-def test_each_declared_setting_runs_its_task():
-    role = COLLECTION / "roles/swarm_manager"
-    entries = yaml.safe_load((role / "tasks/settings.yml").read_text())
-    tasks = [task for one in entries for task in (*one.get("block", [one]), *one.get("always", ()))]
-    conditions = [task["when"] for task in tasks]
-    guard = yaml.safe_load((role / "vars/main.yml").read_text())["swarm_manager_has_settings"]
-    used = set(re.findall(r"swarm_\w+", str(conditions))) - {"swarm_manager_seed"}
-    assert used == set(re.findall(r"swarm_\w+", guard))
+@pytest.mark.parametrize("fault", ["", "file", "label", "path", "unit"])
+def test_any_difference_of_a_proxy_runs_its_tasks(tmp_path, monkeypatch, fault):
+    unit = tmp_path / "unit"
+    unit.write_text("edited" if fault == "file" else "text")
+    unit.chmod(0o644)
+    monkeypatch.setattr(swarm_drift_info, "PROXY_PATHS", [tmp_path / "missing" if fault == "path" else unit])
+    state = {"state": "failed" if fault == "unit" else "active"}
+    monkeypatch.setattr(swarm_drift_info._process, "units", lambda names: dict.fromkeys(names, state))
+    node = {"Spec": {"Labels": {KEPT: "false" if fault == "label" else "true"}}}
+    assert swarm_drift_info.is_proxy_as_desired([{"path": unit, "content": "text"}], node) == (not fault)
 
 
 @pytest.mark.parametrize("seed", range(8))

@@ -154,7 +154,7 @@ def test_remaining_tolerance_is_counted():
 @pytest.mark.parametrize("check", [False, True])
 def test_tasks_of_site_remove_the_record(run, tmp_path, check):
     """The facts date from before the host joined, and in check mode it does not join."""
-    plays = yaml.safe_load((COLLECTION / "playbooks/site.yml").read_text())
+    plays = yaml.safe_load((COLLECTION / "playbooks/_hosts.yml").read_text())
     (last,) = (one for one in plays if "compare the swarm with the inventory" in one["name"])
     facts = {
         "hostname": "host3",

@@ -77,7 +77,7 @@ def test_probe_applies_to_later_tasks_and_delegates_but_not_to_the_users_plays(t
 
 
 def test_each_play_that_contacts_hosts_has_the_default():
-    local = {"Check the run", "Check the inventory", "Choose the mode of the hosts", "Summarize the run"}
+    local = {"Check the run", "Check the inventory", "Choose the mode of the hosts", "Select the manager"}
     for path in COLLECTION.glob("playbooks/*.yml"):
         for play in yaml.safe_load(path.read_text()):
             if "hosts" in play and play["name"] not in local:

@@ -46,7 +46,7 @@ def test_unknown_option_ends_the_run(tmp_path):
 
 
 def test_every_playbook_begins_with_the_check():
-    for path in COLLECTION.glob("playbooks/*.yml"):
+    for path in COLLECTION.glob("playbooks/[!_]*.yml"):
         first = yaml.safe_load(path.read_text())[0]
         assert first["name"] == "Check the run" or first["ansible.builtin.import_playbook"] == "site.yml"
 

@@ -32,7 +32,10 @@ def test_the_first_play_is_about_the_inventory_and_none_about_somebody_elses_hos
     assert imported["ansible.builtin.import_playbook"] == "swarm.cluster.site"
     _check, *plays = yaml.safe_load((COLLECTION / "playbooks/site.yml").read_text())
     assert plays[0]["name"] == "Check the inventory"
-    assert all("lookup('swarm.cluster.swarm_group'" in play["hosts"] for play in plays if "hosts" in play)
+    plays += [
+        play for path in COLLECTION.glob("playbooks/_*.yml") for play in yaml.safe_load(path.read_text())
+    ]
+    assert all("lookup('swarm.cluster.swarm_" in play["hosts"] for play in plays if "hosts" in play)
 
 
 def test_nothing_is_restored_beside_a_swarm_that_lives() -> None:

@@ -170,7 +170,7 @@ def test_preflight_checks_the_ports_in_use(stated, tcp, udp):
     loader = DataLoader()
     defaults, own, tasks = (
         loader.load_from_file(str(ROLE / name), trusted_as_template=True)
-        for name in ("defaults/main.yml", "vars/main.yml", "tasks/requirements.yml")
+        for name in ("defaults/main.yml", "vars/main.yml", "tasks/facts.yml")
     )
     (options,) = filter(None, (task.get("swarm.cluster.swarm_host_info") for task in tasks))
     templar = Templar(loader, defaults | own | stated)

@@ -88,7 +88,7 @@ def test_tag_of_the_import_selects_the_whole_playbook(tmp_path):
         json.dumps([{"import_playbook": "swarm.cluster.site", "tags": ["own"]}])
     )
     run = release(tmp_path, ["dead-1", "dead-2"], "--tags=own", "--limit=managers", playbook="own.json")
-    assert ("Inspect the manager]" in run.output, "Check that the host can run" in run.output) == (
+    assert ("Inspect the host]" in run.output, "Check that the host can run" in run.output) == (
         False,
         True,
     )
@@ -105,14 +105,15 @@ def test_tag_of_the_import_selects_the_whole_playbook(tmp_path):
             for tag in ("engine", "agent", "membership", "smoke_test", "proxy")
         ),
         ("workloads all", {}, False),
-        ("own", {}, False),
-        ("workloads", {"ansible_skip_tags": ["workloads"]}, False),
+        ("own", {}, True),
+        ("always", {}, False),
+        ("workloads", {"ansible_skip_tags": ["workloads"]}, True),
         ("workloads", {"cluster_playbook": "scale"}, False),
         ("workloads", {"swarm_configs": trust_as_template("{{ derived_from_facts }}")}, False),
         ("workloads", {"swarm_configs": trust_as_template("{{ cluster_host | default([]) }}")}, False),
     ],
 )
-def test_only_workloads_without_facts_make_a_release(tags, variables, expected):
+def test_only_own_tags_and_workloads_without_facts_skip_the_hosts(tags, variables, expected):
     variables = {"ansible_run_tags": tags.split(), "ansible_skip_tags": [], **variables}
     loader = DataLoader()
-    assert SiteRun(Templar(loader, variables), loader, variables).selects_release == expected
+    assert SiteRun(Templar(loader, variables), loader, variables).selects_no_hosts == expected

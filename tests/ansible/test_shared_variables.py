@@ -104,7 +104,8 @@ def test_every_swarm_wide_variable_is_compared():
 
     folder = COLLECTION / "roles/swarm_manager/tasks"
     of_host = {"swarm_engine_packages_dir", "swarm_advertise_addr", "swarm_data_path_addr"}
-    assert find_options((folder / "settings.yml").read_text()) - of_host == set(shared_variables.OF_SWARM)
+    settings = (folder / "settings.yml").read_text() + (folder / "access.yml").read_text()
+    assert find_options(settings) - of_host == set(shared_variables.OF_SWARM)
     main = {task["name"]: task for task in yaml.safe_load((folder / "main.yml").read_text())}
     assert find_options(str(main["Create a swarm"])) - of_host == set(shared_variables.OF_NEW_SWARM)
     matching = {name for name, option in OPTIONS.items() if "Must match" in option["description"]}
@@ -114,5 +115,9 @@ def test_every_swarm_wide_variable_is_compared():
 def test_every_playbook_that_runs_a_role_compares_the_managers():
     whole_role = r"swarm\.cluster\.swarm_(agent|manager)\n(?! +tasks_from)|import_playbook: [^i]*site\.yml"
     paths = COLLECTION.glob("playbooks/*.yml")
-    found = {path.stem for path in paths if re.search(whole_role, path.read_text())}
+    found = {
+        "site" if path.stem.startswith("_") else path.stem
+        for path in paths
+        if re.search(whole_role, path.read_text())
+    }
     assert found == set(shared_variables.PLAYBOOKS)

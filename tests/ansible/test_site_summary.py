@@ -1,101 +1,166 @@
-"""The last play of site.yml, after a play that stands in for the others."""
+"""What ``site.yml`` prints, and which manager it leaves to later plays.
 
-import json
-import os
-import subprocess
-import sys
-from pathlib import Path
-
-import yaml
-
-ROOT = Path(__file__).resolve().parents[2]
-SUMMARY = yaml.safe_load((ROOT / "playbooks/site.yml").read_text())[-1]
-HOSTS = """[managers]
-one ansible_host=192.0.2.11 ansible_user=admin ansible_port=2222
-[workers]
-two
-[all:vars]
-ansible_connection=local
+``molecule/readme`` also counts the lines on real hosts.
 """
 
+import json
+from pathlib import Path
 
-def build_node(name, role, state="ready"):
-    return {"ID": name, "Spec": {"Role": role}, "Status": {"State": state}, "Description": {"Hostname": name}}
+import pytest
+from ansible.parsing.dataloader import DataLoader
+from ansible_collections.swarm.cluster.plugins.plugin_utils import site_summary, site_tags
 
+from tests.ansible.fake_hosts import run_playbook, write_members
 
-def run_plays(folder, plays, *options):
-    """Return the lines of the summaries."""
-    (folder / "hosts.ini").write_text(HOSTS)
-    (folder / "play.json").write_text(json.dumps(plays))
-    output = subprocess.run(
-        [Path(sys.executable).with_name("ansible-playbook"), "-i", "hosts.ini", "play.json", *options],
-        cwd=folder,
-        env={
-            **os.environ,
-            "ANSIBLE_COLLECTIONS_PATH": str(ROOT / "collections"),
-            "ANSIBLE_CALLBACK_RESULT_FORMAT": "json",
-        },
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        check=False,
-    ).stdout
-    print(output)
-    assert "changed:" not in output
-    return [line.strip(' ",') for line in output.splitlines() if line.startswith(8 * " " + '"')]
+LONG = pytest.mark.part("unit-long")
+OWN_PLAY = {
+    "hosts": "swarm_working_manager",
+    "gather_facts": False,
+    "tags": ["apps"],
+    "vars": {"ansible_pipelining": True},
+    "tasks": [{"swarm.cluster.swarm_stack_info": {}}],
+}
 
 
-def test_check_mode_needs_no_swarm(tmp_path):
-    lines = run_plays(tmp_path, [SUMMARY], "--check")
-    assert lines == ["Nothing was changed. Next: run this playbook without --check."]
+def build_node(name, role="worker", availability="active", **status):
+    return {
+        "ID": name,
+        "Spec": {"Role": role, "Availability": availability},
+        "Status": {"State": "ready", **status},
+        "Description": {"Hostname": name},
+    }
 
 
-def test_check_mode_counts_the_nodes_that_would_leave(tmp_path):
-    nodes = [build_node("one", "manager"), build_node("old", "manager")]
-    facts = {"cluster_found": {"nodes": nodes}, "cluster_leaving": {"absent": ["old"]}}
-    prepare = {"hosts": "all", "gather_facts": False, "tasks": [{"set_fact": facts}]}
-    assert run_plays(tmp_path, [prepare, SUMMARY], "--check")[0].startswith("The swarm has 2 managers")
+def run_own_play(folder, hosts, *words, imported="site"):
+    """Return the exit code, and the hosts on which the user's task ran."""
+    (folder / "own.json").write_text(json.dumps([{"import_playbook": f"swarm.cluster.{imported}"}, OWN_PLAY]))
+    run = run_playbook(folder, "\n".join(["[managers]", *hosts.split()]), "own.json", *words)
+    return run.code, [host for host, what in run.list_calls() if what == "swarm_stack_info"]
 
 
-def test_summary_names_the_removed_hosts(tmp_path):
-    facts = {"cluster_leaving": {"absent": ["id"], "hosts": ["old"]}, "cluster_removal": {"removed": ["id"]}}
-    prepare = {"hosts": "all", "gather_facts": False, "tasks": [{"set_fact": facts}]}
-    assert run_plays(tmp_path, [prepare, SUMMARY])[0].startswith("Delete old from the inventory.")
+def test_own_tags_survive_dead_and_unfit_hosts(tmp_path):
+    hosts = "dead-1 leaderless m3 [workers] dead-2 skewed"
+    assert run_own_play(tmp_path, hosts, "--tags=apps") == (0, ["m3"])
 
 
-def test_summary_names_the_swarm_and_the_next_step(tmp_path):
-    def prepare(*tasks):
-        return {"hosts": "all", "gather_facts": False, "tasks": tasks}
+@LONG
+@pytest.mark.parametrize(
+    ("imported", "tags"), [("site", "apps"), ("site", "apps,workloads"), ("find_manager", "all")]
+)
+@pytest.mark.parametrize(
+    ("hosts", "words", "expected"),
+    [
+        ("dead m2 m3", [], (0, ["m2"])),
+        ("m1 m2 m3", ["--limit=m3"], (0, ["m3"])),
+        ("dead", [], (4, [])),
+        ("blank", ["--check"], (0, [])),
+        ("blank", [], (0, ["blank"])),
+    ],
+)
+def test_own_play_is_skipped_only_in_a_preview_of_new_hosts(tmp_path, imported, tags, hosts, words, expected):
+    assert run_own_play(tmp_path, hosts, f"--tags={tags}", *words, imported=imported) == expected
 
-    def find(*nodes):
-        return {"set_fact": {"cluster_found": {"nodes": nodes}, "cluster_replaced": {"former": ["old"]}}}
 
-    manager = build_node("one", "manager")
-    plays = [
-        prepare(find(manager, build_node("two", "worker"), build_node("old", "worker", "down"))),
-        SUMMARY,
-        {**SUMMARY, "vars": {"cluster_playbook": "scale"}},
-        prepare({"set_fact": {"inventory_dir": str(tmp_path / "project")}}),
-        SUMMARY,
-        prepare({"set_fact": {"inventory_dir": str(tmp_path / "other")}}),
-        SUMMARY,
-        prepare(
-            find(manager, build_node("two", "worker", "down")),
-            {"fail": {}, "when": "inventory_hostname == 'two'"},
+@LONG
+@pytest.mark.parametrize("services", [0, 1])
+def test_unchanged_run_has_at_most_110_lines(tmp_path, services):
+    nodes = [*(build_node(f"m{n}", "manager") for n in (1, 2, 3)), build_node("worker", availability="drain")]
+    write_members(tmp_path, nodes, services=services)
+    hosts = "[managers]\nm[1:3]\n[workers]\nworker\n[swarm_proxies]\nm1\n[all:vars]\nswarm_services=[]\n"
+    run = run_playbook(tmp_path, hosts + "swarm_defaults=recommended", "swarm.cluster.site")
+    assert (run.code, len(run.lines) <= 110) == (0, True), len(run.lines)
+    assert ("Drained: worker." in run.output, "Next" in run.output) == (True, not services)
+    assert run.list_calls().count(("m1", "swarm_settings")) == 1
+
+
+def test_release_ends_with_its_changes_within_50_lines(tmp_path):
+    nodes = [build_node("m1", "manager"), build_node("w1", State="down")]
+    result = {"changes": ["update secret token", "update service web: Image"], "nodes": nodes}
+    (tmp_path / "results.json").write_text(json.dumps({"swarm_workloads": result}))
+    (tmp_path / "site.yml").write_text("- import_playbook: swarm.cluster.site")
+    hosts = "[managers]\nm[1:3]\n[workers]\nw[1:9]\n[all:vars]\nswarm_services=[]"
+    run = run_playbook(tmp_path, hosts, "site.yml", "--tags=workloads")
+    assert (run.code, len(run.lines) <= 50) == (0, True), len(run.lines)
+    assert [line.strip(' ",') for line in run.lines if line.startswith(8 * " ")] == [
+        "Changed: update secret token",
+        "Changed: update service web: Image",
+        "The swarm has 1 manager and 1 worker. Not ready: w1.",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("entry", "expected"),
+    [
+        ({"import_playbook": "swarm.cluster.site", "tags": ["swarm"]}, False),
+        ({"import_playbook": "swarm.cluster.site", "tags": "swarm, apps"}, True),
+        ({"import_playbook": "swarm.cluster.site", "tags": ["always"]}, True),
+        ({"import_playbook": "swarm.cluster.site", "tags": "{{ mine }}"}, True),
+        ({"import_playbook": "swarm.cluster.site", "vars": {"tags": "apps"}}, True),
+        ({"import_playbook": "another.collection.site"}, True),
+        (OWN_PLAY, False),
+    ],
+)
+def test_plays_are_left_out_only_if_no_import_can_select_them(tmp_path, entry, expected):
+    (tmp_path / "site.yml").write_text("- ansible.builtin.import_playbook: inner.yml")
+    (tmp_path / "inner.yml").write_text(json.dumps([entry]))
+    assert site_tags.may_select_import(DataLoader(), tmp_path / "site.yml", ["apps"]) == expected
+
+
+def test_only_successful_changes_are_listed():
+    def update(role, *fields, **more):
+        result = {"changed": True, "changes": fields, "node": build_node("", role, "drain"), **more}
+        return {"swarm_manager_updated": result}
+
+    hosts = {
+        "a": update("manager", "Role"),
+        "b": update("worker", "Role", "Availability", "Labels.zone"),
+        "c": update("manager", "Role", failed=True),
+        "d": {"swarm_worker_joined": {"changed": True}},
+        "e": {"swarm_worker_joined": {"changed": False}},
+    }
+    assert site_summary.list_changes(hosts, ["f", "f"], ["create service web"]) == [
+        "join d as a worker",
+        "promote a to a manager",
+        "demote b to a worker",
+        "set the availability of b to drain",
+        "update the labels of b: zone",
+        "remove f from the swarm",
+        "create service web",
+    ]
+
+
+def test_failed_run_does_not_claim_that_nothing_changed():
+    assert site_summary.describe_changes([], is_check=False, has_failed=True) == []
+
+
+@pytest.mark.parametrize(
+    ("node", "end"),
+    [
+        (build_node("a"), "All nodes are ready."),
+        (build_node("a", availability="drain"), "Drained: a."),
+        (build_node("a", availability="pause", State="down"), "Not ready: a. Paused: a."),
+        (build_node("a", Conditions=[{}]), "With problems (see swarmctl doctor): a."),
+        (
+            build_node("a") | {"ManagerStatus": {"Reachability": "unreachable"}},
+            "Unreachable as a manager: a.",
         ),
-        SUMMARY,
-    ]
-    for folder, inventory in (("project", "hosts.ini"), ("other", "production/hosts.ini")):
-        (tmp_path / folder).mkdir()
-        (tmp_path / folder / "swarmctl.toml").write_text(f'inventory = "{inventory}"')
-    size = "The swarm has 1 manager and 1 worker."
-    assert run_plays(tmp_path, plays) == [
-        f"{size} All nodes are ready.",
-        "Next, in a Compose project: swarmctl use admin@192.0.2.11:2222 && swarmctl stack deploy",
-        f"{size} All nodes are ready.",
-        "Next: swarmctl stack deploy, or swarmctl doctor to check the swarm.",
-        f"{size} All nodes are ready.",
-        "Next: swarmctl -H ssh://admin@192.0.2.11:2222 stack deploy (swarmctl.toml may name another swarm)",
-        f"{size} Not ready: two.",
-        "The run did not finish on two. Next: correct the errors above, and run this playbook again.",
-    ]
+    ],
+)
+def test_unavailable_nodes_are_named(node, end):
+    assert site_summary.describe_nodes([node]) == f"The swarm has 0 managers and 1 worker. {end}"
+
+
+@pytest.mark.parametrize(
+    ("inventory", "start"),
+    [
+        ("", "Next, in a Compose project: swarmctl use admin@192.0.2.11:2222 &&"),
+        ("hosts.ini", "Next: swarmctl stack deploy"),
+        ("production/hosts.ini", "Next: swarmctl -H ssh://admin@192.0.2.11:2222 stack deploy"),
+    ],
+)
+def test_next_step_follows_the_project(tmp_path, inventory, start):
+    if inventory:
+        Path(tmp_path, "swarmctl.toml").write_text(f'inventory = "{inventory}"')
+    manager = {"inventory_hostname": "one", "ansible_host": "192.0.2.11"}
+    manager |= {"ansible_user": "admin", "ansible_port": 2222}
+    assert site_summary.describe_next_step(manager, tmp_path, "hosts.ini").startswith(start)

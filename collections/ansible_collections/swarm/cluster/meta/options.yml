@@ -214,3 +214,4 @@ migrate:
   cluster_report:
     description: A file for the result of a successful step, as JSON.
     type: path
+find_manager: {}

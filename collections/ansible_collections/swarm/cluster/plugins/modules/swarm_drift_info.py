@@ -30,6 +30,17 @@ options:
     type: list
     elements: str
     default: []
+  has_extras:
+    description: Whether the host has optional features that compare the host themselves.
+    type: bool
+    default: false
+    version_added: 0.11.0
+  proxy_files:
+    description: The C(path) and C(content) of each file of the reverse proxy.
+    type: list
+    elements: dict
+    default: []
+    version_added: 0.11.0
   commands:
     description: Commands that must exist.
     type: list
@@ -153,6 +164,16 @@ differences:
   returned: success
   type: list
   elements: str
+has_work:
+  description: Whether the host has differences or O(has_extras).
+  returned: success
+  type: bool
+  version_added: 0.11.0
+proxy_as_desired:
+  description: Whether the reverse proxy has its files and its node's label, and runs.
+  returned: success
+  type: bool
+  version_added: 0.11.0
 node_as_desired:
   description: Whether the node is ready, and has its desired role, availability and labels.
   returned: success
@@ -166,8 +187,16 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _drift, _files, _process
 
+PROXY_UNIT = "swarm-agent-proxy.service"
+PROXY_PATHS = (
+    "/usr/sbin/haproxy",
+    "/run/swarm-agent-proxy/certificates",
+    "/run/swarm-agent-proxy/haproxy.cfg",
+)
 ARGUMENTS = {
     "known": {"type": "list", "elements": "str", "default": []},
+    "has_extras": {"type": "bool", "default": False},
+    "proxy_files": {"type": "list", "elements": "dict", "default": []},
     "commands": {"type": "list", "elements": "str", "default": []},
     "units": {"type": "list", "elements": "str", "default": []},
     "files": {**_files.ARGUMENT, "default": []},
@@ -209,15 +238,31 @@ def list_differences(params: dict[str, Any]) -> list[str]:
     ]
 
 
+def is_proxy_as_desired(files: list[dict[str, Any]], node: dict[str, Any]) -> bool:
+    """Whether the role's ``proxy.yml`` would change nothing on a proxy host."""
+    defaults = {name: option.get("default") for name, option in _files.ARGUMENT["options"].items()}
+    return (
+        bool(files)
+        and (node.get("Spec", {}).get("Labels") or {}).get("swarm-agent.proxy") == "true"
+        and all(map(os.path.exists, PROXY_PATHS))
+        and not any(_files.compare({**defaults, **item}) for item in files)
+        and _process.units([PROXY_UNIT])[PROXY_UNIT]["state"] == "active"
+    )
+
+
 def main() -> None:
     module = AnsibleModule(argument_spec=ARGUMENTS, supports_check_mode=True)
+    has_proxy = False
     try:
         found = list_differences(module.params)
+        has_proxy = is_proxy_as_desired(module.params["proxy_files"], module.params["node"]["record"])
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
         found = [f"cannot compare: {error}"]  # the role that owns the damaged file reports it
     module.exit_json(
         changed=False,
         differences=[*module.params["known"], *found],
+        has_work=bool(module.params["known"] or found or module.params["has_extras"]),
+        proxy_as_desired=has_proxy,
         node_as_desired=_drift.is_node_as_desired(module.params["node"]),
     )
 

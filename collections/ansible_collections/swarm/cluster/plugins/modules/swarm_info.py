@@ -21,6 +21,12 @@ options:
       - Also return the join tokens and the unlock key. In this case, set C(no_log) on the task.
     type: bool
     default: false
+  count_services:
+    description:
+      - Also return the number of services.
+    type: bool
+    default: false
+    version_added: 0.11.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -76,6 +82,11 @@ nodes:
   returned: success
   type: list
   elements: dict
+service_count:
+  description: The number of services.
+  returned: when O(count_services=true), on a manager
+  type: int
+  version_added: 0.11.0
 tokens:
   description: The join tokens, by role.
   returned: when O(join_tokens=true), on a manager
@@ -120,9 +131,13 @@ def look(client, with_tokens):
 
 def main():
     spec = dict(_client.ARGUMENTS, join_tokens={"type": "bool", "default": False, "no_log": False})
+    spec["count_services"] = {"type": "bool", "default": False}
     module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
     try:
-        result = look(_client.Client.of(module), module.params["join_tokens"])
+        client = _client.Client.of(module)
+        result = look(client, module.params["join_tokens"])
+        if module.params["count_services"] and result["manager"]:
+            result["service_count"] = len(client.get("/services"))
     except ApiError as error:
         module.fail_json(msg="swarm_info: %s" % error, status=error.status)
     member = os.path.exists(MEMBERSHIP) if result["state"] == "absent" else result["state"] != "inactive"

@@ -110,6 +110,12 @@ changes:
   type: list
   elements: str
   sample: ["update secret shop-token: Data", "create service worker", "remove service cron"]
+nodes:
+  description: Internal. The swarm's nodes, for the summary of C(site.yml).
+  returned: when O(from_variables=true), on success
+  type: list
+  elements: dict
+  version_added: 0.11.0
 undeclared:
   description: The objects that the lists have made and no longer declare, and that stay in the swarm.
   returned: always
@@ -157,6 +163,11 @@ def main() -> None:
         module.warn(warning)
     if report.errors:
         module.fail_json(**result)
+    if is_inventory and not report.resume and not module.params["new_swarm"]:
+        try:
+            result["nodes"] = _client.Client.of(module).get("/nodes")
+        except _client.ApiError as error:
+            module.warn(f"could not list the nodes for the summary: {error}")
     module.exit_json(**result)
 
 

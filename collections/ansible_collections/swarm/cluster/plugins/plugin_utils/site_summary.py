@@ -4,20 +4,75 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
+
+NO_MANAGER_YET = "Plays for swarm_working_manager cannot be checked before a manager has joined."
+# The registered results that show a join.
+_JOINS = {
+    "swarm_manager_begun": "create the swarm on {}",
+    "swarm_manager_joined": "join {} as a manager",
+    "swarm_worker_joined": "join {} as a worker",
+}
+
+
+def list_changes(
+    hosts: Mapping[str, Mapping[str, Any]], removed: Sequence[str], workloads: Sequence[str]
+) -> list[str]:
+    """List the changes that tasks have reported. ``hosts``: the variables of each host."""
+    found = []
+    for name, text in _JOINS.items():
+        found += [text.format(host) for host, own in hosts.items() if _has_changed(own.get(name, {}))]
+    for host, own in hosts.items():
+        if _has_changed(result := own.get("swarm_manager_updated", {})):
+            found += _describe_update(host, result["changes"], result["node"]["Spec"])
+        settings = filter(_has_changed, own.get("swarm_manager_declared", {}).get("results", ()))
+        found += [f"update the swarm's setting {result['item']}" for result in settings]
+    return [*found, *(f"remove {host} from the swarm" for host in dict.fromkeys(removed)), *workloads]
+
+
+def _has_changed(result: Mapping[str, Any]) -> bool:
+    return bool(result.get("changed") and not result.get("failed"))
+
+
+def _describe_update(host: str, fields: Sequence[str], spec: Mapping[str, Any]) -> Iterator[str]:
+    if "Role" in fields:
+        yield f"{'promote' if spec['Role'] == 'manager' else 'demote'} {host} to a {spec['Role']}"
+    if "Availability" in fields:
+        yield f"set the availability of {host} to {spec['Availability']}"
+    if labels := [field.removeprefix("Labels.") for field in fields if field.startswith("Labels.")]:
+        yield f"update the labels of {host}: {', '.join(labels)}"
+
+
+def describe_changes(changes: Sequence[str], *, is_check: bool, has_failed: bool) -> list[str]:
+    """A failed task may have had an effect that it has not reported."""
+    lines = [f"{'Would change' if is_check else 'Changed'}: {change}" for change in changes]
+    return lines if lines or has_failed else ["No changes to membership or workloads."]
 
 
 def describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> str:
     if not nodes:
         return ""
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
-    down = [node["Description"]["Hostname"] for node in nodes if node["Status"]["State"] != "ready"]
-    state = f"Not ready: {', '.join(down)}." if down else "All nodes are ready."
-    return (
-        f"The swarm has {_count(managers, 'manager')} and {_count(len(nodes) - managers, 'worker')}. {state}"
-    )
+    names: dict[str, list[str]] = {}
+    for node in nodes:
+        for state in _list_states(node):
+            names.setdefault(state, []).append(node["Description"]["Hostname"])
+    states = " ".join(f"{state}: {', '.join(sorted(names[state]))}." for state in sorted(names))
+    size = f"{_count(managers, 'manager')} and {_count(len(nodes) - managers, 'worker')}"
+    return f"The swarm has {size}. {states or 'All nodes are ready.'}"
+
+
+def _list_states(node: Mapping[str, Any]) -> Iterator[str]:
+    if node["Status"]["State"] != "ready":
+        yield "Not ready"
+    elif node.get("ManagerStatus", {}).get("Reachability", "reachable") != "reachable":
+        yield "Unreachable as a manager"
+    elif node["Status"].get("Conditions"):
+        yield "With problems (see swarmctl doctor)"
+    if state := {"drain": "Drained", "pause": "Paused"}.get(node["Spec"]["Availability"]):
+        yield state
 
 
 def describe_removal(hosts: Sequence[str]) -> str:
@@ -31,15 +86,21 @@ def _count(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
-def describe_next_step(
-    failed: Sequence[str], manager: Mapping[str, Any], directory: str, inventory: str, *, is_check: bool
-) -> str:
+def describe_failure(hosts: Sequence[str]) -> str:
+    advice = "Correct the errors above, and run this playbook again."
+    return f"The run did not finish on {', '.join(hosts)}. {advice}" if hosts else ""
+
+
+def describe_failed_release(reasons: Mapping[str, str]) -> list[str]:
+    return [
+        "no manager can take the release, so nothing was changed",
+        *(f"{host}: {reason}" for host, reason in reasons.items()),
+        "Start the managers, or run site.yml without --tags",
+    ]
+
+
+def describe_next_step(manager: Mapping[str, Any], directory: str, inventory: str) -> str:
     """``manager``: the variables of a manager. ``directory``: that of the file ``inventory``."""
-    if failed:
-        advice = "Next: correct the errors above, and run this playbook again."
-        return f"The run did not finish on {', '.join(failed)}. {advice}"
-    if is_check:
-        return "Nothing was changed. Next: run this playbook without --check."
     address = str(manager.get("ansible_host", manager["inventory_hostname"]))
     address += f":{manager['ansible_port']}" if "ansible_port" in manager else ""
     login = f"{manager['ansible_user']}@{address}" if "ansible_user" in manager else address

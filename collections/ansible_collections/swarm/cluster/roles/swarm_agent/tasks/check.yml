@@ -1,17 +1,7 @@
 ---
 # For playbooks: refuses invalid variables and an unfit host before any role has changed it.
-- name: Validate the agent's variables
-  ansible.builtin.validate_argument_spec:
-    argument_spec: "{{ (swarm_agent_specs | from_yaml).argument_specs.main.options }}"
-  vars:
-    swarm_agent_specs: "{{ lookup('ansible.builtin.file', role_path ~ '/meta/argument_specs.yml') }}"
-
 - name: Check the requirements
   ansible.builtin.import_tasks: requirements.yml
 
-- name: Check the agent's source
-  swarm.cluster.swarm_program:
-    source: "{{ swarm_agent_found }}"
-    index: "{{ swarm_agent_used_index }}"
-    source_only: true
-  when: not ansible_facts.cluster_host.units['swarm-agent.service'].there
+- name: Check the agent's variables and source
+  ansible.builtin.import_tasks: inputs.yml

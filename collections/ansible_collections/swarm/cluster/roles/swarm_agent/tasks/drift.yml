@@ -1,5 +1,5 @@
 ---
-# For site.yml, after check.yml and swarm_manager's nodes.yml: finds out in one call whether the roles have work
+# For site.yml, after inspect.yml and swarm_manager's nodes.yml: finds out in one call whether the roles have work
 # on this host. A new task in one of them needs a comparison here, or belongs into extras.yml.
 - name: Compare the host with the inventory
   swarm.cluster.swarm_drift_info:
@@ -19,12 +19,17 @@
     python: "{{ swarm_agent_python }}"
     directory: "{{ swarm_agent_directory }}"
     own_files: "{{ swarm_agent_own_files }}"
+    has_extras: "{{ swarm_engine_check_repository or swarm_agent_extras.values() is any or swarm_agent_open_ports | bool }}"
+    proxy_files: "{{ swarm_agent_proxy_files if swarm_agent_compares_proxy else [] }}"
     node:
       record: "{{ (swarm_manager_nodes | from_json)[ansible_facts.cluster_host.swarm.node_id] | default({}) }}"
       role: "{{ 'manager' if lookup('swarm.cluster.swarm_group', 'managers') in group_names else 'worker' }}"
       availability: "{{ swarm_node_availability | default(omit) }}"
       labels: "{{ swarm_node_labels | default(omit) }}"
       keep_labels: "{{ swarm_manager_kept_labels }}"
+  vars:
+    # The proxy's SELinux module and firewall rules compare the host themselves.
+    swarm_agent_compares_proxy: "{{ swarm_agent_is_proxy and not swarm_agent_selinux and not swarm_agent_open_ports | bool }}"
   register: swarm_agent_drift
   when:
     - ansible_facts.cluster_host.swarm.state == 'active'

@@ -30,19 +30,7 @@
 
 - name: Write the reverse proxy's unit
   swarm.cluster.swarm_files:
-    files:
-      - path: /etc/systemd/system/swarm-agent-proxy.service
-        content: "{{ lookup('ansible.builtin.file', 'swarm-agent-proxy.service', rstrip=false) }}"
-      - path: /etc/sysusers.d/swarm-agent-proxy.conf
-        content: |
-          # Written by the role swarm.cluster.swarm_agent.
-          u swarm-agent-proxy - "swarm-agent's reverse proxy"
-      - path: /etc/tmpfiles.d/swarm-agent-proxy.conf
-        content: |
-          # Written by the role swarm.cluster.swarm_agent. The agent writes, and HAProxy can only read.
-          d /run/swarm-agent-proxy 2750 root swarm-agent-proxy
-          d /run/swarm-agent-proxy/sockets 0700 swarm-agent-proxy swarm-agent-proxy
-          d /run/swarm-agent-proxy/certificates 2750 root swarm-agent-proxy
+    files: "{{ swarm_agent_proxy_files }}"
   register: swarm_agent_proxy_written
 
 - name: Load the reverse proxy's SELinux module

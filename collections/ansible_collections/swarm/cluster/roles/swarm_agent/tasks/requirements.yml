@@ -1,5 +1,5 @@
 ---
-# What can be checked whether or not the host has an engine yet.
+# What can be checked whether or not the host has an engine yet. inspect.yml lists the options that these tasks depend on.
 - name: Keep the host's settings
   ansible.builtin.include_tasks: keep_settings.yml
   when: swarm_keep_settings | default(false) | bool and swarm_agent_installed is not defined
@@ -27,26 +27,8 @@
       not swarm_agent_volumes | bool
       or (swarm_agent_volume_pool_device and swarm_agent_volume_pool_size) is truthy
 
-- name: Check that the host can run the agent
-  swarm.cluster.swarm_host_info:
-    checks: "{{ ['engine', 'agent'] + (['proxy'] if swarm_agent_is_proxy else []) }}"
-    commands: >-
-      {{ swarm_engine_required | default([]) + ['wireguard-go'] + (['sshd'] if swarm_agent_ssh_account else [])
-         + (['unshare'] if swarm_agent_volumes | bool
-                           or (swarm_keep_images | default(false) | bool
-                               and lookup('swarm.cluster.swarm_group', 'managers') in group_names) else []) }}
-    agent_python: "{{ swarm_agent_python }}"
-    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
-    tcp_ports: >-
-      {{ swarm_agent_used_ports | selectattr('protocol', 'eq', 'tcp') | map(attribute='number') | map('int') | select }}
-    udp_ports: "{{ swarm_agent_used_ports | selectattr('protocol', 'eq', 'udp') | map(attribute='number') | map('int') }}"
-    metrics_addr: "{{ swarm_agent_metrics_addr }}"
-    engine_settings: "{{ swarm_engine_settings | default(omit) }}"
-    # With a lock file and wheels of one's own, the package index does not matter.
-    any_architecture: "{{ swarm_agent_source != '' and swarm_agent_wheels != '' }}"
-    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
-    min_free_mb: "{{ swarm_agent_min_free_mb }}"
-    guest: "{{ swarm_engine_guest | default(false) | bool }}"
+- name: Check the host
+  ansible.builtin.import_tasks: facts.yml
 
 - name: Check that the API has certificates
   ansible.builtin.fail:

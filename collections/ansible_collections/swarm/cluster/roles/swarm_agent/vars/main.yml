@@ -182,6 +182,19 @@ swarm_agent_files:
   - path: /etc/tmpfiles.d/swarm-agent.conf
     state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
     content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
+swarm_agent_proxy_files:
+  - path: /etc/systemd/system/swarm-agent-proxy.service
+    content: "{{ lookup('ansible.builtin.file', 'swarm-agent-proxy.service', rstrip=false) }}"
+  - path: /etc/sysusers.d/swarm-agent-proxy.conf
+    content: |
+      # Written by the role swarm.cluster.swarm_agent.
+      u swarm-agent-proxy - "swarm-agent's reverse proxy"
+  - path: /etc/tmpfiles.d/swarm-agent-proxy.conf
+    content: |
+      # Written by the role swarm.cluster.swarm_agent. The agent writes, and HAProxy can only read.
+      d /run/swarm-agent-proxy 2750 root swarm-agent-proxy
+      d /run/swarm-agent-proxy/sockets 0700 swarm-agent-proxy swarm-agent-proxy
+      d /run/swarm-agent-proxy/certificates 2750 root swarm-agent-proxy
 # The task files of optional features, and whether this host needs them.
 swarm_agent_extras:
   api_certificates: "{{ swarm_agent_api_addr != '' and swarm_agent_api_certificates != '' }}"

@@ -90,5 +90,4 @@
   when: not ansible_check_mode
 
 - name: Declare the swarm's settings
-  ansible.builtin.include_tasks: settings.yml
-  when: swarm_manager_has_settings
+  ansible.builtin.import_tasks: settings.yml

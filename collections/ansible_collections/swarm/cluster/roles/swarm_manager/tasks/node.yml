@@ -21,6 +21,7 @@
   delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
   # Roles of managers change one at a time, because each change affects the majority.
   throttle: "{{ (swarm_manager_role == 'manager') | ternary(1, 0) }}"
+  register: swarm_manager_updated
   when:
     - swarm_manager_seed != ''
     - not ansible_check_mode or swarm_manager_node is not changed

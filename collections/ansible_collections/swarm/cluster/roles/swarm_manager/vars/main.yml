@@ -11,9 +11,5 @@ swarm_manager_working: >-
   {{ q('swarm.cluster.swarm_hosts', 'managers') | select('in', ansible_play_hosts) | map('extract', hostvars)
      | selectattr('ansible_facts.cluster_host.swarm.manager') | rejectattr('ansible_facts.cluster_host.swarm.reason')
      | map(attribute='inventory_hostname') }}
-# Whether settings.yml has anything to declare.
-swarm_manager_has_settings: >-
-  {{ swarm_notification_urls is defined or swarm_notification_heartbeat_url is defined or swarm_identities is defined
-     or swarm_stack_policies is defined or swarm_acme_directory is defined or swarm_keep_images is defined
-     or swarm_backup_targets is defined or swarm_trusted_fronts is defined or swarm_defaults is defined
-     or swarm_trusted_fronts_proxy_protocol is defined }}
+# Whether this host declares the swarm's settings.
+swarm_manager_declares: "{{ swarm_manager_seed != '' and inventory_hostname == ansible_play_hosts | first }}"

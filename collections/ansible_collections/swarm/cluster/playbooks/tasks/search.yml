@@ -1,17 +1,6 @@
 ---
-# For a play that takes one manager at a time. In a release, it ends at the first that works.
-
-# Without a tag of its own, this also runs if the user has selected a tag of the import of site.yml.
-- name: Skip the search if the whole playbook runs
-  ansible.builtin.meta: end_play
-
-- name: Skip the search if other parts run
-  tags: [always]
-  ansible.builtin.meta: end_play
-  when: not lookup('swarm.cluster.swarm_site', 'selects_release')
-
-- name: Inspect the manager
-  tags: [workloads]
+# Inspects the hosts of a batch, and ends the play once a manager works. No host can fail the run.
+- name: Inspect the host
   swarm.cluster.swarm_host_info:
     checks: [engine]
     engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
@@ -24,8 +13,8 @@
   register: cluster_inspection
   ignore_unreachable: true
   ignore_errors: true
+  when: cluster_searches | default(true)
 
 - name: End the search at a working manager
-  tags: [workloads]
   ansible.builtin.meta: end_play
-  when: lookup('swarm.cluster.swarm_site', 'release_manager') != ''
+  when: cluster_inspection is skipped or lookup('swarm.cluster.swarm_site', 'found_manager') != ''

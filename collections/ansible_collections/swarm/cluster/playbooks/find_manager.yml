@@ -1,0 +1,31 @@
+---
+# Puts one working manager into the group swarm_working_manager, as site.yml does. It changes no host.
+- name: Check the run
+  tags: [always]
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: find_manager
+
+- name: Find a working manager
+  tags: [always]
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
+  gather_facts: false
+  serial: 1
+  roles: [pipelining]
+  tasks:
+    - name: Search for a working manager
+      ansible.builtin.import_tasks: tasks/search.yml
+
+- name: Select the manager
+  tags: [always]
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
+  gather_facts: false
+  tasks:
+    - name: Select a manager for later plays
+      ansible.builtin.import_tasks: tasks/working_manager.yml
+
+    # A later import of site.yml would take this search for its own, and skip the hosts.
+    - name: Discard the results of the search
+      ansible.builtin.set_fact:
+        cluster_inspection: {}
+      run_once: true

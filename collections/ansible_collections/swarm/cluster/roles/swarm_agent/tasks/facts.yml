@@ -1,0 +1,21 @@
+---
+- name: Check that the host can run the agent
+  swarm.cluster.swarm_host_info:
+    checks: "{{ ['engine', 'agent'] + (['proxy'] if swarm_agent_is_proxy else []) }}"
+    commands: >-
+      {{ swarm_engine_required | default([]) + ['wireguard-go'] + (['sshd'] if swarm_agent_ssh_account else [])
+         + (['unshare'] if swarm_agent_volumes | bool
+                           or (swarm_keep_images | default(false) | bool
+                               and lookup('swarm.cluster.swarm_group', 'managers') in group_names) else []) }}
+    agent_python: "{{ swarm_agent_python }}"
+    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+    tcp_ports: >-
+      {{ swarm_agent_used_ports | selectattr('protocol', 'eq', 'tcp') | map(attribute='number') | map('int') | select }}
+    udp_ports: "{{ swarm_agent_used_ports | selectattr('protocol', 'eq', 'udp') | map(attribute='number') | map('int') }}"
+    metrics_addr: "{{ swarm_agent_metrics_addr }}"
+    engine_settings: "{{ swarm_engine_settings | default(omit) }}"
+    # With a lock file and wheels of one's own, the package index does not matter.
+    any_architecture: "{{ swarm_agent_source != '' and swarm_agent_wheels != '' }}"
+    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+    min_free_mb: "{{ swarm_agent_min_free_mb }}"
+    guest: "{{ swarm_engine_guest | default(false) | bool }}"

@@ -174,7 +174,7 @@ def _build_step(
     if name == "check" and outside_data.is_supported(store, volume):
         step = replace(step, inspects=True, container=managed.find_container(store, volume))
     if name == "lookup":
-        step = replace(step, final=not lookups.is_waiting(volume))
+        step = replace(step, final=not lookups.is_waiting(volume), names=lookups.list_searched(store, volume))
     if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):
         step = backups.complete_step(store, volume, operation, add_credentials(store, step, operation.backup))
         step = backup_retention.complete_step(store, operation, step)

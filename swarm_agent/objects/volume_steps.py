@@ -48,7 +48,7 @@ either side, so it must be idempotent. Success is reported only once the result 
     operation, and retries until it succeeds. If it names a failed restore, it first deletes its data.
 ``lookup``
     Report the repository's newest backup, or that it is ``inaccessible`` (feature level 10). Unless it is
-    ``final``, report none if the volume has data here.
+    ``final``, report none if the volume has data here. Also read the repositories ``names`` (level 13).
 ``inspect``
     Report the places ``outside`` the volume where its running task stores data (feature level 10). It belongs
     to no operation. A ``check`` with ``inspects`` reports them too.
@@ -163,6 +163,7 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     other_writer: VolumeBackup | None = None  # level 11: what a backup has found of another swarm
     inaccessible: bool = False  # ``lookup``: the repository exists, but rejects the password
     unmounted: bool = False  # level 12, with ``inaccessible``: the cause is a directory that is not mounted
+    backup_of: str = ""  # level 13, ``lookup``: the one of the step's ``names`` that the result is from
     load: DumpLoad | None = None  # level 12: ``verify``
     outside: tuple[OutsideData, ...] | None = None  # None: no running task was inspected
     host_names: dict[str, str] = {}  # level 12, ``fetch``: as in the step; the key "" has an unknown writer

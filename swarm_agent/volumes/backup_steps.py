@@ -27,6 +27,7 @@ from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.volume_options import LIVE_CONSISTENCIES, PREFIX, BackupPolicy
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.project_files import list_other_names
 from swarm_agent.objects.stored.volume_records import InstantCopy
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.waiting import supervise
@@ -174,7 +175,10 @@ class _Runner:
             ) from None
 
     async def look_up(self) -> VolumeReport:
-        return await lookup.run(self._step, self._storage, self.repository)
+        step, folder = self._step, self._storage.folder
+        names = (name for name in list_other_names(step.volume) if name in step.names)
+        others = {one: open_repository(replace(step, backup_of=one), self._policy, folder) for one in names}
+        return await lookup.run(step, self._storage, self.repository, others)
 
     async def rekey(self) -> VolumeReport | None:
         if self._step.remove_keys:

@@ -1,5 +1,7 @@
 """The step ``lookup``: whether the repository of a new volume has backups.
 
+A project's folder has a repository for each name that its volume has had. The newest backup of all counts.
+
 A backup directory without any repository is either new or not mounted. It counts as not mounted if the host
 declares a mount for it that is missing, or if this node has seen repositories in it before.
 """
@@ -9,8 +11,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import logging
 import os
+from collections.abc import Mapping
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
@@ -20,12 +26,22 @@ from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import RepositoryMissing, ResticRepository, WrongPassword
 from swarm_agent.volumes.storage import VolumeStorage
 
+log = logging.getLogger(__name__)
+
 TIMEOUT_S = 20.0  # while a task waits for the result
 USED = "backup-directories"  # in the folder of the volumes' state: a file for each that has had repositories
 
 
-async def run(step: VolumeStep, storage: VolumeStorage, repository: ResticRepository) -> VolumeReport:
-    """Creates and locks nothing. Raises VolumeError unless the storage gives a definite result."""
+async def run(
+    step: VolumeStep,
+    storage: VolumeStorage,
+    repository: ResticRepository,
+    others: Mapping[str, ResticRepository],
+) -> VolumeReport:
+    """Report the newest backup. Raises VolumeError unless the storage gives a definite result.
+
+    ``others``: the repositories of the volume's other names. Nothing is created or locked.
+    """
     try:
         async with asyncio.timeout(TIMEOUT_S if step.operation == "lookup" else None):
             if not step.final and await _has_data(storage, step.volume):
@@ -35,7 +51,7 @@ async def run(step: VolumeStep, storage: VolumeStorage, repository: ResticReposi
                 await check_mounted(base)
             elif await asyncio.to_thread(_is_unmounted, base, storage.folder):
                 return VolumeReport(id=step.id, inaccessible=True, unmounted=True)
-            return await _read(step, repository)
+            return await _read_all(step, {"": repository, **others})
     except TimeoutError:
         raise VolumeError(
             f"cannot open repository {repository.location} within {TIMEOUT_S:g} s"
@@ -90,6 +106,27 @@ async def _has_data(storage: VolumeStorage, name: str) -> bool:
     if volume is None:
         return False
     return volume.path is None or not await asyncio.to_thread(files.is_empty, volume.path)
+
+
+async def _read_all(step: VolumeStep, repositories: Mapping[str, ResticRepository]) -> VolumeReport:
+    """Return the report with the newest backup. The volume's own repository has the name ""."""
+    reads = (_read(step, repository) for repository in repositories.values())
+    reports, errors = [], []
+    for name, result in zip(repositories, await asyncio.gather(*reads, return_exceptions=True), strict=True):
+        if isinstance(result, VolumeReport):
+            reports.append(replace(result, backup_of=name))
+        elif not name or not isinstance(result, VolumeError):
+            raise result
+        else:
+            log.warning(
+                "cannot look for backups of volume %s under the name %s: %s", step.volume, name, result
+            )
+            errors.append(result)
+    best = max(reports, key=lambda one: ([backup.at for backup in one.backups], one.inaccessible))
+    # A first backup displaces nothing under another name, so it must not depend on those repositories.
+    if errors and step.operation == "lookup" and not (best.backups or best.inaccessible):
+        raise errors[0]
+    return best
 
 
 async def _read(step: VolumeStep, repository: ResticRepository) -> VolumeReport:

@@ -206,8 +206,13 @@ class SimStorage:
                 return VolumeReport(id=step.id, inaccessible=True, unmounted=True)
             case "lookup":
                 has_data = not step.final and name in self.host.engine.volumes and self.read(name)
-                found = () if has_data else tuple(backup for backup, _ in backups[name][-1:])
-                return VolumeReport(id=step.id, backups=found, inaccessible=self.world.rejects_password)
+                source = max(
+                    (name, *step.names), key=lambda n: [one.at for one, _ in backups.get(n, ())[-1:]]
+                )
+                found = () if has_data else tuple(backup for backup, _ in backups[source][-1:])
+                return VolumeReport(
+                    id=step.id, backups=found, backup_of=source, inaccessible=self.world.rejects_password
+                )
             case "fetch":
                 found = [one for one in backups[step.backup_of] if step.backup_id in ("latest", one[0].id)]
                 preferred = backup_choice.list_preferred([one for one, _ in found], step.get_owner())

@@ -15,6 +15,8 @@ A new volume with backup labels gets its record before its first task. Its ``loo
 ``late``
     That lookup found backups. Backups fail until a restore or ``swarmctl volume accept``.
 
+From feature level 13, the lookup of a project's folder covers each name that its volume can have.
+
 Until a plain volume exists, its record's owner only runs the lookup, and the task is scheduled as usual.
 """
 
@@ -34,6 +36,7 @@ from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.causes.sentences import VOLUME_HELD
 from swarm_agent.objects.labels.volume_options import PREFIX
+from swarm_agent.objects.spec.project_files import FILE_SUFFIX, list_other_names
 from swarm_agent.objects.stored.records import Node, Service, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport
@@ -47,6 +50,25 @@ def is_supported(node: Node | None) -> bool:
         and node.feature_level >= features.LEVEL_10
         and "restic" in node.description.volume_tools
     )
+
+
+def list_searched(view: View, volume: ManagedVolume) -> tuple[str, ...]:
+    """Return the other names whose repositories a lookup reads. A folder in use never becomes a file."""
+    names = (
+        list_other_names(volume.id)
+        if view.cluster and view.cluster.feature_level >= features.LEVEL_13
+        else ()
+    )
+    return tuple(name for name in names if is_waiting(volume) or not name.endswith(FILE_SUFFIX))
+
+
+def choose_source(view: View, name: str) -> str:
+    """Return the name that has a volume's latest backup. A file's backup does not fit a folder."""
+    if (volume := view.volumes.get(name)) is None:
+        return name
+    found = volume.lookup or (None if volume.last_backup else volume.results.get("restore"))
+    other = found.backup_of if found else ""
+    return other if other in list_other_names(name) and not other.endswith(FILE_SUFFIX) else name
 
 
 def get_state(volume: ManagedVolume) -> str:
@@ -152,9 +174,15 @@ def describe(volume: ManagedVolume) -> str:
             f'volume "{name}" is new and may have backups, but {lookup.error}: mount it on node '
             f"{volume.hostname}, and the check is repeated within a minute; {start_empty}"
         )
-    repository = f"its repository {locate_repository(lookup.location, name)}"
+    repository = f"its repository {locate_repository(lookup.location, lookup.backup_of or name)}"
     found = f"{repository} exists ({lookup.error})" if lookup.error else f"{repository} has backups"
     restore = f"to continue from the last backup, run swarmctl volume restore {name}"
+    if lookup.backup_of.endswith(FILE_SUFFIX):
+        restore = (
+            "they are of a single file, so to continue from the last one, create that file in the checkout, "
+            "remove the stack but not its volumes, deploy it again, and run swarmctl volume restore "
+            f"{lookup.backup_of}"
+        )
     if lookup.state == "late":
         return (
             f'volume "{name}" started empty and is not backed up, because {found}: {restore}, which '
@@ -191,7 +219,8 @@ def apply_report(
     if not report.backups and not report.inaccessible:
         return set_state(volume, "none"), ""
     error = f"it rejects the password in secret {backup.secret}" if report.inaccessible else ""
-    volume = replace(volume, lookup=replace(volume.lookup, location=backup.repository))
+    other = report.backup_of if report.backup_of in list_other_names(volume.id) else ""
+    volume = replace(volume, lookup=replace(volume.lookup, location=backup.repository, backup_of=other))
     volume = set_state(volume, "found" if is_waiting(volume) else "late", error)
     return volume, describe(volume) if operation.kind == "backup" else ""
 

@@ -206,6 +206,18 @@ def is_seeded(volume: str) -> bool:
     return volume.endswith((FOLDER_SUFFIX, FILE_SUFFIX)) and DATA_INFIX in volume
 
 
+def list_other_names(volume: str) -> tuple[str, ...]:
+    """Return the names under which a folder's data may have been kept when the checkout had other files.
+
+    A file that the checkout lacks becomes an empty folder, so the name of a file's volume is among them.
+    """
+    if DATA_INFIX not in volume or volume.endswith(FILE_SUFFIX):
+        return ()
+    if volume.endswith(FOLDER_SUFFIX):
+        return (volume.removesuffix(FOLDER_SUFFIX),)
+    return (volume + FOLDER_SUFFIX, volume + FILE_SUFFIX)
+
+
 def list_declared_data(labels: Mapping[str, str]) -> list[str]:
     return labels.get(DATA_LABEL, "").replace(",", " ").split()
 

@@ -110,6 +110,7 @@ class BackupLookup(_Part, frozen=True, kw_only=True):
     state: str = "due"  # see ``control.volumes.lookups``
     error: str = ""
     retry_at: int = 0  # Level 12. When to repeat the last lookup, if it finds the directory unmounted.
+    backup_of: str = ""  # Level 13. The folder's other name, if that has the newest backup.
 
 
 class OutsideData(_Part, frozen=True, kw_only=True):

@@ -24,6 +24,7 @@ services = ManagerModule("api.docker.services")
 tasks = ManagerModule("api.docker.tasks")
 audit = ManagerModule("api.extensions.audit")
 backup = ManagerModule("api.extensions.backup")
+restores = ManagerModule("api.restores.requests")
 restored_data = ManagerModule("api.extensions.restored_data")
 backup_files = ManagerModule("api.extensions.backup_files")
 certificates = ManagerModule("api.extensions.certificates")
@@ -366,6 +367,11 @@ ROUTES = add_dry_runs(
     route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/restore", volume_operations.parse_restore,
           "Restore a volume from a backup", volume_views.VolumeStartedView,
           takes=volume_operations.RestoreVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/restore-plan", restores.parse_plan,
+          "Show what a restore would replace, and with which backup", restores.RestorePlanView,
+          takes=volume_operations.RestoreVolumeRequest),
+    route(MANAGER, ADMIN, "GET /swarm-agent/restore-selection", restores.select,
+          "List the volumes that a restore takes", restores.RestoreSelection, query=("stack", "scope")),
     route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/prune", volume_operations.parse_prune,
           "Delete the kept copies of a volume", volume_views.VolumeStartedView,
           takes=volume_operations.PruneVolumeRequest),

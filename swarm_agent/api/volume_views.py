@@ -17,6 +17,7 @@ from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.host_names.slots import has_own_name
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.volumes import advice, backup_health, backups, claims, lookups, managed, verification
+from swarm_agent.control.volumes.restores import judge_outcome
 from swarm_agent.control.volumes.stores import backup_results, coverage, switchover
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.image_facts import ImageFacts
@@ -193,6 +194,7 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     ``DeletedBackups``: the newest of the ``DeletedCount`` backups that retention deleted after a backup.
     ``Backup``: the one that it restores or verifies. ``RemovedKeys``: by a rekey with ``RemoveOld``.
     ``Restored``: the backup that a restore has downloaded. ``Load``: of a verification that has ended.
+    ``Outcome``: of a restore that has ended: restored, failed, or abandoned before it replaced any volume.
     """
 
     id: str = msgspec.field(name="ID")
@@ -212,6 +214,7 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     deleted_count: int = 0
     removed_keys: int | None = None
     restored: VolumeBackupView | None = None
+    outcome: Maybe[str] = msgspec.UNSET
     load: Maybe[DumpLoadView] = msgspec.UNSET
 
 
@@ -375,6 +378,9 @@ def _show_operation(
         removed_keys=operation.removed_keys,
         restored=show_backup(operation.restored) if operation.restored else None,
         load=_show_load(operation.load),
+        outcome=judge_outcome(operation)
+        if operation.kind == "restore" and operation.finished_at
+        else msgspec.UNSET,
     )
 
 

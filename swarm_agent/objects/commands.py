@@ -485,6 +485,8 @@ class StartVolumeOperation(Command, frozen=True):
     stack: str = ""  # move: all of its volumes, instead of one (feature level 12)
     backup_ids: dict[str, str] = {}  # restore: by volume of ``stack``, instead of one (feature level 12)
     load: bool = False  # verify (feature level 12)
+    only_lost: bool = False  # restore, like the next: see ``control.restore.plans`` (feature level 13)
+    despite_kept: bool = False
 
 
 class QueryVolumes(Command, frozen=True):

@@ -22,9 +22,10 @@ APART = {"db": service("files:/u", **HEALTHY), "redis": service("cache:/c")}
 NO_CACHE = {"target": "offsite", "volumes": {"cache": False}}
 
 
-@pytest.fixture
-def deploy(swarm, tmp_path):
+@pytest.fixture(params=[None, pytest.param(12, marks=pytest.mark.slow)], ids=["leader-plans", "client-plans"])
+def deploy(swarm, tmp_path, request):
     async def start(services, backup):
+        swarm.cluster.feature_level = request.param
         site = Site(swarm.cluster, tmp_path)
         await site.start(3)
         await site.deploy(services, backup)
@@ -57,6 +58,7 @@ def answer(monkeypatch, reply):
     monkeypatch.setattr("builtins.input", lambda _question: reply())
 
 
+@pytest.mark.parametrize("deploy", [None, 12], indirect=True)
 def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl):
     site = deploy({**APART, "web": service(f"{EXPORTS}:/e", **HEALTHY)})
     assert (swarmctl("restore", "--lost")[0], swarmctl.stdout) == (
@@ -93,6 +95,7 @@ def test_restore_keeps_healthy_data_while_a_node_is_lost(swarm, deploy, swarmctl
     assert (f"the healthy data of {FILES} stays" in output) == (not options)
 
 
+@pytest.mark.parametrize("deploy", [None, 12], indirect=True)
 def test_module_restores_only_what_is_lost_and_warns_if_it_replaces_more(swarm, deploy):
     site = deploy()
     lose_cache(swarm, site)

@@ -80,9 +80,10 @@ class Story:
         return "after the backup" in self.site.storages[host].read(name)
 
 
-@pytest.fixture
-def begin(swarm, swarmctl, tmp_path):
+@pytest.fixture(params=[None, pytest.param(12, marks=slow)], ids=["leader-plans", "client-plans"])
+def begin(swarm, swarmctl, tmp_path, request):
     async def start(backup):
+        swarm.cluster.feature_level = request.param
         story = Story(swarm, swarmctl, Site(swarm.cluster, tmp_path))
         await story.start(backup)
         return story

@@ -35,8 +35,9 @@ def site(swarm, tmp_path):  # noqa: F811
 @pytest.fixture
 def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
     def call(_socket, method, path, body=None):
+        route, _, query = path.partition("?")
         try:
-            return swarm.sim.run(swarm.cluster.api(method, path, body))
+            return swarm.sim.run(swarm.cluster.api(method, route, body, query))
         except ApiError as error:
             raise Failed(str(error)) from error
 

@@ -74,8 +74,17 @@ class VerifyVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
     load: bool | None = None
 
 
-class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
-    """``Backup``: latest, the id of a backup, or ``copy:`` and the ``ID`` of a kept copy."""
+class _RestoreRequest(ForceVolumeRequest, frozen=True, kw_only=True):
+    only_lost: bool | None = None
+    despite_kept: bool | None = None
+
+
+class RestoreVolumeRequest(_RestoreRequest, frozen=True, kw_only=True):
+    """``Backup``: latest, the id of a backup, or ``copy:`` and the ``ID`` of a kept copy.
+
+    ``OnlyLost``: refuse to replace healthy data, or to pass over a newer copy (feature level 13).
+    ``DespiteKept``: a volume that the swarm has set aside does not count as such a copy.
+    """
 
     node: str | None = None
     backup: str | None = None
@@ -86,7 +95,7 @@ class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
     env_secret: str | None = None
 
 
-class RestoreStackRequest(ForceVolumeRequest, frozen=True, kw_only=True):
+class RestoreStackRequest(_RestoreRequest, frozen=True, kw_only=True):
     """``Volumes``: for each one, latest or the id of a backup. The other fields apply to all of them."""
 
     volumes: dict[str, str] | None = None
@@ -164,6 +173,7 @@ async def parse_restore(backend: Reader, request: Request, wanted: str) -> Start
         backup_id=backup_id,
         alone=bool(body.alone),
         backup_of=_check_name(body.backup_of or wanted),
+        **_parse_condition(backend, body),
     )
 
 
@@ -183,7 +193,19 @@ async def parse_stack_restore(backend: Reader, request: Request, wanted: str) ->
         alone=bool(body.alone),
         stack=wanted,
         backup_ids={_check_name(name): parse_backup_id(id_) for name, id_ in body.volumes.items()},
+        **_parse_condition(backend, body),
     )
+
+
+def require_restore_plans(backend: Reader) -> None:
+    if backend.store.feature_level < features.LEVEL_13:  # the leader might ignore a part of the request
+        raise Unimplemented("plans of restores and OnlyLost need feature level 13: upgrade every manager")
+
+
+def _parse_condition(backend: Reader, body: _RestoreRequest) -> dict[str, Any]:
+    if body.only_lost:
+        require_restore_plans(backend)
+    return {"only_lost": bool(body.only_lost), "despite_kept": bool(body.despite_kept)}
 
 
 def parse_backup_id(given: str | None) -> str:
@@ -199,6 +221,8 @@ def _build_copy_restore(
         raise Unimplemented("restoring a kept copy needs feature level 7: upgrade every manager")
     if body.backup_of or body.repository or body.secret or body.env_secret:
         raise HttpError(400, "a kept copy is restored without a repository, secrets or another volume's name")
+    if body.only_lost:
+        raise HttpError(400, "OnlyLost applies to backups, not to a kept copy")
     if not _NAME.fullmatch(copy):
         raise HttpError(400, f"{copy!r} is not the name or number of a kept copy: see swarmctl volume ls")
     return _build(name, "restore", body, copy=copy, alone=bool(body.alone))

@@ -38,6 +38,7 @@ from swarm_agent.api.leader import (
     why,
 )
 from swarm_agent.api.leader.deployer_commands import check_command
+from swarm_agent.api.restores import writes as restore_writes
 from swarm_agent.api.service_control import writes as control_writes
 from swarm_agent.api.shared_data import SharedDataCheck, list_starting
 from swarm_agent.http.server import Request, Response, error_response
@@ -125,7 +126,9 @@ EXECUTE: dict[type[Any], Callable[[Leader, Any], Awaitable[Response]]] = {
     commands.RemoveLogin: login_writes.remove,
     commands.SelectVolumeCopy: volume_writes.select_copy,
     commands.GiveUpData: volume_writes.give_up,
-    commands.StartVolumeOperation: volume_operations.start,
+    commands.StartVolumeOperation: lambda backend, command: (
+        restore_writes.execute if command.operation in restore_writes.OPERATIONS else volume_operations.start
+    )(backend, command),
     commands.ListVolumeBackups: volume_operations.list_backups,
     commands.ReportBackupDamage: volume_operations.record_damage,
     commands.DryRun: lambda backend, dry: EXECUTE[type(dry.command)](

@@ -1,4 +1,4 @@
-"""Starts operations on managed volumes, and answers the queries that need the leader's sessions."""
+"""Starts operations on managed volumes other than restores, and serves queries that need the leader."""
 
 from __future__ import annotations
 
@@ -15,14 +15,12 @@ from swarm_agent.control.deployments import history
 from swarm_agent.control.volumes import (
     backup_retention,
     backups,
-    kept_copies,
     managed,
     planning,
-    restores,
     state_backups,
     verification,
 )
-from swarm_agent.control.volumes.stores import coverage, stack_data
+from swarm_agent.control.volumes.stores import stack_data
 from swarm_agent.dispatcher.volume_steps import add_credentials
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import backup_choice, features
@@ -37,7 +35,7 @@ from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import BackupHealth, ManagedVolume, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.store import Group, PendingView, Put, Store
+from swarm_agent.store import Group, Put, Store
 
 MEASURE_TIMEOUT_S = 5.0
 LIST_TIMEOUT_S = 25.0
@@ -47,20 +45,17 @@ _SEE_LIST = "see swarmctl volume ls"
 async def start(backend: Leader, command: StartVolumeOperation) -> Response:
     await backend.read_barrier()
     id_ = backend.new_id()
-    if command.stack and command.operation == "restore":
-        return json_response(msgspec.to_builtins(await _restore_stack(backend, command, id_)))
     if command.stack:
         return json_response(msgspec.to_builtins(await _move_stack(backend, command, id_)))
-    chosen = await _choose_backups(backend, command) if command.operation == "restore" else {}
-    while (changed := _plan(backend, command, id_, chosen)) and not command.dry_run:
+    while (changed := _plan(backend, command, id_)) and not command.dry_run:
         writes = tuple(Put(volume, volume.version) for volume in changed)
         if (await backend.propose((Group(f"volume/{command.volume}", writes),))).accepted[0]:
             break
-    return json_response(msgspec.to_builtins(_show_started(backend.store, command, changed, chosen)))
+    return json_response(msgspec.to_builtins(show_started(backend.store, command, changed)))
 
 
-def _show_started(
-    store: Store, command: StartVolumeOperation, changed: list[ManagedVolume], chosen: dict[str, str]
+def show_started(
+    store: Store, command: StartVolumeOperation, changed: list[ManagedVolume]
 ) -> VolumeStartedView:
     operation = changed[0].operation if changed else None
     if command.operation == "verify":
@@ -70,65 +65,6 @@ def _show_started(
         changed=bool(changed),
         volumes=[volume.id for volume in changed],
         node=managed.get_hostname(store, operation.target) if operation else command.node,
-        backups=chosen or msgspec.UNSET,
-    )
-
-
-async def _restore_stack(backend: Leader, command: StartVolumeOperation, id_: str) -> list[VolumeStartedView]:
-    """Give all volumes one operation, so that none takes a step before all have completed the previous one.
-
-    The response has an entry for each set of volumes that are backed up together.
-    """
-    _check_members(backend.store, command)
-    requests: list[tuple[StartVolumeOperation, dict[str, str]]] = []
-    covered: dict[str, str] = {}
-    for name, backup_id in command.backup_ids.items():
-        if name not in covered:
-            one = replace(command, volume=name, backup_id=backup_id)
-            requests.append((one, await _choose_backups(backend, one)))
-            covered.update(requests[-1][1])
-        elif backup_id not in ("", "latest") and not covered[name].startswith(backup_id[:8]):
-            raise InvalidSpec(
-                f"volume {name} is restored with its companions from backup {covered[name]}, not from "
-                f"{backup_id}: name only one of these volumes, or set Alone"
-            )
-    while True:
-        view = PendingView(backend.store)  # a lost volume follows those that have been given a node
-        planner = planning.VolumePlanner(view, backend.controllers.usage, backend.manager.replica.now(), id_)
-        planned: list[ManagedVolume] = []
-        shown = []
-        for one, chosen in requests:
-            changed = _plan_restore(backend.store, planner, one, chosen)
-            for volume in changed:
-                view.put(volume)
-            planned += changed
-            shown.append(_show_started(backend.store, one, changed, chosen))
-        writes = tuple(Put(volume, volume.version) for volume in restores.align_steps(backend.store, planned))
-        if (
-            command.dry_run
-            or (await backend.propose((Group(f"volumes/{command.stack}", writes),))).accepted[0]
-        ):
-            return shown
-
-
-def _check_members(store: Store, command: StartVolumeOperation) -> None:
-    if not (services := history.list_services(store, command.stack)):
-        raise NotFound(f"stack {command.stack} not found")
-    own = {one.volume for service in services for one in coverage.list_stores(store, service)}
-    if others := sorted(command.backup_ids.keys() - own):
-        raise InvalidSpec(f"stack {command.stack} has no volume {', '.join(others)}")
-
-
-def _plan_restore(
-    store: Store, planner: planning.VolumePlanner, command: StartVolumeOperation, chosen: dict[str, str]
-) -> list[ManagedVolume]:
-    name, node = command.volume, resolve(store, Node, command.node) if command.node else None
-    backup_of = command.backup_of or name
-    backup = complete_backup(store, command.backup, name, backup_of, suggests=False)
-    backup_id = chosen.get(name) or command.backup_id or "latest"
-    companions = {other: found for other, found in chosen.items() if other != name}
-    return planner.plan_restore(
-        name, node, backup, backup_id, backup_of, force=command.force, companions=companions
     )
 
 
@@ -173,30 +109,7 @@ async def _choose_stack_node(backend: Leader, command: StartVolumeOperation) -> 
     return stack_data.choose_target(backend.store, command.stack, common, sizes)
 
 
-async def _choose_backups(backend: Leader, command: StartVolumeOperation) -> dict[str, str]:
-    """The backup ids of a volume and of those that are backed up with it; empty if it is restored alone."""
-    store, name = backend.store, command.volume
-    alone = command.alone or command.copy or command.backup_of not in ("", name)
-    companions = [] if alone else restores.list_companions(store, name)
-    if not companions:
-        return {}
-    backup = complete_backup(store, command.backup, name)
-    names = (name, *companions)
-    found = await asyncio.gather(*(_list(backend, one, backup) for one in names), return_exceptions=True)
-    listings = {}
-    for one, result in zip(names, found, strict=True):
-        if isinstance(result, FailedPrecondition) and one != name:
-            raise FailedPrecondition(f"volume {name} is restored with {one}, but {result}; {restores.ALONE}")
-        if isinstance(result, BaseException):
-            raise result
-        listings[one] = result
-    owner = backups.build_owner(store, name)
-    return restores.match_backups(name, command.backup_id or "latest", listings, owner)
-
-
-def _plan(
-    backend: Leader, command: StartVolumeOperation, id_: str, chosen: dict[str, str]
-) -> list[ManagedVolume]:
+def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[ManagedVolume]:
     store, name, force = backend.store, command.volume, command.force
     planner = planning.VolumePlanner(store, backend.controllers.usage, backend.manager.replica.now(), id_)
     node = resolve(store, Node, command.node) if command.node else None
@@ -208,7 +121,7 @@ def _plan(
             arrived = volume is not None and volume.owner == node_id  # a repeated request
             return planner.plan_move(planner.load(name, "" if arrived else source), node)
         case "failover":
-            return planner.plan_failover(_load_exactly(planner, name), node_id, command.max_loss, force=force)
+            return planner.plan_failover(load_exactly(planner, name), node_id, command.max_loss, force=force)
         case "backup":
             return planner.plan_backup(planner.load(name), force=force, accept_size=command.accept_size)
         case "verify":
@@ -219,26 +132,19 @@ def _plan(
                 writers = (user.service for user in managed.list_writers(store, name))
                 state_backups.check_key_removal(store, complete_backup(store, None, name), writers)
             return changed
-        case "restore" if command.copy:
-            copies = kept_copies.match_copies(
-                store, _load_exactly(planner, name), command.copy, node_id, alone=command.alone
-            )
-            return restores.align_steps(store, planner.plan_copy_restore(copies, force=force))
-        case "restore":
-            return restores.align_steps(store, _plan_restore(store, planner, command, chosen))
         case "prune":
             return planner.plan_prune(
-                store.volumes.get(name) or _load_exactly(planner, name), node_id, force=force
+                store.volumes.get(name) or load_exactly(planner, name), node_id, force=force
             )
         case "remove":
             source = resolve(store, Node, command.source).id if command.source else ""
-            return planner.plan_removal(_load_exactly(planner, name, source), force=force)
+            return planner.plan_removal(load_exactly(planner, name, source), force=force)
         case "cancel":
             return planner.plan_cancellation(name, force=force)
     raise InvalidSpec(f"unknown operation on a volume: {command.operation}")
 
 
-def _load_exactly(planner: planning.VolumePlanner, name: str, source: str = "") -> ManagedVolume:
+def load_exactly(planner: planning.VolumePlanner, name: str, source: str = "") -> ManagedVolume:
     """Suggest no similar name, because the operation would replace or delete that volume's data."""
     try:
         return planner.load(name, source)
@@ -294,7 +200,7 @@ async def _measure(backend: Reader, wanted: set[str]) -> dict[str, dict[str, int
 
 async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:
     backup = complete_backup(backend.store, command.backup, command.volume)
-    found = await _list(backend, command.volume, backup)
+    found = await read_backups(backend, command.volume, backup)
     volume = backend.store.volumes.get(command.volume)
     health = verification.get_health(volume, backup) if volume else BackupHealth()
     loads = {one.backup_id: one.state for one in (health.load, health.failed_load) if one}
@@ -332,7 +238,7 @@ async def record_damage(backend: Leader, command: ReportBackupDamage) -> Respons
     return Response(204)
 
 
-async def _list(backend: Leader, name: str, backup: BackupPolicy) -> tuple[VolumeBackup, ...]:
+async def read_backups(backend: Leader, name: str, backup: BackupPolicy) -> tuple[VolumeBackup, ...]:
     store = backend.store
     planning.check_secrets(store, backup)
     volume = store.volumes.get(name)

@@ -6,7 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from functools import partial
 from itertools import pairwise
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -215,52 +215,13 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "EnvSecret": arguments.env_secret,
         "Force": arguments.force,
     } | ({"Alone": True} if arguments.alone else {})
-    plan = call(path, "POST", f"{_build_target(arguments)}/restore", {**body, "DryRun": True})
-    present, names = replacement.read_present_data(lambda target: call(path, "GET", target)), plan["Volumes"]
-    shown = {} if arguments.copy else {name: _find_backup(path, arguments, plan, name) for name in names}
-    for name in names:
-        source = (
-            _describe_copy(present, arguments, plan)
-            if arguments.copy
-            else replacement.describe_backup(shown[name])
-        )
-        replacement.print_replacement(present, name, source)
-    if not arguments.copy:
-        replacement.warn_of_newer(present, names)
-    if arguments.force or any(map(present.is_lost, names)):
-        replacement.warn_of_healthy(present, names)
-    if replacement.ask(arguments, present, names) and (backup := shown.get(arguments.volume)):
+    plan = replacement.RestorePlanner(partial(call, path)).plan(arguments.volume, body)
+    replacement.print_replacements(plan["Volumes"], is_copy=arguments.copy is not None)
+    replacement.print_warnings(plan["Warnings"])
+    if replacement.ask(arguments, plan["Volumes"]) and (backup := plan["Volumes"][0].get("Backup")):
         body["Backup"] = backup["ID"]  # not one that was made while the question was open
     if finished := run_operation(path, arguments, "restore", body):
         print_restored(finished, arguments.volume)
-
-
-def _find_backup(path: str, arguments: argparse.Namespace, plan: Json, name: str) -> Json:
-    """Return nothing if the list cannot be read: the restore's own node may reach the repository."""
-    source = quote((name == arguments.volume and arguments.backup_of) or name, safe="")
-    query = urlencode(build_repository_query(arguments))
-    try:
-        listed = call(path, "GET", f"/swarm-agent/volumes/{source}/backups?{query}")
-    except Failed:
-        return {}
-    wanted = plan.get("Backups", {}).get(name)  # released agents do not send it
-    if not wanted and name != arguments.volume and arguments.backup:
-        return {}
-    return replacement.find_backup(listed, wanted or arguments.backup)
-
-
-def _describe_copy(present: replacement.PresentData, arguments: argparse.Namespace, plan: Json) -> str:
-    kept = present.volumes[arguments.volume]["Kept"]
-    kept = [
-        c
-        for c in kept
-        if c["ID"] == arguments.copy and c["Node"] == plan["Node"] and c["NodeID"] in present.up
-    ]
-    times = (copy["SnapshotAt"] or copy.get("KeptAt") for copy in kept)
-    at = next(times, None)
-    if at is None and arguments.copy.isdecimal():  # a standby's snapshot, whose number is its time
-        at = datetime.fromtimestamp(int(arguments.copy) // 10**9, UTC).isoformat()
-    return replacement.describe_source("a kept copy", at)
 
 
 def print_restored(finished: FinishedOperation, volume: str) -> None:
@@ -273,7 +234,7 @@ def print_restored(finished: FinishedOperation, volume: str) -> None:
             print(f"warning: {migration['Message']}", file=sys.stderr)
     copies = finished.volumes[volume]["Kept"]
     if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
-        print(wrap(f"earlier data is kept in {kept} until: swarmctl volume prune {volume} --force"))
+        print(wrap(f"earlier data is kept in {kept}; nothing deletes it automatically"))
 
 
 def register(verbs: Any) -> None:
@@ -314,7 +275,11 @@ def register(verbs: Any) -> None:
     source.add_argument("--copy", metavar="ID", help="a kept copy's name or snapshot number, from volume ls")
     verb.add_argument("--backup-of", metavar="NAME", help="restore this other volume's backup as VOLUME")
     verb.add_argument("--alone", action="store_true", help="not with the task's other volumes")
-    verb.add_argument("--force", action="store_true", help="confirm that the unreachable owner is off")
+    verb.add_argument(
+        "--force",
+        action="store_true",
+        help="confirm that the unreachable owner is off, and discard anonymous volumes inside this one",
+    )
     replacement.add_consent(verb)
     add_repository_arguments(verb)
 

@@ -1,66 +1,60 @@
-"""Shows what a restore replaces, and asks for consent. All of it goes to standard error."""
+"""Gets the leader's plan of a restore, shows it on standard error, and asks for consent."""
 
 from __future__ import annotations
 
 import argparse
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Sequence
 from datetime import datetime
-from typing import NamedTuple
+from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import Failed
+from swarm_agent.cli.stacks import older_agents
 from swarm_agent.cli.terminal import confirm, plain
-from swarm_agent.cli.volumes import lost_volumes
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.json_types import Json
 
 _DAY_S = 24 * 3600
+_PLANNING_LEVEL = 13
 
 
-class PresentData(NamedTuple):
-    """The swarm's volumes by name, and the ids of the nodes that are up."""
+class RestorePlanner:
+    """Sends the requests for plans, or has ``older_agents`` stand in for a leader that makes none."""
 
-    volumes: dict[str, Json]
-    up: set[str]
+    def __init__(self, request: older_agents.Request) -> None:
+        self._request = request
+        self.level: int = request("GET", "/info")["Swarm"].get("FeatureLevel", 1)
 
-    def has_data(self, name: str) -> bool:
-        """Return whether there is data to replace, even if it is out of reach."""
-        volume = self.volumes.get(name)
-        return volume is not None and bool(volume["Epoch"] or volume["Copies"] or volume["Claims"])
+    def select(self, stack: str, stores: list[Json], scope: str) -> Json:
+        if self.level < _PLANNING_LEVEL:
+            return older_agents.select_volumes(self._request, stores, scope)
+        query = urlencode({"stack": stack, "scope": scope})
+        return dict(self._request("GET", f"/swarm-agent/restore-selection?{query}"))
 
-    def is_lost(self, name: str) -> bool:
-        volume = self.volumes.get(name)
-        if volume is None:
-            return True
-        return volume.get("Lookup") != "none" and lost_volumes.is_lost(volume, self.up)
+    def plan(self, name: str, body: Json, *, only_lost: bool = False) -> Json:
+        """Return the plan for a volume and those that are restored with it. Raises Failed."""
+        if self.level < _PLANNING_LEVEL:
+            return older_agents.plan_restore(self._request, name, body, only_lost=only_lost)
+        target = f"/swarm-agent/volumes/{quote(name, safe='')}/restore-plan"
+        plan: Json = self._request("POST", target, {**body, "OnlyLost": only_lost})
+        if plan["Refusal"]:
+            raise Failed(format_remark(plan["Refusal"]))
+        return plan
 
-    def is_healthy(self, name: str) -> bool:
-        return self.has_data(name) and not self.is_lost(name)
-
-    def describe_newer_copy(self, name: str) -> str:
-        volume = self.volumes.get(name)
-        return lost_volumes.describe_newer_copy(volume, self.up) if volume else ""
-
-    def locate(self, name: str) -> str:
-        volume = self.volumes[name]
-        places = volume["Claims"] or volume["Copies"]
-        return str(volume["Owner"]) or ", ".join(sorted({place["Node"] for place in places}))
-
-
-def read_present_data(get: Callable[[str], list[Json]]) -> PresentData:
-    volumes = {volume["Name"]: volume for volume in get("/swarm-agent/volumes")}
-    return PresentData(volumes, lost_volumes.list_up(get("/nodes")))
+    def require_lost(self, names: Iterable[str]) -> Json:
+        """Return the part of a request that refuses data that has returned since the plan. Raises Failed."""
+        if self.level < _PLANNING_LEVEL:
+            older_agents.check_still_lost(self._request, names)
+            return {}
+        return {"OnlyLost": True}
 
 
-def find_backup(listed: list[Json], wanted: str | None) -> Json:
-    """Return the backup with this id, or else the one that a restore takes by default; empty if none."""
-    if wanted and wanted != "latest":
-        return next((one for one in listed if one["ID"].startswith(wanted[:8])), {})
-    return next((one for one in listed if one.get("Latest")), {})
+def format_remark(remark: Json) -> str:
+    return plain("; ".join(filter(None, (remark["Message"], remark["Advice"]))))
 
 
-def describe_source(what: str, at: str | None) -> str:
+def _describe_source(what: str, at: str | None) -> str:
     """Add the time and the age to the name of a backup or a copy."""
     if not at:
         return f"{what}, whose age is unknown"
@@ -72,35 +66,32 @@ def describe_source(what: str, at: str | None) -> str:
     return f"{what} of {at[:19]}Z, which is {age} old"
 
 
-def describe_backup(backup: Json) -> str:
-    return describe_source(f"backup {backup['ID']}" if "ID" in backup else "a backup", backup.get("At"))
+def print_replacements(volumes: Iterable[Json], *, is_copy: bool = False) -> None:
+    for one in volumes:
+        source = (
+            "a kept copy" if is_copy else f"backup {one['Backup']['ID']}" if one["Backup"] else "a backup"
+        )
+        if (other := one.get("BackupOf")) and other != one["Name"]:
+            source += f" (from volume {other})"
+        state = "lost" if one["Present"] == "lost" else "present"
+        effect = (
+            "fills a new volume"
+            if one["Present"] == "none"
+            else f"replaces the {state} data on {one['Host']}"
+        )
+        text = f"{one['Name']}: the restore {effect} with {_describe_source(source, one['SavedAt'])}"
+        print(plain(text), file=sys.stderr)
 
 
-def print_replacement(present: PresentData, name: str, source: str) -> None:
-    if present.has_data(name):
-        state = "lost" if present.is_lost(name) else "present"
-        text = f"replaces the {state} data on {present.locate(name)} with"
-    else:
-        text = "fills a new volume with"
-    print(plain(f"{name}: the restore {text} {source}"), file=sys.stderr)
+def print_warnings(remarks: Iterable[Json], healthy_advice: str = "") -> None:
+    advised = (one | {"Advice": healthy_advice} if one["Code"] == "healthy" else one for one in remarks)
+    for text in dict.fromkeys(map(format_remark, advised)):
+        print(f"warning: {text}", file=sys.stderr)
 
 
-def warn_of_healthy(present: PresentData, names: Iterable[str], advice: str = "") -> None:
-    for name in filter(present.is_healthy, names):
-        text = f"{name} is healthy on {present.locate(name)}, and the restore undoes its later writes{advice}"
-        print(f"warning: {plain(text)}", file=sys.stderr)
-
-
-def warn_of_newer(present: PresentData, names: Iterable[str]) -> None:
-    for name in names:
-        if newer := present.describe_newer_copy(name):
-            text = f"{name}: the restore takes the backup, although {newer}"
-            print(f"warning: {plain(text)}", file=sys.stderr)
-
-
-def ask(arguments: argparse.Namespace, present: PresentData, names: Iterable[str]) -> bool:
+def ask(arguments: argparse.Namespace, volumes: Sequence[Json]) -> bool:
     """Ask on a terminal before data is replaced. Returns whether it asked; raises Failed without consent."""
-    replaced = list(filter(present.has_data, names))
+    replaced = [one["Name"] for one in volumes if one["Present"] != "none"]
     if arguments.dry_run or arguments.yes or not replaced or not (sys.stdin and sys.stdin.isatty()):
         return False
     if not confirm(f"replace the data of {', '.join(replaced)}? [y/N] "):

@@ -5,6 +5,7 @@ The owner inspects each task once it runs, and again in the step ``check``. Then
 1. An operation that stops the task is refused if an anonymous volume inside the volume has data, because the
    next task would get a new one. A move or adoption is also refused for a mount point on the node.
    A restore may be urgent, so it ignores the paths that are disposable, ephemeral or excluded from backups.
+   From feature level 13, whose plans warn of the loss, a forced restore is not refused.
 2. A backup of files names the places with data that it leaves out. A dump does not depend on mounts.
 3. All other places are only reported: the task may keep nothing of value there.
 """
@@ -99,10 +100,15 @@ def _find_restore_error(view: View, volume: ManagedVolume) -> str:
     place = next((one for one in list_endangered(view, volume) if one.has_data), None)
     if place is None:
         return ""
+    force = "pass --force to discard it, or " if allows_force(view) else ""
     return (
         f"refused before the task was stopped, because {describe(volume, place)}. If that data is of no "
-        f"value, list the path in the label {PREFIX}ephemeral-volumes"
+        f"value, {force}list the path in the label {PREFIX}ephemeral-volumes"
     )
+
+
+def allows_force(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_13
 
 
 def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:

@@ -12,7 +12,7 @@ from swarm_agent.objects import backup_choice
 from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec.defaults import MINUTE
-from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeBackup
+from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeBackup, VolumeOperation
 from swarm_agent.store import View
 
 MAX_SKEW = 15 * MINUTE  # between untagged backups that were made together
@@ -42,7 +42,8 @@ def align_steps(view: View, volumes: Sequence[ManagedVolume]) -> list[ManagedVol
 def _add_check(view: View, volumes: Sequence[ManagedVolume]) -> Sequence[ManagedVolume]:
     """Begin with an inspection of the tasks that may lose an anonymous volume. The other volumes wait."""
     inspected = {volume.id for volume in volumes if outside_data.list_endangered(view, volume)}
-    if not inspected or not managed.has_level_12(view):
+    is_forced = outside_data.allows_force(view) and any(v.operation and v.operation.forced for v in volumes)
+    if not inspected or is_forced or not managed.has_level_12(view):
         return volumes
     changed = []
     for volume, one in ((volume, volume.operation) for volume in volumes if volume.operation):
@@ -51,6 +52,16 @@ def _add_check(view: View, volumes: Sequence[ManagedVolume]) -> Sequence[Managed
             operations.update(volume, replace(check, deadline=compute_deadline(check, one.started_at)))
         )
     return changed
+
+
+def judge_outcome(result: VolumeOperation) -> str:
+    """Return how a restore has ended for a volume.
+
+    ``abandoned``: no volume of the operation was replaced. ``failed``: others may have been.
+    """
+    if not result.error:
+        return "restored"
+    return "failed" if result.steps[:1] == ("activate",) else "abandoned"
 
 
 def match_backups(

@@ -108,6 +108,7 @@ def test_every_change_has_one() -> None:
     assert left == {
         "/swarm-agent/plan",
         "/swarm-agent/services/plan",
+        "/swarm-agent/volumes/x/restore-plan",
         "/swarm-agent/rebalance",
         "/swarm-agent/departures",  # takes plan=1
         "/swarm-agent/state-backup",

@@ -12,7 +12,13 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _change,
+    _client,
+    _converge,
+    _lost_volumes,
+    _volumes,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import (
     PER_SLOT,
@@ -427,3 +433,81 @@ def _release_ports(spec: dict[str, Any]) -> dict[str, Any]:
         labels[ADDRESSES_LABEL] = ", ".join(f"{address}::1" for address in sorted(addresses))
         ports.append({"TargetPort": 1, "PublishMode": "host"})
     return dict(spec, Labels=labels, EndpointSpec=dict(spec["EndpointSpec"], Ports=ports))
+
+
+# --- restores, below feature level 13 ---------------------------------------------------------------------
+_SEVERAL_SWARMS = "several swarms have made backups"
+
+
+def select_restored(volumes: _volumes.VolumeClient) -> list[str]:
+    """Return the volumes that may have backups. Read-only paths are restored only if they are lost."""
+
+    def is_selected(store: Json) -> bool:
+        if not store.get("ReadOnly"):
+            return True
+        volume = volumes.find(store["Volume"]) if store["Method"] else {}
+        return bool(volume.get("Epoch")) and not volume["OwnerAvailable"]
+
+    return [one["Name"] for one in volumes.list_backed_up(is_selected) if one.get("Lookup") != "none"]
+
+
+def plan_restore(volumes: _volumes.VolumeClient, name: str, body: Json) -> list[Json] | None:
+    """Return the warnings of a volume's restore, or None if the volume stays as it is. Raises ApiError."""
+    params, volume = volumes.module.params, volumes.find(name)
+    if not (params["replace"] or not volume or _needs_restore(volumes, volume)):
+        return None
+    if volumes.module.check_mode:
+        _check_backup(volumes, name)
+    plan = volumes.client.call("POST", f"{_volumes.build_path(name)}/restore", body={**body, "DryRun": True})
+    if not params["replace"]:
+        _check_companions(volumes, name, plan)
+    warnings = []
+    for one in filter(None, map(volumes.find, plan["Volumes"])):
+        if params["replace"] and params["force"] and one["Epoch"] and one["OwnerAvailable"]:
+            text = f"{one['Name']} is healthy on {one['Owner']}, and the restore undoes its later writes"
+            warnings.append({"Code": "healthy", "Message": text})
+        if one.get("NewerCopy"):
+            text = f"{one['Name']}: {one['NewerCopy']['Message'].partition(': ')[0]}"
+            warnings.append({"Code": "newer-copy", "Message": text})
+    return warnings
+
+
+def _needs_restore(volumes: _volumes.VolumeClient, volume: Json) -> bool:
+    up = _lost_volumes.list_up(volumes.client.get("/nodes"))
+    if not _lost_volumes.is_lost(volume, up):
+        return False
+    # Plays rely on a restore in spite of a kept volume, so that only causes a warning.
+    newer = _lost_volumes.describe_newer_copy(volume, up)
+    if newer and _lost_volumes.guess_newer_copy(volume, up):
+        is_mixed = "--alone" in volume.get("NewerCopy", {}).get("BackupAdvice", "")
+        options = "force=true, alone=true" if is_mixed else "force=true"
+        raise ApiError(
+            f"{newer}; to restore the backup instead, make sure that {volume['Owner']} does not use the "
+            f"volume, and set {options}, name={volume['Name']} and replace=true"
+        )
+    return True
+
+
+def _check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
+    params = volumes.module.params
+    keys = ("repository", "secret", "env_secret")
+    query = {key.replace("_", "-"): params[key] for key in keys if params[key]}
+    backups = volumes.client.get(f"{_volumes.build_path(params['backup_of'] or name)}/backups", query)
+    wanted = params["backup"] or "latest"
+    if not any(wanted == "latest" or backup["ID"].startswith(wanted[:8]) for backup in backups):
+        raise ApiError(f"the repository has no backup {wanted!r}")
+    if wanted == "latest" and not any(backup.get("Latest", True) for backup in backups):
+        normal = backups[-1].get("ShrunkFrom")
+        cause = f"the latest backup has suddenly shrunk since backup {normal}" if normal else _SEVERAL_SWARMS
+        if backups[-1].get("Empty"):
+            cause = f"the latest backup is a dump of only {backups[-1]['Size']} bytes"
+        raise ApiError(f"{cause}: set backup to an id from swarmctl volume backups")
+
+
+def _check_companions(volumes: _volumes.VolumeClient, name: str, plan: Json) -> None:
+    for other in plan["Volumes"]:
+        if other != name and (volume := volumes.find(other)) and not _needs_restore(volumes, volume):
+            raise ApiError(
+                f"it is backed up together with {other}, which is available: set "
+                f"name={name} and replace=true to restore both, or alone=true to restore only the missing one"
+            )

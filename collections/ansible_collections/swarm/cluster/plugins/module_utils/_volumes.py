@@ -34,43 +34,38 @@ class VolumeClient:
         self.changed: list[str] = []
         self.details: Json = {}  # more keys of the module's result
         self.results: Json = {}  # of the finished operations, by volume
-        if module.params.get("name") == "":
-            raise ApiError("name is empty")
+        for option in ("name", "stack"):
+            if module.params.get(option) == "":
+                raise ApiError(f"{option} is empty")
         if module.params.get("name") and self.level < LEVEL:
             raise ApiError(f"the swarm is at feature level {self.level}, not {LEVEL}: run upgrade.yml")
 
     def apply(
-        self,
-        label: str,
-        action: Callable[[str], object],
-        wanted: Callable[[Json], bool] = bool,
-        *,
-        is_restore: bool = False,
+        self, label: str, action: Callable[[str], object], wanted: Callable[[Json], bool] = bool
     ) -> Json:
         """Act on the named volume, or on all ``wanted`` ones with backup labels, even if some fail.
 
         Databases come first, so that a later backup of files has the uploads that their rows refer to.
         """
-        names = [self.module.params["name"]]
-        databases: set[str] = set()
-        if names == [None]:
-            volumes = self.client.get(PATH) if self.level >= LEVEL else []
-            if self.module.params.get("stack") is not None:
-                volumes = self._select_stack(volumes, is_restore=is_restore)
-            volumes = [self._wait_for_lookup(volume) for volume in volumes if volume["Backup"]]
-            names = [volume["Name"] for volume in volumes if volume and wanted(volume)]
-            databases = {one["Name"] for one in volumes if (one.get("Backup") or {}).get("Database")}
+        if self.module.params["name"] is not None:
+            return self.conclude(label, self.apply_each([self.module.params["name"]], action))
+        volumes = list(filter(wanted, self.list_backed_up()))
+        ordered = sorted(volumes, key=lambda one: not (one.get("Backup") or {}).get("Database"))
+        errors = self.apply_each([one["Name"] for one in ordered], action)
+        if ordered != volumes:  # the result lists them by name
+            self.changed.sort()
+        return self.conclude(label, errors)
+
+    def apply_each(self, names: list[str], action: Callable[[str], object]) -> list[str]:
+        """Act on each volume that has not changed with an earlier one, and return the errors."""
         errors = []
-        ordered = names if is_restore else sorted(names, key=lambda name: name not in databases)
-        for name in ordered:
+        for name in names:
             try:
                 if name not in self.changed:
                     action(name)
             except ApiError as error:
                 errors.append(f"{name}: {error}")
-        if ordered != names:  # the result lists them by name
-            self.changed.sort()
-        return self.conclude(label, errors)
+        return errors
 
     def conclude(self, label: str, errors: list[str]) -> Json:
         """Return the module's result, or fail with it."""
@@ -79,28 +74,28 @@ class VolumeClient:
             self.module.fail_json(msg=f"{label} {'; '.join(errors)}", **result)
         return result
 
-    def _select_stack(self, volumes: list[Json], *, is_restore: bool) -> list[Json]:
-        """The volumes of the option ``stack``. Data without backups fails the task, unless ``partial``."""
-        stack = self.module.params["stack"]
-        if not stack:
-            raise ApiError("stack is empty")
-        stores = self.client.get(f"/swarm-agent/stacks/{quote(stack, safe='')}").get("Backups") or ()
-        problems = [
-            f"{one['Kind']} {one['Name']} has no backup, because {one['Problem']}"
-            for one in stores
-            if one["Problem"] and not (is_restore and one.get("ReadOnly"))
-        ]
+    def list_backed_up(self, is_selected: Callable[[Json], bool] = bool) -> list[Json]:
+        """Return the volumes with backup labels. ``is_selected`` takes a place where ``stack`` has data."""
+        volumes = self.client.get(PATH) if self.level >= LEVEL else []
+        if (stack := self.module.params.get("stack")) is not None:
+            stores = self.client.get(f"/swarm-agent/stacks/{quote(stack, safe='')}").get("Backups") or ()
+            selected = list(filter(is_selected, stores))
+            text = "{Kind} {Name} has no backup, because {Problem}"
+            self.check_coverage([text.format_map(one) for one in selected if one["Problem"]])
+            if not any(one["Method"] for one in stores):
+                raise ApiError(
+                    f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file"
+                )
+            names = {one["Volume"] for one in selected if one["Method"]}
+            volumes = [volume for volume in volumes if volume["Name"] in names]
+        return list(filter(None, (self.wait_for_lookup(volume) for volume in volumes if volume["Backup"])))
+
+    def check_coverage(self, problems: list[str]) -> None:
+        """Fail for data without backups, or only warn of it with the option ``partial``."""
         if problems and not self.module.params["partial"]:
             raise ApiError(f"{'; '.join(problems)}. To continue without that data, set partial=true")
         for problem in problems:
             self.module.warn(problem)
-        names = {one["Volume"] for one in stores if one["Method"]}
-        if not names:
-            raise ApiError(f"stack {stack} has no data with backups: add x-swarm-backup: TARGET to its file")
-        if is_restore:  # read-only files belong to the user's checkout, so they are restored only if lost
-            lost = {volume["Name"] for volume in volumes if volume["Epoch"] and not volume["OwnerAvailable"]}
-            names -= {one["Volume"] for one in stores if one.get("ReadOnly")} - lost
-        return [volume for volume in volumes if volume["Name"] in names]
 
     def find(self, name: str) -> Json:
         """The volume, or an empty dict."""
@@ -124,7 +119,7 @@ class VolumeClient:
         self.wait_until_idle(name)
         return self._wait(name, lambda volume: (volume.get("Verification") or {}).get("Automatic", True))
 
-    def _wait_for_lookup(self, volume: Json) -> Json:
+    def wait_for_lookup(self, volume: Json) -> Json:
         if volume.get("Lookup") != "due":
             return volume
         return self._wait(volume["Name"], lambda now: now.get("Lookup") != "due" or not now["Operation"])

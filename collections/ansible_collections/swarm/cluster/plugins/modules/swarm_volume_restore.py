@@ -79,7 +79,9 @@ options:
     type: bool
     default: false
   force:
-    description: Confirm that the volume's unreachable node is switched off.
+    description:
+      - Confirm that the volume's unreachable node is switched off.
+      - From feature level 13, also discard the data of anonymous volumes inside a replaced volume.
     type: bool
     default: false
   wait_timeout:
@@ -133,15 +135,28 @@ migrations:
 """
 
 from collections.abc import Callable
+from typing import NamedTuple
 from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _lost_volumes, _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents, _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
 LABEL = "swarm_volume_restore"
 JOINT_LEVEL = 12  # the feature level that restores a stack in one operation
-SEVERAL_SWARMS = "several swarms have made backups"
+PLANNING_LEVEL = 13  # the feature level whose leader plans restores
+# What follows the leader's message, by its code. Without name, replace would apply to all healthy volumes.
+AFTER_WARNING = {
+    "healthy": "; without replace=true, only what is lost is restored",
+    "newer-copy": ". The restore keeps that copy: see swarmctl volume ls",
+}
+AFTER_REFUSAL = {
+    "newer-copy": "; to restore the backup instead, make sure that {host} does not use the volume, and set "
+    "force=true, {alone}name={name} and replace=true",
+    "healthy-companion": ": set name={name} and replace=true to restore both, or alone=true to restore only "
+    "the missing one",
+    "no-default": ": set backup to an id from swarmctl volume backups",
+}
 FIELDS = {
     "node": "Node",
     "backup": "Backup",
@@ -153,75 +168,53 @@ FIELDS = {
 }
 
 
-def may_have_backups(volume: _volumes.Json) -> bool:
-    """The swarm's record of the last backup is no evidence, because it may be older than the repository."""
-    return volume.get("Lookup") != "none"
+class Request(NamedTuple):
+    """The body that starts a planned restore, and the plan's warnings."""
+
+    body: _volumes.Json
+    warnings: list[_volumes.Json]
 
 
-def needs_restore(volumes: _volumes.VolumeClient, volume: _volumes.Json) -> bool:
-    up = _lost_volumes.list_up(volumes.client.get("/nodes"))
-    if not _lost_volumes.is_lost(volume, up):
-        return False
-    # Plays rely on a restore in spite of a kept volume, so that only causes a warning.
-    newer = _lost_volumes.describe_newer_copy(volume, up)
-    if newer and _lost_volumes.guess_newer_copy(volume, up):
-        is_mixed = "--alone" in volume.get("NewerCopy", {}).get("BackupAdvice", "")
-        options = "force=true, alone=true" if is_mixed else "force=true"
-        raise ApiError(
-            f"{newer}; to restore the backup instead, make sure that {volume['Owner']} does not use the "
-            f"volume, and set {options}, {describe_replacing(volume['Name'])}"
-        )
-    return True
-
-
-def describe_replacing(name: str) -> str:
-    """Without ``name``, ``replace`` would also apply to all healthy volumes."""
-    return f"name={name} and replace=true"
-
-
-def warn_of_healthy(volumes: _volumes.VolumeClient, names: list[str], before: list[_volumes.Json]) -> None:
-    for volume in before:
-        if volume["Name"] in names and volume["Epoch"] and volume["OwnerAvailable"]:
-            volumes.module.warn(
-                f"{volume['Name']} is healthy on {volume['Owner']}, and the restore undoes its later writes; "
-                "without replace=true, only what is lost is restored"
-            )
-
-
-def warn_of_newer(volumes: _volumes.VolumeClient, names: list[str], before: list[_volumes.Json]) -> None:
-    """The restore has begun, so the commands for a lost volume no longer apply."""
-    for volume in before:
-        if volume["Name"] in names and volume.get("NewerCopy"):
-            finding = volume["NewerCopy"]["Message"].partition(": ")[0]
-            volumes.module.warn(
-                f"{volume['Name']}: {finding}. The restore keeps that copy: see swarmctl volume ls"
-            )
-
-
-def check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
+def select(volumes: _volumes.VolumeClient) -> list[str]:
+    """Return the volumes to plan a restore for, once the lookups of their backups have ended."""
     params = volumes.module.params
-    keys = ("repository", "secret", "env_secret")
-    query = {key.replace("_", "-"): params[key] for key in keys if params[key]}
-    backups = volumes.client.get(f"{_volumes.build_path(params['backup_of'] or name)}/backups", query)
-    wanted = params["backup"] or "latest"
-    if not any(wanted == "latest" or backup["ID"].startswith(wanted[:8]) for backup in backups):
-        raise ApiError(f"the repository has no backup {wanted!r}")
-    if wanted == "latest" and not any(backup.get("Latest", True) for backup in backups):
-        normal = backups[-1].get("ShrunkFrom")
-        cause = f"the latest backup has suddenly shrunk since backup {normal}" if normal else SEVERAL_SWARMS
-        if backups[-1].get("Empty"):
-            cause = f"the latest backup is a dump of only {backups[-1]['Size']} bytes"
-        raise ApiError(f"{cause}: set backup to an id from swarmctl volume backups")
+    if params["name"]:
+        return [params["name"]]
+    if volumes.level < PLANNING_LEVEL:
+        return _older_agents.select_restored(volumes)
+    path, query = "/swarm-agent/restore-selection", {"stack": params["stack"] or "", "scope": "all"}
+    selection = volumes.client.get(path, query)
+    volumes.check_coverage([one["Message"] for one in selection["Uncovered"]])
+    for volume in volumes.client.get(_volumes.PATH):
+        if volume["Name"] in selection["Volumes"]:
+            volumes.wait_for_lookup(volume)
+    selection = volumes.client.get(path, query)
+    return sorted(set(selection["Volumes"]) - set(selection["New"]))
 
 
-def check_companions(volumes: _volumes.VolumeClient, name: str, body: _volumes.Json) -> None:
-    plan = volumes.client.call("POST", f"{_volumes.build_path(name)}/restore", body={**body, "DryRun": True})
-    for other in plan["Volumes"]:
-        if other != name and (volume := volumes.find(other)) and not needs_restore(volumes, volume):
-            raise ApiError(
-                f"it is backed up together with {other}, which is available: set "
-                f"{describe_replacing(name)} to restore both, or alone=true to restore only the missing one"
-            )
+def prepare(volumes: _volumes.VolumeClient, name: str) -> Request | None:
+    """Return the request that restores a volume, or None if it stays as it is."""
+    params = volumes.module.params
+    volumes.wait_until_idle(name)
+    body = {field: params[option] for option, field in FIELDS.items() if params[option] is not None}
+    if params["alone"]:
+        body["Alone"] = True
+    if volumes.level < PLANNING_LEVEL:
+        warnings = _older_agents.plan_restore(volumes, name, body)
+        return None if warnings is None else Request(body, warnings)
+    body.update(OnlyLost=not params["replace"], DespiteKept=True)
+    plan = volumes.client.call("POST", f"{_volumes.build_path(name)}/restore-plan", body=body)
+    refusal = plan["Refusal"] or (plan["BackupProblem"] if volumes.module.check_mode else None)
+    if refusal is None:
+        return Request(body, plan["Warnings"])
+    if refusal["Code"] == "healthy":
+        return None
+    advice = AFTER_REFUSAL.get(refusal["Code"], "").format(
+        name=refusal["Name"],
+        host=volumes.find(refusal["Name"]).get("Owner"),
+        alone="alone=true, " if "--alone" in refusal["Advice"] else "",
+    )
+    raise ApiError(refusal["Message"] + advice)
 
 
 def note_migrations(volumes: _volumes.VolumeClient, names: list[str]) -> None:
@@ -247,26 +240,9 @@ def warn_of_waiting(volumes: _volumes.VolumeClient, names: list[str]) -> None:
             volumes.module.warn(f"{service} does not run after the restore: it {waits_for}")
 
 
-def prepare(volumes: _volumes.VolumeClient, name: str) -> _volumes.Json | None:
-    """Return the request that restores a volume, or None if it stays as it is."""
-    params = volumes.module.params
-    volume = volumes.wait_until_idle(name)
-    if not (params["replace"] or not volume or needs_restore(volumes, volume)):
-        return None
-    if volumes.module.check_mode:
-        check_backup(volumes, name)
-    body = {field: params[option] for option, field in FIELDS.items() if params[option] is not None}
-    if params["alone"]:
-        body["Alone"] = True
-    elif not params["replace"]:
-        check_companions(volumes, name, body)
-    return body
-
-
-def report(volumes: _volumes.VolumeClient, restored: list[str], before: list[_volumes.Json]) -> None:
-    if volumes.module.params["replace"] and volumes.module.params["force"]:
-        warn_of_healthy(volumes, restored, before)
-    warn_of_newer(volumes, restored, before)
+def report(volumes: _volumes.VolumeClient, restored: list[str], request: Request) -> None:
+    for warning in request.warnings:
+        volumes.module.warn(warning["Message"] + AFTER_WARNING.get(warning["Code"], ""))
     note_migrations(volumes, restored)
     volumes.details["backups"] = [
         {"volume": member, "id": backup["ID"], "time": f"{backup['At'][:19]}Z", "host": backup["Host"]}
@@ -276,9 +252,8 @@ def report(volumes: _volumes.VolumeClient, restored: list[str], before: list[_vo
 
 
 def restore(volumes: _volumes.VolumeClient, name: str) -> None:
-    if (body := prepare(volumes, name)) is not None:
-        before = volumes.client.get(_volumes.PATH)
-        report(volumes, volumes.operate(name, "restore", body)["Volumes"], before)
+    if request := prepare(volumes, name):
+        report(volumes, volumes.operate(name, "restore", request.body)["Volumes"], request)
 
 
 def explain(volumes: _volumes.VolumeClient, error: ApiError) -> str:
@@ -286,7 +261,8 @@ def explain(volumes: _volumes.VolumeClient, error: ApiError) -> str:
     params, advice = volumes.module.params, "set force=true"
     if params["replace"] and not params["name"]:
         advice += " (and remove replace=true, which also replaces the healthy volumes)"
-    return str(error).replace("pass --force", advice)
+    text = str(error).replace("pass --force to discard", "set force=true to discard")
+    return text.replace("pass --force", advice)
 
 
 def apply(volumes: _volumes.VolumeClient, action: Callable[[str], object]) -> _volumes.Json:
@@ -296,27 +272,27 @@ def apply(volumes: _volumes.VolumeClient, action: Callable[[str], object]) -> _v
         except ApiError as error:
             raise ApiError(explain(volumes, error)) from error
 
-    return volumes.apply(LABEL, attempt, may_have_backups, is_restore=True)
+    return volumes.conclude(LABEL, volumes.apply_each(select(volumes), attempt))
 
 
 def restore_stack(volumes: _volumes.VolumeClient) -> _volumes.Json:
     """Restore the volumes in one operation, which replaces none unless it has fetched all."""
-    requests: dict[str, _volumes.Json] = {}
+    requests: dict[str, Request] = {}
 
     def check(name: str) -> None:
-        if (body := prepare(volumes, name)) is not None:
-            volumes.client.call("POST", f"{_volumes.build_path(name)}/restore", body={**body, "DryRun": True})
-            requests[name] = body
+        if request := prepare(volumes, name):
+            requests[name] = request
 
     unchanged = apply(volumes, check)
     if not requests:
         return unchanged
-    body = dict(next(iter(requests.values())), Volumes=dict.fromkeys(requests, "latest"))
+    body = dict(next(iter(requests.values())).body, Volumes=dict.fromkeys(requests, "latest"))
     path = f"/swarm-agent/stacks/{quote(volumes.module.params['stack'], safe='')}/restore"
-    before, errors = volumes.client.get(_volumes.PATH), []
+    errors = []
     for started in volumes.client.call("POST", path, body={**body, "DryRun": volumes.module.check_mode}):
         try:
-            report(volumes, volumes.finish("", "restore", started)["Volumes"], before)
+            restored = volumes.finish("", "restore", started)["Volumes"]
+            report(volumes, restored, requests[restored[0]])
         except ApiError as error:
             errors.append(explain(volumes, error))
             if errors[-1].startswith("timed out"):  # the others have the same operation

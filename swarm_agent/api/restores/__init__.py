@@ -1,0 +1,1 @@
+"""Restores of volumes: what to restore, what that would replace, and its start."""

@@ -120,8 +120,13 @@ def _refuse(reason: str) -> BackupMethod:
 def _may_have_data(
     server: DatabaseServer, settings: ContainerSettings, volume: str, image: ImageConfig
 ) -> bool:
-    """Whether the volume is at, above or below one that the image declares. Without those, any may be."""
+    """Whether the volume is at, above or below one that the image declares.
+
+    If it declares none, the product's usual paths count, provided that one is mounted. Otherwise any may be.
+    """
     declared = [servers.normalize(path) for path in image.get("Volumes") or ()]
+    usual = map(servers.normalize, PRODUCTS[server.product].paths.split())
+    declared = declared or [path for path in usual if servers.locate(settings.mounts, path)[0]]
     targets = [target for target, mount in settings.mounts.items() if mount.source == volume]
     others = () if "--configsvr" in server.arguments else _WITHOUT_DATA
     targets = [target for target in targets if not any(map(target.is_relative_to, others))]

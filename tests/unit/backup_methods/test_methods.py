@@ -36,6 +36,7 @@ IMAGES = {
     "mongo": describe("mongod", "/data/db", Volumes={"/data/db": {}, "/data/configdb": {}}),
     "neo4j": describe("neo4j", "/data", Volumes={"/data": {}, "/logs": {}}),
     "example/metrics": {"Entrypoint": ["/bin/prometheus"], "Volumes": {"/prometheus": {}}},
+    "elasticsearch": {"Entrypoint": ["/bin/tini", "--", "docker-entrypoint.sh"], "Cmd": ["eswrapper"]},
     "example/app": describe("node", "/data"),
 }
 
@@ -94,6 +95,7 @@ def test_database_gets_its_recipe(service, recipe, place):
         ("mongo", "/data/configdb", "", "", "/data/db"),
         ("mongo:8", "/data/configdb", "", "", "/data/db"),  # the image is unknown
         ("neo4j", "/logs", "", "", "/data"),
+        ("elasticsearch", "/snapshots", "", "", "/usr/share/elasticsearch/data"),
     ],
 )
 def test_other_volume_is_copied_live(service):
@@ -124,6 +126,8 @@ def test_server_without_a_recipe_gets_a_copy_of_one_instant(service, reason):
     ("service", "reason"),
     [
         (("neo4j", "/data"), "documentation of Neo4j"),
+        (("elasticsearch", "/usr/share/elasticsearch/data", "", "", "/snapshots"), "of Elasticsearch"),
+        (("elasticsearch", "/srv", "", "path.data=/srv"), "of Elasticsearch"),
         (("postgres:17", DATA, "", "", f"{DATA}/pg_wal"), "several mounts"),
         (("postgres:17", "/wal", "", "POSTGRES_INITDB_WALDIR=/wal", DATA), "several mounts"),
     ],

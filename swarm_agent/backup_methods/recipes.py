@@ -24,12 +24,18 @@ class DatabaseRecipe(NamedTuple):
     takes_options: bool = False  # the arguments of ``load`` are the result of ``select_options``
 
 
-_COMMON = r"""
+NO_PROGRAM, NO_ACCESS = 69, 77  # exit codes of a script that cannot run in its container
+
+# Engine 29 starts programs with a soft limit of 1,024 files, and mariadb-backup keeps every table open.
+_COMMON = f"no_program={NO_PROGRAM} no_access={NO_ACCESS}"
+_COMMON += r"""
 set -eu
+ulimit -Sn "$(ulimit -Hn)" 2>/dev/null || :
 fail() { printf '%s\n' "$*" >&2; exit 1; }
 pick() {
     for name; do command -v "$name" && return; done
-    fail "the image lacks the program $1"
+    echo "the image lacks the program $1" >&2
+    exit $no_program
 }
 setting() {
     for name; do
@@ -57,6 +63,7 @@ export PGUSER="${role:-postgres}" PGPASSWORD="$password" PGPORT="${port:-${RECIP
 """
 # The slot keeps the server from recycling the log before pg_basebackup fetches it at the end.
 _POSTGRESQL = r"""
+pick pg_basebackup >/dev/null
 exec 3>&1
 result=$(psql -Xqw -o /dev/null -d replication=true \
     -c "CREATE_REPLICATION_SLOT swarm_agent_$$ TEMPORARY PHYSICAL RESERVE_WAL" \
@@ -114,6 +121,7 @@ dump() {
 _MARIADB = r"""
 log_in root ROOT_PASSWORD
 program=$(pick mariadb-backup mariabackup)
+[ -z "${RECIPE_DIRECTORY:-}" ] || true <"$RECIPE_DIRECTORY/ibdata1" || exit $no_access
 connect "$program" --backup --stream=xbstream --target-dir=/tmp
 """
 _MYSQL = r"""
@@ -134,7 +142,7 @@ set --
 while IFS= read -r name; do [ -z "$name" ] || set -- "$@" "$name"; done <<END
 $names
 END
-cd "$RECIPE_DIRECTORY"
+cd "$RECIPE_DIRECTORY" || exit $no_access
 count=0
 for folder in */; do
     case $folder in mysql/ | sys/ | performance_schema/ | lost+found/ | '#'*) continue ;; esac
@@ -152,7 +160,7 @@ grants=$(query 'SHOW GRANTS')
 printf "SET sql_mode = '';\n%s;\n" "$create"
 printf '%s\n' "$grants" | sed 's/$/;/'
 if [ -f .my-healthcheck.cnf ]; then
-    password=$(sed -n 's/^password=//p' .my-healthcheck.cnf)
+    password=$(sed -n 's/^password=//p' .my-healthcheck.cnf) || exit $no_access
     for host in localhost 127.0.0.1 ::1; do
         printf "CREATE USER healthcheck@'%s' IDENTIFIED BY %s;\n" "$host" "$(quote "$password")"
     done
@@ -305,9 +313,8 @@ directory=$(name dir "$RECIPE_DIR" "$RECIPE_DIRECTORY")
 snapshot=$(name dbfilename "$RECIPE_DBFILENAME" dump.rdb)
 log=$(name appendfilename "$RECIPE_APPENDFILENAME" appendonly.aof)
 work=$RECIPE_DIRECTORY/.swarm-agent-dump
-rm -rf "$work"
+rm -rf "$work" && mkdir -m 700 "$work" || exit $no_access
 trap 'rm -rf "$work"' EXIT
-mkdir -m 700 "$work"
 call --rdb "$work/$snapshot" >&2
 ln "$work/$snapshot" "$work/$log"
 tar -cf - -C "$work" "./$snapshot" "./$log"

@@ -19,7 +19,8 @@ USER = 65534
 AS_USER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "--securebits=+no_setuid_fixup")
 AS_USER += ("--inh-caps=+dac_override,+dac_read_search", "--ambient-caps=+dac_override,+dac_read_search")
 _DOCKER = """
-import json, os, sys
+import json, os, resource, sys
+resource.setrlimit(resource.RLIMIT_NOFILE, (1024, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))  # Engine 29
 task = json.load(open(sys.argv[0] + ".json"))
 words = sys.argv[2:]
 options = dict(word.split("=", 1) for word in words if word.startswith("--") and "=" in word)

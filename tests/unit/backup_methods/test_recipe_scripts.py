@@ -139,3 +139,8 @@ def test_password_is_read_from_the_configuration_of_redis(image, line, password)
     variables = build_variables(DatabaseServer("redis", ("redis.conf",)), {}, str(image.data))
     image.run(RECIPES["redis"].dump, **variables)
     assert (image.data / "password").read_text() == password
+
+
+def test_recipe_may_open_as_many_files_as_the_hard_limit_allows():
+    command = ["prlimit", "--nofile=512:1024", *build_command("ulimit -Sn")]
+    assert subprocess.check_output(command, timeout=60) == b"1024\n"

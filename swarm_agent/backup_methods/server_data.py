@@ -1,11 +1,13 @@
-"""Finds the data of a database server from a service's spec alone. Pure."""
+"""Finds the data of a database server from a service's spec, and from its image if that is known. Pure."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
 from swarm_agent.backup_methods import catalogue, servers
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.spec.specs import ContainerSpec, Mount
 
 _DIRECTORIES: Final = catalogue.list_paths()
@@ -25,16 +27,33 @@ def may_be_server(spec: ContainerSpec) -> bool:
     return servers.recognize(spec, None) is not None or bool(list_server_data(spec))
 
 
-def list_server_data(spec: ContainerSpec) -> set[ServerData]:
-    """Return where the container's server writes. An unknown image counts only with its own command."""
-    server = servers.recognize(spec, None)
+def needs_image(spec: ContainerSpec) -> bool:
+    """Whether it is a server with mounts, none of which has the data directory of the official image."""
+    server = servers.recognize(spec, None) if _list_written(spec) else None
+    return bool(server and catalogue.PRODUCTS[server.product].option) and not list_server_data(spec)
+
+
+def list_server_data(spec: ContainerSpec, images: Mapping[str, ImageFacts] | None = None) -> set[ServerData]:
+    """Return where the container's server writes. An unknown image counts only with its own command.
+
+    An image with a start script of its own has the data at a usual path, or in its only ``VOLUME``.
+    """
+    facts = (images or {}).get(spec.image or "")
+    image = facts.build_config() if facts and needs_image(spec) else {}
+    server = servers.recognize(spec, image or None)
     if server is None and (spec.command or spec.args):
         return set()
-    product = catalogue.get_origin(server.product) if server else ""
-    written = [mount for mount in spec.mounts or () if mount.source and not mount.read_only]
-    if server and catalogue.PRODUCTS[server.product].option:
-        settings = servers.combine_settings(spec, {})
+    product, written = catalogue.get_origin(server.product) if server else "", _list_written(spec)
+    if server and server.is_standard and catalogue.PRODUCTS[server.product].option:
+        settings = servers.combine_settings(spec, image)
         source, path = servers.locate(settings.mounts, servers.find_directory(server, settings))
         return {ServerData(product, source, path) for mount in written if mount.source == source}
-    usual = filter(is_database_path, written)
+    declared = [servers.normalize(path) for path in image.get("Volumes", ())]
+    usual = (
+        one for one in written if is_database_path(one) or declared == [servers.normalize(one.target or "")]
+    )
     return {ServerData(product, mount.source or "", servers.get_subpath(mount)) for mount in usual}
+
+
+def _list_written(spec: ContainerSpec) -> list[Mount]:
+    return [mount for mount in spec.mounts or () if mount.source and not mount.read_only]

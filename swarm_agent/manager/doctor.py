@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.backup_methods.server_data import needs_image
 from swarm_agent.control.diagnostics import doctor, mutes, ranking, resource_pressure
 from swarm_agent.control.diagnostics.disk_consumers import add_consumers
 from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
@@ -112,8 +113,8 @@ class Doctor:
         self._dirty: set[str] = set()  # ids of services
         self._all_dirty = self._store_changed = self._objects_due = self._uncompared = True
         self._volumes_changed = False
-        self._images: dict[str, ImageFacts] = {}  # of the services, while the swarm uses backups
-        self._images_at = -math.inf
+        self._images: dict[str, ImageFacts] = {}  # see ``_read_images``
+        self._images_at, self._has_all_images = -math.inf, False
         self._timed: set[str] = set()  # services to evaluate every ``RECHECK_S``
         self._rechecked_at = self._nodes_at = -math.inf
         self._unreported: tuple[str, ...] = ()
@@ -133,18 +134,18 @@ class Doctor:
             await asyncio.sleep(ticks.compute_delay(TICK_S))
             self._compare_nodes()
             await self._update()
-            if self._clock() - self._images_at >= IMAGES_S:
+            lacks_images = not self._has_all_images and coverage.uses_backups(self._store)
+            if lacks_images or self._clock() - self._images_at >= IMAGES_S:
                 await self._read_images()
 
     async def _read_images(self) -> None:
-        """Ask the nodes for the services' images, whose own volumes may have data without a backup."""
+        """Ask the nodes for the images that locate a database, or whose volumes may lack a backup."""
         store = self._store
-        if store.feature_level < features.LEVEL_11 or not coverage.uses_backups(store):
+        if store.feature_level < features.LEVEL_11:
             return
-        self._images_at = self._clock()
-        names = {defaults.container(one.spec.task_template).image or "" for one in store.services.all()} - {
-            ""
-        }
+        self._images_at, self._has_all_images = self._clock(), coverage.uses_backups(store)
+        containers = (defaults.container(one.spec.task_template) for one in store.services.all())
+        names = {one.image for one in containers if one.image and (self._has_all_images or needs_image(one))}
         reports = await self._dispatcher.data.survey(DataQuery(images=tuple(sorted(names)))) if names else {}
         found = {name: facts for name, facts in self._images.items() if name in names}  # a node may be down
         for node_id in sorted(reports):

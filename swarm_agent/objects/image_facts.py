@@ -18,6 +18,10 @@ class ImageFacts(Part, frozen=True, kw_only=True):
     cmd: tuple[str, ...] = ()
     has_healthcheck: bool = False
 
+    def build_config(self) -> dict[str, tuple[str, ...]]:
+        """Return the facts under the keys of an image's ``Config``."""
+        return {"Env": self.env, "Entrypoint": self.entrypoint, "Cmd": self.cmd, "Volumes": self.volumes}
+
 
 class _Healthcheck(msgspec.Struct, frozen=True, rename="pascal"):
     test: tuple[str, ...] | None = None

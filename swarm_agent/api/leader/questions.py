@@ -11,6 +11,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Leader, Reader
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.writes import check_policies, check_shared_data
+from swarm_agent.api.service_images.new_servers import check_new_servers
 from swarm_agent.control.deployments.start_warnings import list_exited_workers
 from swarm_agent.control.deployments.succession import SuccessionPlanner
 from swarm_agent.control.diagnostics import mutes, volumes
@@ -69,6 +70,7 @@ async def plan(backend: Leader, command: PlanService) -> Response:
         action = "update" if touched else "none"
     if action != "none":
         await check_shared_data(backend, [spec])
+        await check_new_servers(backend, store, [after], None)
     return json_response(
         {
             "Action": action,

@@ -17,6 +17,7 @@ from swarm_agent.api.leader.service_rows import (
 )
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import resolve
+from swarm_agent.api.service_images.new_servers import check_new_servers
 from swarm_agent.control.deployments import private_ports, standbys
 from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -52,6 +53,10 @@ async def create(backend: Leader, command: CreateService) -> Response:
         service = record_predecessors(view, service, replaced)
         return [*_list_deletions(replaced), Put(revision, 0), Put(service, 0)]
 
+    if not name_is_taken(backend.store.services, spec.name or ""):
+        view, _ = _remove_replaced(backend.store, command.replaces)
+        logins = {spec.name or "": command.registry_auth}
+        await check_new_servers(backend, view, [Service(id=id_, spec=spec)], logins)
     await write_until(backend, id_, decide)
     said = _warnings(backend.store, usage, id_)
     return json_response({"ID": id_, "Warnings": said or None}, 201)

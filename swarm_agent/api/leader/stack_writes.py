@@ -20,6 +20,7 @@ from swarm_agent.api.resolve import content_of
 from swarm_agent.api.service_images import hidden_files
 from swarm_agent.api.service_images.discards import list_discards
 from swarm_agent.api.service_images.facts import read_image_facts
+from swarm_agent.api.service_images.new_servers import check_new_servers
 from swarm_agent.control.deployments.live_files import LiveFileCheck, LiveFiles
 from swarm_agent.control.plan import forecast
 from swarm_agent.control.volumes.stores import coverage, stack_labels, stack_standbys, standby_needs
@@ -69,6 +70,7 @@ async def _apply(backend: Leader, command: ApplyStack, warnings: list[str]) -> R
     draft, index = prepare(), backend.store.index
     live = await survey_live_files(backend, command.name, draft, is_rollback=False)
     await check_shared_data(backend, command.spec.services)
+    await check_new_servers(backend, draft.view, (one for one, _ in draft.services), command.registry_auth)
     hidden = await hidden_files.list_warnings(backend, [service.spec for service, _ in draft.services])
     warnings += hidden
     if hidden or backend.store.index != index:

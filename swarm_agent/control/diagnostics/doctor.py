@@ -137,7 +137,7 @@ def find_in_service(
     yield from volume_data.find_problems(view, service)
     yield from unsaved_data.find_problems(view, service, images)
     yield from volumes.find_ignored_options(view, service)
-    yield from second_servers.find_problems(view, service)
+    yield from second_servers.find_problems(view, service, images or {})
     yield from labels.find_in_service(service)
 
 

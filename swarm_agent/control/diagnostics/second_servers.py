@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from swarm_agent.backup_methods.server_data import ServerData, list_server_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.volumes import managed
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Service
@@ -19,12 +20,12 @@ from swarm_agent.store import View
 _VARIABLE = re.compile(r"\{\{|[$`]")  # a directory with one can differ for each task
 
 
-def find_problems(view: View, service: Service) -> Iterator[Finding]:
+def find_problems(view: View, service: Service, images: Mapping[str, ImageFacts]) -> Iterator[Finding]:
     """Each of the services gets the finding, because only a changed one may be examined again."""
-    if not _list_data(service):
+    if not _list_data(service, images):
         return
     for name in sorted({name for user in managed.list_slots(view, service) for name in user.written}):
-        for node_id, users in _group_by_files(view, name):
+        for node_id, users in _group_by_files(view, name, images):
             if len(users) > 1 and any(user.service.id == service.id for user in users):
                 host = managed.get_hostname(view, node_id)
                 names = _join_names(service, users)
@@ -42,21 +43,24 @@ def _join_names(service: Service, users: list[managed.VolumeUser]) -> str:
     return " and ".join(names[:2] + (["others"] if names[2:] else []))
 
 
-def _list_data(service: Service) -> set[ServerData]:
+def _list_data(service: Service, images: Mapping[str, ImageFacts]) -> set[ServerData]:
     template = service.spec.task_template
     if defaults.is_job(service.spec) or not list_mounts(template):
         return set()
-    found = list_server_data(defaults.container(template))
+    found = list_server_data(defaults.container(template), images)
     return {data for data in found if not _VARIABLE.search(str(data.path))}
 
 
-def _group_by_files(view: View, name: str) -> list[tuple[str, list[managed.VolumeUser]]]:
+def _group_by_files(
+    view: View, name: str, images: Mapping[str, ImageFacts]
+) -> list[tuple[str, list[managed.VolumeUser]]]:
     """Return the servers of a volume by node and directory. Unknown images must be the same program."""
     groups: dict[tuple[str, object], list[managed.VolumeUser]] = {}
     for user in managed.list_writers(view, name):
         tasks = filter(at_work, managed.list_slot_tasks(view, [user]))
         nodes = sorted({task.node_id for task in tasks if task.node_id})
-        for data in (one for one in _list_data(user.service) if one.source == user.mounts[name].source):
+        found = _list_data(user.service, images)
+        for data in (one for one in found if one.source == user.mounts[name].source):
             files = (data.product or get_repository(user.service.spec), data.path)
             for node_id in nodes:
                 groups.setdefault((node_id, files), []).append(user)

@@ -11,6 +11,7 @@ from swarm_agent.control.volumes import backups, claims, managed, state_backups
 from swarm_agent.control.volumes.stores import groups, other_stacks, sharing
 from swarm_agent.control.volumes.stores.slots import list_candidates
 from swarm_agent.objects.errors import InvalidSpec, PermissionDenied
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
 from swarm_agent.objects.labels.host_paths import BACKUP
 from swarm_agent.objects.labels.options import options
@@ -56,6 +57,20 @@ def check_service(view: View, service: Service) -> None:
     _check_restricted_members(view, service, slots)
 
 
+def is_placed(service: Service) -> bool:
+    """Whether its labels keep all writers of a volume on one node."""
+    return groups.is_moving(options_of(service).volume) or f"{PREFIX}on-drain" in service.spec.labels
+
+
+def check_server(view: View, service: Service, images: Mapping[str, ImageFacts]) -> None:
+    """Repeat the checks for a second database server with the images' settings. Raises InvalidSpec."""
+    user = data_map.list_slots(view, service)[0]
+    if problem := _find_second_server(service, {name: user.mounts[name] for name in user.written}, images):
+        raise InvalidSpec(f"labels {PREFIX}*: {problem}", "Labels")
+    for name in user.written if groups.is_moving(options_of(service).volume) else ():
+        _check_one_server(view, service, name, [*data_map.list_writers(view, name), user], images)
+
+
 def _check_restricted_members(view: View, service: Service, slots: list[data_map.VolumeUser]) -> None:
     """A group has one policy and fails over as a whole, so a restricted stack may not join another's."""
     policy = options_of(service).volume
@@ -90,7 +105,7 @@ def _check_writers(view: View, service: Service, slots: list[data_map.VolumeUser
         was_moving and all(user.service.id != service.id for user in stored)
     ):
         return
-    _check_one_server(view, service, name, writers)
+    _check_one_server(view, service, name, writers, {})
     if groups.is_per_replica(writers[-1], name) and len(services) == 1:
         return
     problem = _find_straggler(services) or sharing.find_conflict(view, services)
@@ -105,17 +120,25 @@ def _check_writers(view: View, service: Service, slots: list[data_map.VolumeUser
     )
 
 
-def _list_database_data(service: Service) -> set[ServerData]:
+def _list_database_data(service: Service, images: Mapping[str, ImageFacts]) -> set[ServerData]:
     spec = service.spec
-    return set() if defaults.is_job(spec) else list_server_data(defaults.container(spec.task_template))
+    return (
+        set() if defaults.is_job(spec) else list_server_data(defaults.container(spec.task_template), images)
+    )
 
 
-def _check_one_server(view: View, service: Service, name: str, writers: list[data_map.VolumeUser]) -> None:
+def _check_one_server(
+    view: View,
+    service: Service,
+    name: str,
+    writers: list[data_map.VolumeUser],
+    images: Mapping[str, ImageFacts],
+) -> None:
     """An unknown image may be a database's helper, so only recognized servers count."""
     found = {
         user.service.id: {
             (data.product, data.path)
-            for data in _list_database_data(user.service)
+            for data in _list_database_data(user.service, images)
             if data.product and data.source == user.mounts[name].source
         }
         for user in writers
@@ -129,9 +152,11 @@ def _check_one_server(view: View, service: Service, name: str, writers: list[dat
         )
 
 
-def _find_second_server(service: Service, written: Mapping[str, Mount]) -> str:
+def _find_second_server(
+    service: Service, written: Mapping[str, Mount], images: Mapping[str, ImageFacts]
+) -> str:
     """All writers run on one node, so two tasks of a database would open the same files."""
-    sources = {data.source for data in _list_database_data(service)}
+    sources = {data.source for data in _list_database_data(service, images)}
     has_replicas = defaults.replicas(service.spec) > 1 or options_of(service).autoscaling is not None
     for name, mount in written.items():
         text = f"two database servers would corrupt volume {name}"
@@ -218,8 +243,7 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: data
         return problem
     if groups.is_moving(policy) and (problem := _find_immovable(user, written)):
         return problem
-    is_placed = groups.is_moving(policy) or f"{PREFIX}on-drain" in spec.labels
-    if is_placed and (problem := _find_second_server(service, written)):
+    if is_placed(service) and (problem := _find_second_server(service, written, {})):
         return problem
     if not written:
         return "the service has no writable mount of a named local volume"

@@ -175,14 +175,7 @@ def choose_method(
     service: Service, mount: Mount, policy: BackupPolicy, image: ImageFacts | None = None
 ) -> BackupMethod:
     """Predict the method that the node will choose. Without ``image``, the image's name stands for it."""
-    config = None
-    if image is not None:
-        config = {
-            "Env": image.env,
-            "Entrypoint": image.entrypoint,
-            "Cmd": image.cmd,
-            "Volumes": image.volumes,
-        }
+    config = image.build_config() if image else None
     container = defaults.container(service.spec.task_template)
     source = next((one.source for one in container.mounts or () if one.target == mount.target), "")
     return methods.choose_method(policy, source or "", container, config)

@@ -1,0 +1,74 @@
+"""A second database server is noticed in the layouts of real images, as their Dockerfiles have them."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.diagnostics import doctor
+from swarm_agent.objects.image_facts import ImageFacts
+from tests.lib.model_cluster import ModelCluster
+from tests.unit.api.backend_double import play
+from tests.unit.api.test_cost_of_volumes import prepare
+from tests.unit.control.test_second_servers import declare
+
+HOME, BITNAMI = "/var/lib/postgresql", "/bitnami/postgresql"
+OFFICIAL = ImageFacts(entrypoint=("docker-entrypoint.sh",), cmd=("postgres",))
+IMAGES = {
+    "postgres:18": replace(OFFICIAL, env=(f"PGDATA={HOME}/18/docker",), volumes=(HOME,)),
+    "timescale/timescaledb-ha:pg17": replace(OFFICIAL, env=("PGDATA=/home/postgres/pgdata/data",)),
+    "bitnami/postgresql:17": ImageFacts(cmd=("run.sh",), volumes=(BITNAMI, "/docker-entrypoint-initdb.d")),
+    "linuxserver/mariadb:11": ImageFacts(entrypoint=("/init",), volumes=("/config",)),
+}
+layouts = pytest.mark.parametrize(
+    ("image", "target", "has_data"),
+    [
+        ("postgres:18", f"{HOME}/18/docker", True),
+        ("postgres:18", f"{HOME}/exports", False),
+        ("timescale/timescaledb-ha:pg17", "/home/postgres/pgdata/data", True),
+        ("bitnami/postgresql:17", BITNAMI, True),
+        ("bitnami/postgresql:17", "/docker-entrypoint-initdb.d", False),
+        ("linuxserver/mariadb:11", "/config", True),
+    ],
+)
+
+
+def build_spec(image, target, replicas):
+    mount = {"Type": "volume", "Source": "data", "Target": target}
+    return {
+        "Name": "shop_db",
+        "Labels": {"com.docker.stack.namespace": "shop", "swarm-agent.volume.on-drain": "move"},
+        "Mode": {"Replicated": {"Replicas": replicas}},
+        "TaskTemplate": {"ContainerSpec": {"Image": image, "Mounts": [mount]}},
+    }
+
+
+@layouts
+def test_new_service_with_two_servers_is_refused(tmp_path, image, target, has_data):
+    async def story(home):
+        await prepare(home)
+        home.backend.registry.update(IMAGES)
+        status, response = await home.ask("POST", "/services/create", build_spec(image, target, 2))
+        assert (status, "two database servers" in str(response)) == (400 if has_data else 201, has_data)
+
+    play(tmp_path, story)
+
+
+def test_stack_is_refused_only_until_it_is_deployed(tmp_path):
+    async def story(home):
+        await prepare(home)
+        home.backend.registry.update(IMAGES)
+        for replicas, expected in ((2, 400), (1, 200), (2, 200)):
+            stack = {"Services": [build_spec("linuxserver/mariadb:11", "/config", replicas)]}
+            status, response = await home.ask("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": stack})
+            assert (status, "two database servers" in str(response)) == (expected, expected == 400), response
+
+    play(tmp_path, story)
+
+
+@layouts
+def test_deployed_service_gets_a_finding(image, target, has_data):
+    cluster = ModelCluster.of("n1")
+    cluster.create(declare("db", image, target=target, replicas=2))
+    cluster.settle()
+    (service,) = cluster.store.services.all()
+    found = doctor.find_in_service(cluster.store, service, cluster.now, IMAGES)
+    assert ("VOLUME_SECOND_SERVER" in {one.code for one in found}) == has_data

@@ -46,6 +46,14 @@ drain:
     type: int
     default: 600
 reboot:
+  cluster_install_updates:
+    description: Install the system's updates with apt or dnf while each host is drained.
+    type: bool
+    default: false
+  cluster_only_if_needed:
+    description: Reboot only the hosts that need it. A host that needs neither a reboot nor updates is not drained.
+    type: bool
+    default: false
   cluster_timeout:
     description: Timeout in seconds for each drain, reboot and task restart.
     type: int

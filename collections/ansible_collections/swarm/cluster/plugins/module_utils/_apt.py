@@ -150,6 +150,25 @@ class Apt(PackageManager):
         if code:
             raise PackageError(f"{', '.join(names)} could not be upgraded: {summarize_errors(output)}")
 
+    def list_updates(self) -> dict[str, str]:
+        output = self._refresh()
+        if "Failed to fetch" in output:
+            raise self._describe_unreachable(output)
+        return parse_upgrades(self._upgrade_all("--simulate"))
+
+    def install_updates(self) -> None:
+        self._finish_interrupted()
+        self._upgrade_all("--download-only")
+        self._upgrade_all()
+
+    def _upgrade_all(self, *options: str) -> str:
+        """A new kernel is a new package. Unlike ``dist-upgrade``, this removes none."""
+        words = ("upgrade", "--yes", "--with-new-pkgs", *options)
+        code, output = self._call_apt(*words, timeout=self.params["timeout"])
+        if code:
+            raise PackageError(f"apt cannot install the updates: {summarize_errors(output)}")
+        return output
+
     def _list_newer(self, present: dict[str, str]) -> dict[str, str]:
         if self.params["folder"]:
             offered = dict(parse_file_name(name) for name in self.params["offered"] if name.endswith(".deb"))

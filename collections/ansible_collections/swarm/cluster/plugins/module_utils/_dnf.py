@@ -104,6 +104,15 @@ class Dnf(PackageManager):
     def upgrade(self, names: list[str]) -> None:
         self._transact("upgrade", *names, failure=f"{', '.join(names)} could not be upgraded")
 
+    def list_updates(self) -> dict[str, str]:
+        found, error = self._query("--refresh", "--upgrades", "--latest-limit=1")
+        if error:
+            raise error
+        return {name: version for name, version, _arch in found}
+
+    def install_updates(self) -> None:
+        self._transact("upgrade", failure="dnf cannot install the updates")
+
     def _list_offered(self) -> dict[str, str]:
         return dict(parse_file_name(name) for name in self.params["offered"] if name.endswith(self.suffix))
 

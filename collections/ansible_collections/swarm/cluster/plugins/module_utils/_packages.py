@@ -120,6 +120,14 @@ class PackageManager(ABC):
     def upgrade(self, names: list[str]) -> None:
         """Upgrade these packages from the mirrors."""
 
+    @abstractmethod
+    def list_updates(self) -> dict[str, str]:
+        """All packages that have a newer version, each with that version. Fails if a mirror does."""
+
+    @abstractmethod
+    def install_updates(self) -> None:
+        """Upgrade all packages, except those that the host holds or pins."""
+
     def list_candidates(self) -> Commands:
         """The packages for each command; Docker's own on a host that has some of them already."""
         candidates: Commands = dict(self.params["commands"])

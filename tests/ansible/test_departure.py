@@ -81,6 +81,46 @@ def test_earlier_failover_is_a_loss_and_no_change(site, depart, tmp_path):
     assert predicted["losses"][0].startswith("shop_data of w1 has continued on w2")
 
 
+def test_unlisted_worker_is_removed_once_it_has_been_down_long_enough(site, depart, tmp_path):
+    site.start({"web": {"image": "web:1"}}, tmp_path)
+    assert depart("prune", "lost", down_for="0s")["removed"] == []
+    site.sim.run(site.cluster["w1"].power_cut())
+    site.sleep(90)
+    assert depart("prune", "lost", down_for="2m")["removed"] == []
+    assert depart("prune", "lost", down_for="1m", _ansible_check_mode=True)["changes"] == [
+        "remove the node w1"
+    ]
+    site.sleep(10)
+    started = depart("prune", "lost", down_for="1m")
+    assert not depart("prune", "lost", down_for="1m", resume=started["removed"]).get("failed")
+    assert (started["changed"], list_hosts(site)) == (True, ["m1", "w2"])
+
+
+@pytest.mark.parametrize(
+    ("service", "data"),
+    [
+        (DB, "shop_data"),
+        (DB | {"deploy": {"labels": {"swarm-agent.volume-affinity": "ignore"}}}, "shop_data"),
+        (DB | {"deploy": {"labels": {"swarm-agent.volume.standbys": "1"}}}, "shop_data"),
+        (HOST_PATH["logs"], "/srv/logs"),
+    ],
+    ids=["needed", "left-behind", "recoverable", "host-path"],
+)
+def test_unlisted_worker_with_data_stays(site, depart, tmp_path, service, data):
+    site.start({"db": service}, tmp_path)
+    site.sleep(30)
+    site.sim.run(site.cluster["w1"].power_cut())
+    site.sleep(90)
+    result = depart("prune", "lost", down_for="1m")
+    assert (result["removed"], f"w1 stays: it may have data in {data}" in str(result)) == ([], True)
+    assert site.cluster.store.nodes.get(site.node_id).departure is None
+
+
+def test_unlisted_manager_stays():
+    node = {"Spec": {"Role": "manager"}, "Status": {"State": "down"}}
+    assert not swarm_departure.DepartureModule.is_prunable(mock.Mock(), node, 0)
+
+
 def test_timeout_names_the_move_and_a_cancellation_keeps_the_node(site, depart, tmp_path):
     site.start({"db": DB}, tmp_path)
     nodes = depart("remove")["removed"]

@@ -184,3 +184,22 @@ def test_prediction_counts_joining_proxy_hosts():
     groups = {"all": list(hosts), "managers": list(hosts), "swarm_proxies": ["old", "proxy"]}
     labels = [host["Labels"] for host in build_run(hosts, {}, groups=groups).joining]
     assert labels == [{"zone": "1", "swarm-agent.proxy": "true"}, {"zone": "1"}]
+
+
+@pytest.mark.parametrize(
+    ("host", "play", "expected"),
+    [
+        ("m1", {}, ["old"]),
+        ("m1", {"swarm_remove_unlisted_after": None}, []),
+        ("m1", {"ansible_limit": "all"}, []),
+        ("m1", {"cluster_playbook": "restore"}, []),
+        ("web", {}, []),
+        ("alias-of-web", {}, []),
+    ],
+)
+def test_node_is_unlisted_only_if_it_can_belong_to_no_host(host, play, expected):
+    nodes = [OLD, build_node("m1", "m1", "10.0.0.2", "ready"), build_node("up", "up", "10.0.0.3", "ready")]
+    run = build_run(
+        {host: {}}, {"cluster_found": {"nodes": nodes}}, **{"swarm_remove_unlisted_after": "1h", **play}
+    )
+    assert run.unlisted_nodes == expected

@@ -221,6 +221,5 @@ def _plan(
 
 
 def _show(backend: Leader, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_stored: bool) -> Response:
-    return json_response(
-        msgspec.to_builtins(requests.show(backend.store, plan, changed, is_stored=is_stored))
-    )
+    view = requests.show(backend.store, plan, changed, is_stored=is_stored, now=backend.manager.replica.now())
+    return json_response(msgspec.to_builtins(view))

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.control.data import homes
 from swarm_agent.control.departures import losses
 from swarm_agent.control.departures.model import DataTransfer
 from swarm_agent.control.departures.plan import DeparturePlan, find_reconnecting
@@ -18,6 +19,7 @@ from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.departure_records import ABSENT, LOST, AssumedNode, Departure
 from swarm_agent.objects.stored.loss_records import LostNode, VolumeLoss
 from swarm_agent.objects.stored.records import Node, NodeStatus
+from swarm_agent.objects.volumes import is_shared
 from swarm_agent.store import View
 
 
@@ -25,6 +27,8 @@ class LeavingNodeView(msgspec.Struct, rename="pascal"):
     """``Step``: planned, transfer, drain, demote or remove.
 
     ``Last``: this manager took the request, and is demoted after all other absent nodes were removed.
+    ``DownSeconds``: how long the node has been down, or null.
+    ``Data``: the local volumes and host paths that the node has or may have, even if no task needs them.
     """
 
     id: str = msgspec.field(name="ID")
@@ -33,6 +37,8 @@ class LeavingNodeView(msgspec.Struct, rename="pascal"):
     step: str
     waiting: str
     last: bool
+    down_seconds: int | None
+    data: list[str]
 
 
 class TransferView(msgspec.Struct, rename="pascal"):
@@ -148,7 +154,9 @@ def sketch_nodes(view: View, assumed: Iterable[AssumedNode]) -> Iterator[Node]:
         )
 
 
-def show(view: View, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_stored: bool) -> DeparturesView:
+def show(
+    view: View, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_stored: bool, now: int
+) -> DeparturesView:
     """``changed``: as for the plan. While a node reconnects, a running departure reports no obstacle."""
     hosts = {node.id: node.description.hostname for node in (*view.nodes.all(), *changed)}
     steps = decide_steps(view, plan) if is_stored else {}
@@ -158,7 +166,11 @@ def show(view: View, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_st
         assert node.departure is not None
         step = steps.get(node.id) or DepartureStep("planned", plan.plans[node.id].waiting)
         mode, is_last = node.departure.mode, node.departure.is_last
-        nodes.append(LeavingNodeView(node.id, hosts[node.id], mode, step.name, step.waiting, is_last))
+        down = max(0, now - node.status.since) // SECOND if node.status.since else None
+        data = _list_data(view, node)
+        nodes.append(
+            LeavingNodeView(node.id, hosts[node.id], mode, step.name, step.waiting, is_last, down, data)
+        )
     obstacles = [ObstacleView(hosts.get(one.node_id, ""), one.code, one.text) for one in plan.obstacles]
     return DeparturesView(
         changed=any(view.nodes.get(node.id) for node in changed),
@@ -168,6 +180,15 @@ def show(view: View, plan: DeparturePlan, changed: Sequence[Node] = (), *, is_st
         notes=[note for one in plan.plans.values() for note in one.notes],
         losses=list(_show_losses(view, plan)),
     )
+
+
+def _list_data(view: View, node: Node) -> list[str]:
+    names = {name for name in node.description.volumes if not is_shared(node, name)}
+    for volume in view.volumes.all():
+        holders = [one.node_id for one in volume.standbys] + [one.node_id for one in volume.copies]
+        if node.id in (volume.owner, *holders):
+            names.add(volume.id)
+    return sorted(names.union(use.path for use in homes.list_path_uses(view, node.id)))
 
 
 def _show_losses(view: View, plan: DeparturePlan) -> Iterator[LossView]:

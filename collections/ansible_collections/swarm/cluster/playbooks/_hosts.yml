@@ -115,6 +115,18 @@
         # restore.yml first copies their labels.
         - cluster_playbook | default('') != 'restore'
 
+    - name: Remove the workers that are down and no longer listed
+      tags: [membership]
+      swarm.cluster.swarm_departure:
+        step: prune
+        lost: "{{ lookup('swarm.cluster.swarm_site', 'departure.unlisted_nodes') }}"
+        down_for: "{{ swarm_remove_unlisted_after }}"
+        wait_timeout: "{{ cluster_timeout | default(omit) }}"
+      delegate_to: "{{ swarm_manager_seed | default('', true) or inventory_hostname }}"
+      run_once: true
+      register: cluster_unlisted
+      when: lookup('swarm.cluster.swarm_site', 'departure.unlisted_nodes') | length > 0
+
     - name: Warn about nodes missing from the inventory
       tags: [membership]
       swarm.cluster.swarm_inventory:

@@ -30,10 +30,11 @@ options:
       - V(remove) starts the removal, and waits for its end.
       - V(rescue) does the same for the O(absent) nodes that are up, if they have data and all of it can move.
         Otherwise, and below feature level 12, it changes nothing. It is cancelled if it keeps failing.
+      - V(prune) removes the O(lost) workers that have been down for O(down_for), and have no data.
       - V(report) returns the losses of the last lost nodes that were removed.
       - V(cancel) keeps the O(absent) nodes in the swarm.
     type: str
-    choices: [inspect, remove, rescue, report, cancel]
+    choices: [inspect, remove, rescue, prune, report, cancel]
     required: true
   absent:
     description: The IDs of nodes whose data is moved.
@@ -45,6 +46,10 @@ options:
     type: list
     elements: str
     default: []
+  down_for:
+    description: For O(step=prune), a duration such as V(30m).
+    type: str
+    version_added: 0.11.0
   joining:
     description: For a prediction, the C(Hostname), C(Role) and C(Labels) of each host that would join first.
     type: list
@@ -87,7 +92,7 @@ losses:
   elements: str
 removed:
   description: The IDs of the nodes that were removed, or would be.
-  returned: when O(step=remove), O(step=rescue) or O(step=cancel)
+  returned: when O(step=remove), O(step=rescue), O(step=prune) or O(step=cancel)
   type: list
   elements: str
 obstacles:
@@ -102,7 +107,7 @@ from collections.abc import Collection
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _former_nodes, _units
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
 Json = dict[str, Any]
@@ -111,6 +116,7 @@ LEVEL = 12
 POLL_S = 0.5
 # No joining host and no deployment removes these obstacles.
 FINAL_CODES = ("node-up", "node-down")
+TOO_OLD = f"their removal needs feature level {LEVEL} and a leader with version 0.11. Run upgrade.yml"
 CONTINUES = (
     "The swarm continues the removal when it can. Run the playbook again to wait for it. To cancel it, run "
     "site.yml with the hosts present"
@@ -133,7 +139,9 @@ class DepartureModule:
         if level >= LEVEL:
             result: Json = getattr(self, self.params["step"])()
             return result
-        if self.params["step"] in ("rescue", "report", "cancel"):
+        if self.params["step"] == "prune":
+            self.module.warn(f"Unlisted nodes stay: {TOO_OLD}")
+        if self.params["step"] in ("rescue", "prune", "report", "cancel"):
             return {"changed": False, "removed": []}
         raise ApiError(
             f"no node was removed: swarm_node_state needs feature level {LEVEL}, and the swarm has {level}. "
@@ -171,6 +179,31 @@ class DepartureModule:
         if view["Transfers"] and all(one["Code"] == "anonymous-volume" for one in view["Obstacles"]):
             return self.start(view, leaves_data=bool(view["Obstacles"]))
         return {"changed": False, "removed": []}
+
+    def prune(self) -> Json:
+        seconds = _units.nanoseconds(self.params["down_for"], "down_for") / 1e9
+        nodes = [node for node in self.client.get("/nodes") if node["ID"] in self.lost]
+        self.lost = [node["ID"] for node in nodes if self.is_prunable(node, seconds)]
+        return self.remove() if self.lost else {"changed": False, "removed": []}
+
+    def is_prunable(self, node: Json, seconds: float) -> bool:
+        """Warn about a node that is due but has to stay."""
+        if _former_nodes.is_manager(node) or not _former_nodes.is_down(node):
+            return False
+        view = self.client.call("POST", PATH, {"plan": "1"}, {"Lost": [node["ID"]]})
+        own = next(one for one in view["Nodes"] if one["ID"] == node["ID"])
+        if "Data" not in own:
+            self.module.warn(f"Unlisted nodes stay: {TOO_OLD}")
+            return False
+        if own["DownSeconds"] is None or own["DownSeconds"] < seconds:
+            return False
+        reasons = [f"it may have data in {', '.join(own['Data'])}"] if own["Data"] else []
+        reasons += [one["Text"] for one in view["Obstacles"] if one["Node"] in ("", own["Hostname"])]
+        reasons += [one["Text"] for one in view["Transfers"] if one["SourceID"] == node["ID"]]
+        if reasons:
+            advice = "To remove it, list its host again with swarm_node_state set to lost"
+            self.module.warn(f"The unlisted node {own['Hostname']} stays: {reasons[0]}. {advice}")
+        return not reasons
 
     def report(self) -> Json:
         losses = self.client.get(PATH)["Losses"]
@@ -260,20 +293,23 @@ def main() -> None:
         _client.ARGUMENTS,
         step={
             "type": "str",
-            "choices": ["inspect", "remove", "rescue", "report", "cancel"],
+            "choices": ["inspect", "remove", "rescue", "prune", "report", "cancel"],
             "required": True,
         },
         absent=names,
         lost=names,
+        down_for={"type": "str"},
         joining={"type": "list", "elements": "dict", "default": []},
         resolved=names,
         wait_timeout={"type": "int", "default": 3600},
         resume={"type": "list", "elements": "str"},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = AnsibleModule(
+        argument_spec=spec, supports_check_mode=True, required_if=[("step", "prune", ["down_for"])]
+    )
     try:
         result = DepartureModule(module).run()
-    except ApiError as error:
+    except (ApiError, _units.Invalid) as error:
         module.fail_json(msg=f"{error}. {CONTINUES}" if module.params["resume"] else str(error))
     else:
         (module.fail_json if result.pop("failed", False) else module.exit_json)(**result)

@@ -9,6 +9,7 @@
    That also holds for the nodes that ``scale.yml`` removes.
 5. If a node lacks the volume tools, the roles run first instead, and also on the absent hosts.
 6. An absent host stays if a present one has failed in this run, because that may be its replacement.
+7. Unlisted nodes are removed only with ``swarm_remove_unlisted_after``, and never under ``--limit``.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.run_facts import Var
 
 Json = dict[str, Any]
 NO_HOST = ["!all"]
+UNLISTED = "swarm_remove_unlisted_after"
 _ADDRESSES = ("ansible_host", "swarm_advertise_addr", "swarm_agent_advertise_addr")
 
 
@@ -114,7 +116,7 @@ class DepartureRun:
 
     @property
     def staying_hosts(self) -> list[str]:
-        return (self.nodes and self._select(PRESENT)) or NO_HOST
+        return ((self.nodes or self.pruned_nodes) and self._select(PRESENT)) or NO_HOST
 
     @property
     def postponed_hosts(self) -> list[str]:
@@ -214,6 +216,25 @@ class DepartureRun:
                     }
                 )
         return found
+
+    # -- unlisted nodes
+
+    @property
+    def unlisted_nodes(self) -> list[str]:
+        allowed = inventory_groups.read_allowed(self._templar, self._variables)
+        is_wanted = UNLISTED not in allowed and self._templar.template(self._variables.get(UNLISTED))
+        if not is_wanted or "ansible_limit" in self._variables or self._playbook not in ("site", "scale"):
+            return []
+        former = self._get_result("cluster_replaced").get("former", ())
+        nodes = [one for one in self._get_result("cluster_found").get("nodes", ()) if one["ID"] not in former]
+        return leaving_nodes.list_unlisted(nodes, list(map(self._identify, self._members)))
+
+    @property
+    def pruned_nodes(self) -> dict[str, str]:
+        """The host name of each unlisted node that this run has removed, by ID."""
+        removed = self._get_result("cluster_unlisted").get("removed", ())
+        nodes = self._get_result("cluster_found")["nodes"] if removed else ()
+        return {node["ID"]: node["Description"]["Hostname"] for node in nodes if node["ID"] in removed}
 
     # -- the removal
 

@@ -7,6 +7,8 @@
    has been inspected does not compete, because rule 1 has found its node.
 4. A leaving host without a node has already left. If a node that is down belongs to no host, it may instead
    be that of a lost host under another name, which is an error.
+5. A node that is down and belongs to no host is unlisted. None is while a present host that could not be
+   inspected has no node, because any may be that host's under another name.
 """
 
 from __future__ import annotations
@@ -42,6 +44,14 @@ def assign_nodes(nodes: Sequence[Json], hosts: Sequence[InventoryHost]) -> dict[
         elif rated := [(rating, host) for host in rivals if (rating := _rate(node, host))]:
             found[node["ID"]] = max(rated, key=lambda pair: pair[0])[1]
     return found
+
+
+def list_unlisted(nodes: Sequence[Json], hosts: Sequence[InventoryHost]) -> list[str]:
+    """Return the IDs of the nodes that meet rule 5."""
+    owners = assign_nodes(nodes, hosts)
+    if any(host.state == PRESENT and host.node_id is None and host not in owners.values() for host in hosts):
+        return []
+    return [node["ID"] for node in nodes if node["ID"] not in owners and _is_down(node)]
 
 
 def _rate(node: Json, host: InventoryHost) -> int:

@@ -197,7 +197,7 @@ class SiteRun:
 
     @property
     def staying_nodes(self) -> list[Json]:
-        leaving = set(self.leaving)
+        leaving = {*self.leaving, *self.departure.pruned_nodes}
         return [
             node for node in self._nodes if leaving.isdisjoint((node["ID"], node["Description"]["Hostname"]))
         ]
@@ -289,7 +289,8 @@ class SiteRun:
             filter(None, (own.get("swarm_workloads_result") for own in hosts.values())), {}
         )
         removed = self.departure.removed_hosts
-        changes = site_summary.list_changes(hosts, removed, workloads.get("changes", ()))
+        left = [*removed, *self.departure.pruned_nodes.values()]
+        changes = site_summary.list_changes(hosts, left, workloads.get("changes", ()))
         failed = [host for host in hosts if host not in self._variables["ansible_play_hosts"]]
         lines = [
             *site_summary.describe_changes(changes, is_check=is_check, has_failed=bool(failed)),

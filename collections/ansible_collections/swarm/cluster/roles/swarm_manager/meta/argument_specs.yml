@@ -139,6 +139,11 @@ argument_specs:
         description: Unencrypted private key (PEM) of that CA. Store it in Ansible Vault.
         type: str
         no_log: true
+      swarm_remove_unlisted_after:
+        description: >-
+          How long a worker that the inventory no longer lists must have been down before C(site.yml) removes it, such as C(30m).
+          A node with data stays. If unset, or with C(--limit), none is removed.
+        type: str
       swarm_force_init:
         description: Initialize a new swarm even if some managers are unreachable and may belong to one.
         type: bool

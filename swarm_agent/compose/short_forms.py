@@ -66,7 +66,9 @@ def long_resource(node: YamlNode, folder: Folder) -> YamlNode:
         return node
     if "device" in node.get("driver_opts").mapping:
         node = node.put((DEVICE_FOLDER,), YamlNode(folder.path, node.place))
-    return node._replace(value={key: _long(_RESOURCE, key, part, folder) for key, part in node.value.items()})
+    return node._replace(
+        value={key: _long(_RESOURCE, key, part, folder) for key, part in node.mapping.items()}
+    )
 
 
 _Form = Callable[[YamlNode, Folder], YamlNode]

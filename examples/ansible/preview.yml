@@ -1,7 +1,10 @@
 ---
 # Runs a release beside the declared one. site.yml never prunes this service, because no list created it.
+- name: Find a working manager
+  ansible.builtin.import_playbook: swarm.cluster.find_manager
+
 - name: Run a preview
-  hosts: managers[0]
+  hosts: swarm_working_manager
   gather_facts: false
   tasks:
     - name: Serve the preview on port 8081

@@ -15,8 +15,11 @@
       register: page
       failed_when: page.content | default('') | trim != 'Hello from molecule'
 
+- name: Find a working manager
+  ansible.builtin.import_playbook: swarm.cluster.find_manager
+
 - name: Verify the database
-  hosts: managers[0]
+  hosts: swarm_working_manager
   gather_facts: false
   tasks:
     - name: Log in over the network with the vault's password

@@ -269,7 +269,9 @@ class SiteRun:
         managers = self._active_managers
         facts = {host: run_facts.get_facts(own) for host, own in managers.items()}
         fit = (host for host, own in managers.items() if not describe_unfit_manager(own))
-        chosen = (self._final_state.get("item"), *fit)
+        # Ansible cannot take a host out of a group, so the choice of an earlier import stays.
+        earlier = self._variables["groups"].get("swarm_working_manager", ())
+        chosen = (*earlier, self._final_state.get("item"), *fit)
         if found := next((host for host in chosen if host in managers), None):
             return str(found)
         inspected = [host for host in managers if facts[host]]

@@ -97,7 +97,10 @@ def install(hosts: HostSet) -> None:
     # The number of SSH calls must not depend on this setting, which other installations lack.
     terminal.run("sed -i /^pipelining/d ansible.cfg")
     *preview, first = deploy.splitlines()
-    print(terminal.run("\n".join(preview)))
+    # The README's playbook imports site.yml, and then has a task that needs the swarm.
+    (playbook,) = re.findall(r"```yaml\n(- name:.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+    (terminal.home / "readme.yml").write_text(playbook)
+    print(terminal.run("\n".join(preview).replace("site.yml", "~/readme.yml")))
     with PackageIndex(str(hosts.subnet.network_address + 1), fetch_wheels()) as index:
         # The third host has the default, and no way to that index.
         folder = Path(terminal.run("pwd").strip()) / "inventories/mine/host_vars"

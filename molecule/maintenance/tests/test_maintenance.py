@@ -11,6 +11,20 @@ from devtools.hosts.calls import calling
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import wait_for
 
+# The host's only mirror is then a directory with a newer version of a package whose program runs.
+OFFER_UPDATE = r"""set -e
+mkdir -p /srv/updates/sample/DEBIAN /srv/updates/sample/usr/bin; cd /srv/updates
+cp /usr/bin/sleep sample/usr/bin/sample
+for n in 1 2; do
+    printf 'Package: sample\nVersion: %s\nArchitecture: all\nMaintainer: -\nDescription: -\n' $n >Packages
+    cp Packages sample/DEBIAN/control; dpkg-deb --build sample $n.deb
+done
+printf 'Filename: ./2.deb\nSize: %s\nSHA256: %.64s\n' $(stat -c %s 2.deb) "$(sha256sum 2.deb)" >>Packages
+dpkg --install 1.deb; systemd-run sample infinity
+echo 'deb [trusted=yes] copy:/srv/updates ./' >sources.list
+echo 'Dir::Etc { sourcelist "/srv/updates/sources.list"; sourceparts "-"; };' >/etc/apt/apt.conf.d/updates
+"""
+
 
 def get_node(swarm, number):
     return swarm.nodes(1)[swarm.hosts.name(number)]
@@ -68,6 +82,47 @@ def test_rebuilt_manager_replaces_its_former_node(swarm, run):
     assert "former node" not in run("site")
 
 
+def test_demoted_host_is_removed_once_it_is_down_and_unlisted(swarm, run):
+    """This precedes the tests that leave volumes on the host."""
+    name, option = swarm.hosts.name(3), {"swarm_remove_unlisted_after": "1s"}
+    try:
+        swarm.hosts.write_inventory([1, 2], [3])
+        assert f"Changed: demote {name} to a worker" in run("site")
+        swarm.hosts.kill(3)
+        wait_for("node down", lambda: get_node(swarm, 3)["Status"]["State"] == "down", timeout=90)
+        run("site", "--tags=apps")
+        assert f"Not ready: {name}." in run("site", code=4, **option)
+        swarm.hosts.write_inventory([1, 2], [])
+        assert "not in the inventory" in run("site", "--limit=managers", **option)
+        assert f"Changed: remove {name} from the swarm" in run("site", **option)
+        assert name not in swarm.nodes(1)
+    finally:
+        swarm.hosts.write_inventory([1, 2, 3], [])
+        swarm.hosts.start(3)
+    wait_for(
+        "the host to leave", lambda: "Swarm: inactive" in swarm.docker(3, "info", check=False), timeout=120
+    )
+    assert f"Changed: join {name} as a manager" in run("site")
+
+
+def test_update_of_a_running_program_causes_one_reboot(swarm, run):
+    options = {"cluster_install_updates": True, "cluster_only_if_needed": True}
+    before = get_node(swarm, 3)["Spec"]
+    swarm.hosts.ssh(3, OFFER_UPDATE)
+    try:
+        output = reboot(swarm, run, **options)
+        assert (
+            output.index("[Drain the")
+            < output.index("[Install the system")
+            < output.index("[Reboot the host")
+        )
+        assert swarm.hosts.ssh(3, "dpkg-query --show sample").split() == ["sample", "2"]
+        assert get_node(swarm, 3)["Spec"] == before
+        assert "changed=0" in reboot(swarm, run, **options)
+    finally:
+        swarm.hosts.ssh(3, "rm /etc/apt/apt.conf.d/updates")
+
+
 def test_reboot_keeps_the_volume_and_rebalances(swarm, run, volume):
     before = get_node(swarm, 3)["Spec"]
     with calling(swarm, [1, 2], 8080) as calls:
@@ -84,7 +139,8 @@ def test_drain_reports_data_and_outlasts_site(swarm, run, volume):
     assert f"stays on {swarm.hosts.name(3)}: " in (output := run("drain", host=3))
     assert f"volume {volume} (db)" in output
     swarm.docker(1, "node", "update", "--label-add", "swarm-agent.maintenance=true", swarm.hosts.name(3))
-    assert "changed=0" in run("site", host=3)
+    output = run("site", host=3)
+    assert ("changed=0" in output, f"Drained: {swarm.hosts.name(3)}." in output) == (True, True)
     assert get_node(swarm, 3)["Spec"]["Availability"] == "drain"
 
     for words in (["--check"], []):

@@ -8,6 +8,8 @@ from devtools.hosts.hosts import ROOT
 from devtools.hosts.readme import HOSTS, open_recorder, run_recorded
 
 SITE = extract_commands(ROOT / "docs/install.md", "From a clone")[-1].splitlines()[-1]
+# Ansible's own defaults for what the clone's ansible.cfg shortens, and with the warnings.
+PLAIN_SITE = f"ANSIBLE_DISPLAY_SKIPPED_HOSTS=true ANSIBLE_CALLBACK_RESULT_FORMAT=json {SITE} 2>&1"
 
 
 def test_three_engine_releases_form_one_swarm(docker):
@@ -39,9 +41,19 @@ def test_hosts_fetch_what_they_can(hosts):
     assert shares.get(hosts.name(3), 1) == 1  # no line if this machine's index is not passed on
 
 
+def test_first_run_ends_with_the_joins_and_the_next_step(hosts):
+    summary = (hosts.directory / "first-run.log").read_text().rpartition("TASK [")[2]
+    assert f"Changed: create the swarm on {hosts.name(1)}" in summary
+    assert re.findall(r"Changed: join (\S+) as a manager", summary) == [hosts.name(2), hosts.name(3)]
+    assert "Next, in a Compose project" in summary
+
+
 def test_second_run_changes_nothing(hosts):
     assert "--check" not in SITE
-    output = run_recorded(hosts, "second", SITE)
+    output = run_recorded(hosts, "second", PLAIN_SITE)
+    print(output)
+    assert len(output.splitlines()) <= 110
+    assert "No changes to membership or workloads." in output
     assert re.findall(r" changed=(\d+) ", output) == ["0"] * len(HOSTS), output
     # Facts and drift for each host, two lists of the nodes, and the swarm's defaults.
     assert sum(call.runs_module for call in open_recorder(hosts, "second").list_calls()) <= 2 * len(HOSTS) + 3
@@ -49,8 +61,11 @@ def test_second_run_changes_nothing(hosts):
 
 def test_release_runs_two_modules_on_one_manager(hosts):
     lists = json.dumps({"swarm_configs": [{"name": "release", "data": "1"}]})
-    output = run_recorded(hosts, "release", f"{SITE} --tags workloads --extra-vars '{lists}'")
-    assert "create config release" in output
+    output = run_recorded(hosts, "release", f"{PLAIN_SITE} --tags workloads --extra-vars '{lists}'")
+    print(output)
+    assert len(output.splitlines()) <= 50
+    assert "Changed: create config release" in output
+    assert "The swarm has 3 managers" in output
     calls = open_recorder(hosts, "release").list_calls()
     assert ({call.host for call in calls}, sum(call.runs_module for call in calls)) == ({hosts.address(1)}, 2)
 

@@ -17,7 +17,14 @@ T = TypeVar("T")
 
 
 def _get_placement(volume: ManagedVolume) -> tuple[object, ...]:
-    return volume.owner, volume.epoch, volume.replicated, volume.copies, volume.operation is None
+    return (
+        volume.owner,
+        volume.hostname,
+        volume.epoch,
+        volume.replicated,
+        volume.copies,
+        volume.operation is None,
+    )
 
 
 def is_relevant(old: Record | None, new: Record) -> bool:

@@ -87,10 +87,7 @@ async def list_(backend: Reader, request: Request, wanted: str) -> Response:  # 
 
 def _list_holders(store: Store, name: str) -> list[Node]:
     """Return the nodes with any data of a volume."""
-    ids = [
-        *data_map.locate(store, name, PlaceEvidence.RECORD | PlaceEvidence.REPORT),
-        *data_map.locate_arrival(store, name),
-    ]
+    ids = data_map.list_owners(store, name, PlaceEvidence.REPORT)
     ids += (one.source.node_id for one in other_copies.list_all(store, name))
     return list(filter(None, map(store.nodes.get, dict.fromkeys(ids))))
 
@@ -130,10 +127,8 @@ def _describe_foreign_copy(store: Store, services: list[Service], name: str, nod
     names = {one.spec.name for one in services}
     own = (one for one in store.volume_claims.by("volume", name) if one.service in names)
     used = {copy.node_id for one in own for copy in (one.current, *one.previous, *one.unchanged)}
-    if volume := store.volumes.get(name):
-        used.update(
-            (volume.owner, *(s.node_id for s in volume.standbys), *(c.node_id for c in volume.copies))
-        )
+    used.update(data_map.list_owners(store, name, PlaceEvidence.RECORD))
+    used.update(one.source.node_id for one in other_copies.list_all(store, name) if one.is_recorded)
     for service in services if any(node.id not in used for node in nodes) else ():
         if name in dict(_list_mounted(store, service)):
             used.update(task.node_id for task in store.tasks.by("service", service.id))

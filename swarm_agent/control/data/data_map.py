@@ -149,6 +149,12 @@ def locate(view: View, name: str, evidence: PlaceEvidence = PlaceEvidence.ANY) -
     return {copy.node_id: copy.hostname for copy in found}
 
 
+def list_owners(view: View, name: str, evidence: PlaceEvidence) -> list[str]:
+    """Return the ids from ``locate``, except that a record counts even before its volume has data."""
+    volume = view.volumes.get(name)
+    return [volume.owner] if volume else list(locate(view, name, evidence))
+
+
 def _list_unclaimed(view: View, name: str) -> list[Task]:
     """Return the tasks that have written to an existing copy without claiming it, oldest first."""
     writers = (user for user in list_writers(view, name) if not claims.is_tracked(user.service))

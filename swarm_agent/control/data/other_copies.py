@@ -42,7 +42,7 @@ def list_all(view: View, name: str) -> list[OtherCopy]:
     volume = view.volumes.get(name)
     found = list(_list_recorded(view, volume)) if volume else []
     known = {one.source.node_id for one in found if one.source.name == name}
-    known.update([volume.owner] if volume else data_map.locate(view, name, PlaceEvidence.STORED))
+    known.update(data_map.list_owners(view, name, PlaceEvidence.STORED))
     for node_id in data_map.locate(view, name, PlaceEvidence.REPORT):
         if node_id not in known:
             source = KeptCopy(node_id=node_id, name=name, reason="diverged")

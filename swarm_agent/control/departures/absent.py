@@ -17,7 +17,12 @@ from msgspec.structs import replace
 from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.departures import data
 from swarm_agent.control.departures.data import NeededVolume, join_names
-from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
+from swarm_agent.control.departures.model import (
+    DataTransfer,
+    DepartureScope,
+    LeavingDraft,
+    LeavingPlan,
+)
 from swarm_agent.control.restore import project_files
 from swarm_agent.control.tasks import invalid_node, lost_node
 from swarm_agent.control.volumes import arrival, managed, operations
@@ -25,7 +30,6 @@ from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects.errors import FailedPrecondition, UserError
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE
-from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.objects.stored.departure_records import LOST
 from swarm_agent.objects.stored.records import Node, Service
@@ -43,21 +47,7 @@ def plan_node(scope: DepartureScope, node: Node) -> LeavingPlan:
     return _AbsentNode(scope, node).plan()
 
 
-class _AbsentNode:
-    def __init__(self, scope: DepartureScope, node: Node) -> None:
-        assert node.departure is not None
-        self._scope = scope
-        self._view = scope.view
-        self._node = node
-        self._host = node.description.hostname
-        self._departure = node.departure
-        self._transfers: list[DataTransfer] = []
-        self._obstacles: list[DepartureObstacle] = []
-        self._notes: list[str] = []
-        self._waiting: list[str] = []
-        self._planned: set[str] = set()  # the volumes of the transfers
-        self._busy: dict[str, str] = {}  # the kinds of the operations that have to end first, by volume
-
+class _AbsentNode(LeavingDraft):
     def plan(self) -> LeavingPlan:
         view, node = self._view, self._node
         needed = data.list_needed(view, node)
@@ -71,10 +61,9 @@ class _AbsentNode:
             self._add_path(path, service)
         self._add_anonymous()
         self._add_last_copies()
-        self._notes += data.list_left_behind(view, node, known | self._planned)
+        self._notes += data.list_left_behind(view, node, known.union(self._planned))
         self._add_moves([volume for volume in needed if volume.name not in self._planned])
-        waiting = next(iter(self._waiting), "")
-        return LeavingPlan(tuple(self._transfers), tuple(self._obstacles), tuple(self._notes), waiting)
+        return self._finish()
 
     def _add_running(self) -> None:
         running: dict[str, list[ManagedVolume]] = {}
@@ -97,8 +86,7 @@ class _AbsentNode:
             if volume.id in self._planned:
                 continue
             if operation and data_map.is_busy(volume) and node.id in (volume.owner, operation.target):
-                self._busy[volume.id] = operation.kind
-                self._waiting.append(f"volume {volume.id} has an operation in progress ({operation.kind})")
+                self._await_operation(volume, operation.kind)
                 view.put(replace(volume, operations=()))  # so that the plan shows what follows
             elif last and self._has_failed_to_start(volume, last):
                 self._waiting.append(
@@ -159,7 +147,7 @@ class _AbsentNode:
                 self._waiting.append(text)
             else:
                 remedy = f"Start {host}, or recover the volume: see swarmctl volume ls"
-                self._obstacles.append(DepartureObstacle(self._node.id, "last-copy", f"{text}. {remedy}"))
+                self._add_obstacle("last-copy", f"{text}. {remedy}")
 
     def _has_last_copy(self, volume: ManagedVolume) -> bool:
         """Whether no staying node has a standby, and this one has, or has just handed the volume over."""
@@ -173,13 +161,11 @@ class _AbsentNode:
 
     def _refuse(self, code: str, name: str, text: str, remedy: str, *, is_awaited: bool = False) -> None:
         if is_awaited:
-            self._obstacles.append(DepartureObstacle(self._node.id, code, f"{text}. {remedy}"))
+            self._add_obstacle(code, f"{text}. {remedy}")
         elif name in self._departure.abandoned:
             self._note_abandoned(name)
         else:
-            self._obstacles.append(
-                DepartureObstacle(self._node.id, code, f"{text}. {remedy}. {_LEAVE}", name)
-            )
+            self._add_obstacle(code, f"{text}. {remedy}. {_LEAVE}", name)
 
     def _note_abandoned(self, name: str) -> None:
         kind = "host path" if name.startswith("/") else "volume"
@@ -242,7 +228,7 @@ class _AbsentNode:
         if not names:
             return []
         errors: dict[str, None] = {}
-        failure = self._find_failure(names)
+        failure = self._find_failure(filter(None, map(self._view.volumes.get, names)), "move")
         for target in self._list_targets([one.name for one in bundle], failure.target if failure else ""):
             try:
                 members = self._plan_move(names, target)
@@ -283,20 +269,10 @@ class _AbsentNode:
             self._view.put(volume)
 
     def _describe(self, members: list[ManagedVolume], target_id: str) -> DataTransfer:
-        names = tuple(sorted(volume.id for volume in members))
-        self._planned.update(names)
-        users = [user.service for name in names for user in data_map.list_users(self._view, name)]
-        services = sorted({one.spec.name or "" for one in users if not defaults.is_global(one.spec)})
-        stack = min(filter(None, (service.spec.labels.get(STACK_LABEL) for service in users)), default="")
-        text = f"move {join_names(names)} from {self._host} to {managed.get_hostname(self._view, target_id)}"
-        text += f", with one stop of {join_names(services)}" if services else ""
-        return DataTransfer("move", names, self._node.id, target_id, text, tuple(services), stack)
-
-    def _find_failure(self, names: list[str]) -> VolumeOperation | None:
-        """Return the last move of these volumes, if it has failed during this departure."""
-        results = (v.results.get("move") for v in map(self._view.volumes.get, names) if v is not None)
-        failed = [r for r in results if r and r.error and r.steps and r.finished_at >= self._departure.since]
-        return max(failed, key=lambda result: result.finished_at, default=None)
+        transfer = self._begin_transfer("move", members, target_id)
+        route = f"from {self._host} to {managed.get_hostname(self._view, target_id)}"
+        stop = f", with one stop of {join_names(transfer.services)}" if transfer.services else ""
+        return transfer._replace(text=f"move {join_names(transfer.volumes)} {route}{stop}")
 
     def _list_targets(self, names: list[str], failed: str) -> list[Node]:
         """Return the staying nodes. Those that are no candidates come last, and supply the reasons."""

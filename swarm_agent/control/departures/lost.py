@@ -24,7 +24,13 @@ from msgspec.structs import replace
 from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.departures import data, losses
 from swarm_agent.control.departures.data import NeededVolume, join_names
-from swarm_agent.control.departures.model import DataTransfer, DepartureObstacle, DepartureScope, LeavingPlan
+from swarm_agent.control.departures.model import (
+    DataTransfer,
+    DepartureObstacle,
+    DepartureScope,
+    LeavingDraft,
+    LeavingPlan,
+)
 from swarm_agent.control.restore import project_files
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import advice, managed, operations
@@ -34,7 +40,6 @@ from swarm_agent.objects.errors import FailedPrecondition, UserError
 from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE
-from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.departure_records import LOST
 from swarm_agent.objects.stored.loss_records import VolumeLoss
 from swarm_agent.objects.stored.records import Node
@@ -70,25 +75,11 @@ def plan_node(scope: DepartureScope, node: Node) -> LeavingPlan:
     return LeavingPlan(obstacles=(DepartureObstacle(node.id, "node-up", text),))
 
 
-class _LostNode:
-    def __init__(self, scope: DepartureScope, node: Node) -> None:
-        assert node.departure is not None
-        self._scope = scope
-        self._view = scope.view
-        self._node = node
-        self._host = node.description.hostname
-        self._departure = node.departure
-        self._transfers: list[DataTransfer] = []
-        self._obstacles: list[DepartureObstacle] = []
-        self._notes: list[str] = []
-        self._losses: list[VolumeLoss] = []
-        self._waiting: list[str] = [] if node.status.fenced else ["its lease has not ended yet"]
-        self._planned: dict[str, str] = {}  # the method of each volume that has a transfer
-        self._busy: dict[str, ManagedVolume] = {}  # the stored records whose operations have to end first
-
+class _LostNode(LeavingDraft):
     def plan(self) -> LeavingPlan:
         view, node = self._view, self._node
         needed = data.list_needed(view, node)
+        self._waiting += [] if node.status.fenced else ["its lease has not ended yet"]
         self._review_operations()
         for bundle in data.list_bundles(needed):
             self._add_bundle(bundle)
@@ -106,10 +97,7 @@ class _LostNode:
             self._notes.append(f"only lost hosts have {join_names(images)}: build or upload them again")
         known = {*self._planned, *(volume.name for volume in needed)}
         self._notes += data.list_left_behind(view, node, known)
-        waiting, planned = next(iter(self._waiting), ""), tuple(self._losses)
-        return LeavingPlan(
-            tuple(self._transfers), tuple(self._obstacles), tuple(self._notes), waiting, losses=planned
-        )
+        return self._finish()
 
     def _is_spared(self, node_id: str) -> bool:
         return self._view.nodes.get(node_id) is not None and self._scope.leaving.get(node_id) != LOST
@@ -122,8 +110,7 @@ class _LostNode:
                 running.setdefault(f"{operation.id}/{operation.target}", []).append(volume)
                 continue
             if operation and data_map.is_busy(volume):
-                self._busy[volume.id] = volume
-                self._waiting.append(f"volume {volume.id} has an operation in progress ({operation.kind})")
+                self._await_operation(volume, operation.kind)
             if volume.id in self._busy or (volume.epoch and not volume.lost_at):  # plan what follows
                 self._view.put(replace(volume, operations=(), lost_at=volume.lost_at or self._scope.now))
         for members in running.values():
@@ -274,12 +261,6 @@ class _LostNode:
         candidates = self._scope.planner().list_candidates(name, "restic")
         return [*(node for node in candidates if node.id != failure.target), None]
 
-    def _find_failure(self, members: list[ManagedVolume], kind: str) -> VolumeOperation | None:
-        results = (volume.results.get(kind) for volume in members)
-        failed = [r for r in results if r and r.error and r.steps and r.finished_at >= self._departure.since]
-        failed = [result for result in failed if result.target != self._node.id]
-        return max(failed, key=lambda result: result.finished_at, default=None)
-
     def _add_planned(self, members: list[ManagedVolume]) -> None:
         view, kind = self._view, _get_operation(members[0]).kind
         # Its target is certain only once the failover of its tasks' other volumes has succeeded.
@@ -307,32 +288,20 @@ class _LostNode:
 
     def _describe(self, members: list[ManagedVolume]) -> DataTransfer:
         view, operation = self._view, _get_operation(members[0])
-        names = tuple(sorted(map(_get_id, members)))
-        self._planned |= dict.fromkeys(names, operation.kind)
+        transfer = self._begin_transfer(operation.kind, members, operation.target)
         found = [losses.estimate(view, self._node, volume, _get_operation(volume)) for volume in members]
         self._losses += found
-        users = [user.service for user in data_map.list_group_users(view, names)]
-        services = tuple(sorted({one.spec.name or "" for one in users if not defaults.is_global(one.spec)}))
-        stack = min(filter(None, (service.spec.labels.get(STACK_LABEL) for service in users)), default="")
         sources: dict[str, list[str]] = {}
         for loss in found:
             sources.setdefault(losses.describe_source(loss), []).append(loss.volume)
         parts = (f"{join_names(own)} on {found[0].target} from {text}" for text, own in sources.items())
-        return DataTransfer(
-            operation.kind,
-            names,
-            self._node.id,
-            operation.target,
-            f"recover {'; '.join(parts)}",
-            services,
-            stack,
-            loss=max(map(losses.compute_period, found)),
-        )
+        period = max(map(losses.compute_period, found))
+        return transfer._replace(text=f"recover {'; '.join(parts)}", loss=period)
 
     def _refuse_volume(self, volume: NeededVolume, refusal: _Refusal | None) -> None:
         view, name = self._view, volume.name
         if refusal is not None:
-            self._obstacles.append(DepartureObstacle(self._node.id, refusal.code, str(refusal)))
+            self._add_obstacle(refusal.code, str(refusal))
             return
         services = join_names([service.spec.name or "" for service in volume.services])
         text = f"volume {name} of {services} is on {self._host}, and has "
@@ -364,12 +333,12 @@ class _LostNode:
 
     def _refuse(self, code: str, name: str, text: str, *, may_leave: bool) -> None:
         if not may_leave:
-            self._obstacles.append(DepartureObstacle(self._node.id, code, text))
+            self._add_obstacle(code, text)
         elif name in self._departure.abandoned:
             self._notes.append(f"the data of {name} is lost with {self._host}")
         else:
             text += ". To give it up, use swarmctl node remove --lost --leave-data"
-            self._obstacles.append(DepartureObstacle(self._node.id, code, text, name))
+            self._add_obstacle(code, text, name)
 
 
 def _get_id(volume: ManagedVolume) -> str:

@@ -1,17 +1,21 @@
-"""What the modes of a departure are given, and what they return."""
+"""What the modes of a departure are given, what they share, and what they return."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.departures.bookings import PlannedUsage
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.image_facts import ImageFacts
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.loss_records import VolumeLoss
 from swarm_agent.objects.stored.records import Node
+from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.store import PendingView
 
 
@@ -68,3 +72,49 @@ class LeavingPlan(NamedTuple):
     waiting: str = ""
     wake_at: int = 0
     losses: tuple[VolumeLoss, ...] = ()  # those that are still to come
+
+
+class LeavingDraft:
+    """The parts of one node's plan, while a mode collects them."""
+
+    def __init__(self, scope: DepartureScope, node: Node) -> None:
+        assert node.departure is not None
+        self._scope = scope
+        self._view = scope.view
+        self._node = node
+        self._host = node.description.hostname
+        self._departure = node.departure
+        self._transfers: list[DataTransfer] = []
+        self._obstacles: list[DepartureObstacle] = []
+        self._notes: list[str] = []
+        self._losses: list[VolumeLoss] = []
+        self._waiting: list[str] = []
+        self._planned: dict[str, str] = {}  # the method of each volume that has a transfer
+        self._busy: dict[str, ManagedVolume] = {}  # the stored records whose operations have to end first
+
+    def _finish(self) -> LeavingPlan:
+        parts = tuple(self._transfers), tuple(self._obstacles), tuple(self._notes)
+        return LeavingPlan(*parts, next(iter(self._waiting), ""), losses=tuple(self._losses))
+
+    def _add_obstacle(self, code: str, text: str, data: str = "") -> None:
+        self._obstacles.append(DepartureObstacle(self._node.id, code, text, data))
+
+    def _await_operation(self, volume: ManagedVolume, kind: str) -> None:
+        self._busy[volume.id] = volume
+        self._waiting.append(f"volume {volume.id} has an operation in progress ({kind})")
+
+    def _begin_transfer(self, method: str, members: list[ManagedVolume], target_id: str) -> DataTransfer:
+        """Mark the volumes as planned, and return their transfer without its text."""
+        names = tuple(sorted(volume.id for volume in members))
+        self._planned |= dict.fromkeys(names, method)
+        specs = [user.service.spec for user in data_map.list_group_users(self._view, names)]
+        services = tuple(sorted({spec.name or "" for spec in specs if not defaults.is_global(spec)}))
+        stack = min(filter(None, (spec.labels.get(STACK_LABEL) for spec in specs)), default="")
+        return DataTransfer(method, names, self._node.id, target_id, "", services, stack)
+
+    def _find_failure(self, members: Iterable[ManagedVolume], kind: str) -> VolumeOperation | None:
+        """Return the last attempt to get these volumes off the node, if it has failed in this departure."""
+        results = (volume.results.get(kind) for volume in members)
+        failed = [r for r in results if r and r.error and r.steps and r.finished_at >= self._departure.since]
+        failed = [result for result in failed if result.target != self._node.id]
+        return max(failed, key=lambda result: result.finished_at, default=None)

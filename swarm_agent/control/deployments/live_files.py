@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_agent.control.data import data_map
-from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.deployments import archives, history
 from swarm_agent.control.deployments.archives import VolumeArchive
 from swarm_agent.objects import features
@@ -149,13 +148,10 @@ def _list_changes(
 
 
 def _list_holders(store: View, volume: str) -> list[Node]:
-    """Return the nodes with the copies that tasks use, or else with any copy."""
-    used = {
-        id_
-        for user in data_map.list_users(store, volume)
-        for id_ in data_map.locate_slot(store, volume, user)
-    }
-    nodes = filter(None, map(store.nodes.get, used or data_map.locate(store, volume, PlaceEvidence.REPORT)))
+    """Return the nodes with the copies that the writers use. Others may have an outdated one."""
+    writers = data_map.list_writers(store, volume)
+    used = {node_id for user in writers for node_id in data_map.locate_slot(store, volume, user)}
+    nodes = filter(None, map(store.nodes.get, used or data_map.locate(store, volume)))
     return sorted(nodes, key=lambda one: one.description.hostname)
 
 

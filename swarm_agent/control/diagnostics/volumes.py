@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from swarm_agent.control.diagnostics import labels, volume_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.restore import backup_first
-from swarm_agent.control.volumes import backups, claims
+from swarm_agent.control.volumes import advice, backups, claims
 from swarm_agent.objects import volumes
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
@@ -26,10 +26,10 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
         nodes = (
             node for copy in kept for node in _list_hosts(view, copy) if node.id != claim.current.node_id
         )
-        back = [_name_uniquely(view, n) for n in nodes if volumes.has_copy(n, claim.volume)]
+        back = [advice.name_node(view, n.id) for n in nodes if volumes.has_copy(n, claim.volume)]
         older = [] if back else _list_kept(view, claim.volume)
         hosts = ", ".join(node.description.hostname for node in older)
-        back += [_name_uniquely(view, node) for node in older]
+        back += [advice.name_node(view, node.id) for node in older]
         yield finding(
             "VOLUME_MOVED",
             claim.current.hostname,
@@ -55,11 +55,6 @@ def _list_hosts(view: View, copy: VolumeCopy) -> list[Node]:
     """The copy's node or, once that is removed, the hosts that have joined under its name."""
     node = view.nodes.get(copy.node_id)
     return [node] if node else list(view.nodes.by("hostname", copy.hostname.lower()))
-
-
-def _name_uniquely(view: View, node: Node) -> str:
-    hostname = node.description.hostname
-    return hostname if len(list(view.nodes.by("hostname", hostname.lower()))) == 1 else node.id
 
 
 def find_ignored_options(view: View, service: Service) -> Iterator[Finding]:

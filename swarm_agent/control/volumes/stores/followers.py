@@ -26,7 +26,7 @@ def list_moving(
         group = data_map.list_group(view, member)
         written = {*group, *(name for user in data_map.list_followers(view, member) for name in user.written)}
         for name in (*data_map.list_beside(view, member), *group):
-            place = data_map.locate(view, name, PlaceEvidence.STORED)
+            place = data_map.list_owners(view, name, PlaceEvidence.STORED)
             is_needed = volume.owner in place if place else name in written or not has_copy(target, name)
             if is_needed and has_copy(source, name) and not is_shared(source, name):
                 yield name

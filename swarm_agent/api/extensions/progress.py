@@ -32,7 +32,7 @@ from swarm_agent.control.diagnostics.service_state import (
     summarize_service,
 )
 from swarm_agent.control.diagnostics.slots import GRACE, SlotState, StateReason
-from swarm_agent.control.orchestrator import dependencies, rollback_hold
+from swarm_agent.control.orchestrator import dependencies, rollback_hold, update_outage
 from swarm_agent.control.orchestrator.restart import has_failed
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.scheduler.start_order import choose_settings
@@ -240,7 +240,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
             *start_warnings.list_warnings(store, service, now or store.now),
             *certificates.list_warnings(store, service, now or store.now),
         ],
-        "Outage": str(start_warnings.find_outage(store, service, now or store.now) or ""),
+        "Outage": str(update_outage.find_outage(store, service, now or store.now) or ""),
         "MovedVolumes": [f"{one.what}; {one.do}" for one in volumes.find_moves(store, service)],
         "Job": job,
         "Order": pace.order,

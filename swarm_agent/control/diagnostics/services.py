@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from swarm_agent.control.deployments.start_warnings import find_outage
 from swarm_agent.control.diagnostics import slots
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.diagnostics.service_state import (
@@ -17,6 +16,7 @@ from swarm_agent.control.diagnostics.service_state import (
 from swarm_agent.control.diagnostics.slots import GRACE, SlotFault, SlotState, StateReason
 from swarm_agent.control.orchestrator.restart import ended_at, has_exited
 from swarm_agent.control.orchestrator.update import get_rollback_reason, going
+from swarm_agent.control.orchestrator.update_outage import find_outage
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.control.scheduler.upgrades import is_upgrade
 from swarm_agent.control.tasks import live

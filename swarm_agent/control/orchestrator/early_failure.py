@@ -6,7 +6,7 @@ A closed port, a status such as 503 and an unhealthy task may all be a slow star
 2. Its ready path has responded with 500 for ``ERRORS_FOR``, or for its ``start_period``: it fails.
 3. The task is not unhealthy, may be upgrading data, or has a stated start timeout: it gets the whole time.
 4. It has a route, and is unhealthy after the ``start_period`` of its spec: it fails.
-5. Otherwise it gets the whole time, and ``deployments.start_warnings`` reports the outage.
+5. Otherwise it gets the whole time, and ``update_outage`` reports the outage.
 
 No task fails while the slot's old task serves, or until the stack's other tasks have run for ``PEERS_FOR``
 and one interval of the health check.

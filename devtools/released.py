@@ -27,11 +27,14 @@ LAST_0_7_1 = "8581f4b4"
 LAST_0_7 = "af9013d9"
 LAST_0_8 = "b3c08148"
 LAST_0_9 = "8f9ca460"
-LATEST = "557dbaa9"
+LAST_0_10 = "557dbaa9"
+LATEST = LAST_0_10
 WITH_PROJECTS = (LAST_0_8, LAST_0_9, LATEST)  # their stacks and their behaviour are recorded too
+WITH_STORIES = (LAST_0_9, LATEST)
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 STACK_FIXTURES = FIXTURES.with_name("stacks")
 BEHAVIOUR_FIXTURES = FIXTURES.with_name("behaviour")
+STORY_FIXTURES = FIXTURES.with_name("stories")
 
 
 def is_available(commit: str) -> bool:
@@ -56,6 +59,9 @@ def write_fixtures(commit: str, only: str = "") -> None:
     calls = [(FIXTURES / f"{name}.msgpack.xz", [level]) for name, level in variants.items()]
     if commit in WITH_PROJECTS:
         calls += [(STACK_FIXTURES / f"{commit}.msgpack.xz", []), (BEHAVIOUR_FIXTURES / f"{commit}.json", [])]
+    if commit in WITH_STORIES:
+        helpers = [str(check_out(LAST_0_10) / "tests" / "lib")] if commit == LAST_0_9 else []
+        calls += [(STORY_FIXTURES / f"{commit}.json", helpers)]
     chosen = [(file, more) for file, more in calls if only in ("", file.parent.name)]
     if not chosen:
         sys.exit(f"{commit} has no fixtures in a folder {only}")

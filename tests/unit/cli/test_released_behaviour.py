@@ -6,10 +6,13 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from devtools.released import BEHAVIOUR_FIXTURES, WITH_PROJECTS
-from tests.fixtures.behaviour.record import STEPS, record
+from devtools.released import BEHAVIOUR_FIXTURES, STORY_FIXTURES, WITH_PROJECTS, WITH_STORIES
+from tests.fixtures.behaviour.record import record
+from tests.fixtures.stories.record import record_stories
 
-ACCEPTED = tomllib.loads((BEHAVIOUR_FIXTURES / "accepted.toml").read_text())["difference"]
+
+def read_accepted(folder):
+    return tomllib.loads((folder / "accepted.toml").read_text())["difference"]
 
 
 @pytest.fixture(scope="module")
@@ -29,12 +32,11 @@ def list_differences(old, new, path):
         yield path, old, new
 
 
-@pytest.mark.parametrize("release", WITH_PROJECTS)
-def test_results_equal_those_of_the_release(present, release):
-    recorded = json.loads((BEHAVIOUR_FIXTURES / f"{release}.json").read_text())
-    assert list(recorded) == list(STEPS), f"run python -m devtools.released {release} behaviour"
-    found = [one for step in STEPS for one in list_differences(recorded[step], present[step], step)]
-    patterns = [path for one in ACCEPTED if release in one["releases"] for path in one["paths"]]
+def compare(folder, release, present):
+    recorded = json.loads((folder / f"{release}.json").read_text())
+    assert list(recorded) == list(present), f"run python -m devtools.released {release} {folder.name}"
+    found = [one for step in present for one in list_differences(recorded[step], present[step], step)]
+    patterns = [path for one in read_accepted(folder) if release in one["releases"] for path in one["paths"]]
     unexpected = [
         f"{path}:\n  {old!r}\n  {new!r}"
         for path, old, new in found
@@ -44,9 +46,26 @@ def test_results_equal_those_of_the_release(present, release):
     assert [one for one in patterns if not any(fnmatchcase(path, one) for path, _, _ in found)] == []
 
 
+@pytest.mark.parametrize("release", WITH_PROJECTS)
+def test_results_equal_those_of_the_release(present, release):
+    compare(BEHAVIOUR_FIXTURES, release, present)
+
+
+@pytest.mark.timeout(600)
+def test_stories_end_as_in_the_releases():
+    present = record_stories()
+    for release in WITH_STORIES:
+        compare(STORY_FIXTURES, release, present)
+
+
 def test_every_failed_command_ends_with_its_cause(present):
     assert {result["error is last"] for result in present.values() if result.get("exit") == 2} == {True}
 
 
-def test_every_accepted_difference_has_a_reason():
-    assert all(one["reason"].endswith(".") and {*one["releases"]} <= {*WITH_PROJECTS} for one in ACCEPTED)
+@pytest.mark.parametrize(
+    ("folder", "releases"), [(BEHAVIOUR_FIXTURES, WITH_PROJECTS), (STORY_FIXTURES, WITH_STORIES)]
+)
+def test_every_accepted_difference_has_a_reason(folder, releases):
+    for one in read_accepted(folder):
+        assert one["reason"].endswith(".")
+        assert {*one["releases"]} <= {*releases}

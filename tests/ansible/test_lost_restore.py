@@ -22,7 +22,9 @@ APART = {"db": service("files:/u", **HEALTHY), "redis": service("cache:/c")}
 NO_CACHE = {"target": "offsite", "volumes": {"cache": False}}
 
 
-@pytest.fixture(params=[None, pytest.param(12, marks=pytest.mark.slow)], ids=["leader-plans", "client-plans"])
+@pytest.fixture(
+    params=[None, pytest.param(12, marks=pytest.mark.part("unit-long"))], ids=["leader-plans", "client-plans"]
+)
 def deploy(swarm, tmp_path, request):
     async def start(services, backup):
         swarm.cluster.feature_level = request.param

@@ -80,7 +80,9 @@ class Story:
         return "after the backup" in self.site.storages[host].read(name)
 
 
-@pytest.fixture(params=[None, pytest.param(12, marks=slow)], ids=["leader-plans", "client-plans"])
+@pytest.fixture(
+    params=[None, pytest.param(12, marks=pytest.mark.part("unit-long"))], ids=["leader-plans", "client-plans"]
+)
 def begin(swarm, swarmctl, tmp_path, request):
     async def start(backup):
         swarm.cluster.feature_level = request.param

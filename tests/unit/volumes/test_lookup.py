@@ -13,7 +13,7 @@ from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.system import mounts
 from swarm_agent.volumes import backup_steps, lookup
 from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import RepositoryMissing, ResticRepository
+from swarm_agent.volumes.restic import RepositoryMissing, ResticRepository, WrongPassword
 
 
 class Node:
@@ -23,10 +23,16 @@ class Node:
         self.base.mkdir(parents=True)
         self.volumes = SimpleNamespace(find=AsyncMock(return_value=None))
 
-    def run(self, action, operation):
+    def run(self, action, operation, volume="db", names=()):
         policy = BackupPolicy(repository=str(self.base), secret="password")
         step = VolumeStep(
-            id="1", action=action, operation=operation, volume="db", backup=policy, password=b"a"
+            id="1",
+            action=action,
+            operation=operation,
+            volume=volume,
+            names=names,
+            backup=policy,
+            password=b"a",
         )
         return asyncio.run(backup_steps.run(step, self, lambda *_: None))
 
@@ -103,3 +109,39 @@ def test_hanging_directory_does_not_block_a_finished_step(node, monkeypatch):
     monkeypatch.setattr(lookup, "TIMEOUT_S", 0.01)
     monkeypatch.setattr(lookup, "_has_repositories", lambda _base: returned.wait())
     asyncio.run(run_while_hanging())
+
+
+FOLDER, SEEDED = "shop_dir.uploads", "shop_dir.uploads.Files"
+MISSING, DENIED = RepositoryMissing(""), VolumeError("denied")
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "operation", "expected"),
+    [
+        (MISSING, MISSING, "lookup", ""),
+        (MISSING, 1, "lookup", SEEDED),
+        (1, 2, "backup", SEEDED),
+        (2, 1, "lookup", ""),
+        (MISSING, WrongPassword(""), "lookup", SEEDED),
+        (1, WrongPassword(""), "lookup", ""),
+        (1, DENIED, "lookup", ""),
+        (WrongPassword(""), DENIED, "lookup", ""),
+        (MISSING, DENIED, "lookup", None),
+        (MISSING, DENIED, "backup", ""),
+        (DENIED, 1, "lookup", None),
+    ],
+)
+def test_newest_backup_under_any_name_of_a_folder_counts(node, monkeypatch, own, other, operation, expected):
+    """``own``, ``other``: the time of a repository's backup, or its error."""
+
+    async def list_snapshots(repository):
+        if isinstance(found := other if repository.location.endswith(SEEDED) else own, Exception):
+            raise found
+        return [SimpleNamespace(id="0000000a", at=found)]
+
+    monkeypatch.setattr(ResticRepository, "list_snapshots", list_snapshots)
+    if expected is None:
+        with pytest.raises(VolumeError, match="denied"):
+            node.run("lookup", operation, FOLDER, (SEEDED,))
+    else:
+        assert node.run("lookup", operation, FOLDER, (SEEDED,)).backup_of == expected

@@ -422,7 +422,7 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     host_stops = await is_host_stopping()
     if host_stops:
         log.info("the host is shutting down; stopping its tasks")
-        extend_timeout(shutdown.LIMIT_S + STOP_MARGIN_S)
+        extend_timeout(shutdown.LIMIT_S + shutdown.SNAPSHOT_S + STOP_MARGIN_S)
         await daemon.stop_tasks()
     else:
         log.info("stopping; containers keep running")

@@ -20,6 +20,7 @@ from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.engine_disks import EngineDiskReader
 from swarm_agent.agent.engine.engine_health import ReadDisks
 from swarm_agent.agent.foreign_data.host_files import HostFolders, LocalFolders
+from swarm_agent.agent.pool_monitor import ReadPool, open_pool
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import IsFree, nobody_listens
 from swarm_agent.agent.tasks.lease import LeaseFolder, LeaseGuard
@@ -129,6 +130,7 @@ class Environment:
     """Reads the resource usage of this host and its containers."""
 
     volume_tools: Callable[[int, str], tuple[str, ...]] = list_tools
+    volume_pool: Callable[[str], ReadPool | None] = open_pool
     volume_executor: Callable[[], StepExecutor] | None = None
     """Replaces the executor of volume steps."""
 

@@ -26,6 +26,7 @@ PROGRESS_INTERVAL_S = 0.5
 DESCRIBE_RETRY_S = 1.0
 SURVEY_RETRY_S = (0.5, 15.0)  # first and longest
 _CHANGE_VOLUMES = ("activate", "adopt", "reattach", "prune", "survey")
+_NEED_CURRENT_DATA = ("snapshot", "serve", "backup", "reattach")
 
 
 class StepExecutor(Protocol):
@@ -39,7 +40,10 @@ class StepExecutor(Protocol):
 
 
 class StepRunner:
-    """``describe`` sends the node's current description, which the leader needs before some results."""
+    """``describe`` sends the node's current description, which the leader needs before some results.
+
+    ``check_current`` raises SwarmError if the node's own volume is older than a standby.
+    """
 
     def __init__(
         self,
@@ -48,7 +52,9 @@ class StepRunner:
         report: Callable[[VolumeReport], None],
         describe: Callable[[], Awaitable[bool]],
         state_dir: str,
+        check_current: Callable[[str], Awaitable[None]],
     ) -> None:
+        self._check_current = check_current
         self._folder = Path(state_dir, FOLDER)
         self._create_executor = create_executor
         self._executor: StepExecutor | None = None
@@ -81,6 +87,7 @@ class StepRunner:
 
     async def prepare_start(self, name: str, is_owner: bool) -> None:
         """Make a volume ready for a task. Raises SwarmError if this node owns it and lacks its data."""
+        await self._check_current(name)
         # Path.is_file raises for a name that is too long, which the engine reports better.
         if is_owner or os.path.isfile(locate_journal(self._folder, name)):  # noqa: ASYNC240, PTH113
             self._executor = self._executor or self._create_executor()
@@ -142,6 +149,9 @@ class StepRunner:
                 await self._images.ensure(step.image, step.logins)
             await self._pull_others(step)
             return None
+        if step.action in _NEED_CURRENT_DATA:
+            for name in step.names if step.action == "snapshot" else (step.volume,):
+                await self._check_current(name)
         loop = asyncio.get_running_loop()
         due, size = 0.0, 0
 

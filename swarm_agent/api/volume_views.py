@@ -14,6 +14,7 @@ from swarm_agent.api.views import time_text
 from swarm_agent.control.data import data_map
 from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics import volume_data
+from swarm_agent.control.diagnostics.managed_volumes import is_broken
 from swarm_agent.control.host_names.slots import has_own_name
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.volumes import advice, backup_health, backups, claims, lookups, managed, verification
@@ -279,6 +280,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     owner: str = ""
     owner_id: str = msgspec.field(default="", name="OwnerID")
     owner_available: bool = False
+    owner_broken: bool = False  # it has the data, but its engine or pool keeps a writer from running
     epoch: int = 0
     replicated: bool = False
     on_drain: str = ""
@@ -424,6 +426,7 @@ def _add_record(
         owner=volume.hostname,
         owner_id=volume.owner,
         owner_available=not managed.is_lost(store, volume),
+        owner_broken=is_broken(store, volume),
         epoch=volume.epoch,
         replicated=volume.replicated,
         on_drain=policy.on_drain if policy else "wait" if data_map.is_pinned(store, volume) else "",

@@ -36,7 +36,7 @@ def grant(tx: Transaction, task: Task) -> Task:
 def reconcile(tx: Transaction, volume: ManagedVolume) -> None:
     """Give the lease to the assigned writers of a volume, or take it away, as the present labels demand."""
     view = tx.view
-    if not _fails_over(view, volume.id) and not _has_leased_task(view, volume.owner):
+    if not fails_over(view, volume.id) and not _has_leased_task(view, volume.owner):
         return
     for task in _list_writing(view, volume):
         if _should_be_leased(view, task) == bool(task.lease):
@@ -48,7 +48,7 @@ def reconcile(tx: Transaction, volume: ManagedVolume) -> None:
 
 def describe_unleased(view: View, volume: ManagedVolume) -> str:
     """Name a writer that prevents an automatic failover, with the cause; "" if there is none."""
-    if not _fails_over(view, volume.id):
+    if not fails_over(view, volume.id):
         return ""
     for task in _list_writing(view, volume):
         if runs_under_lease(view, task):
@@ -66,7 +66,7 @@ def _has_leased_task(view: View, node_id: str) -> bool:
     return any(task.lease for task in view.tasks.by("node", node_id))
 
 
-def _fails_over(view: View, name: str) -> bool:
+def fails_over(view: View, name: str) -> bool:
     policy = data_map.find_policy(view, name)
     return policy is not None and policy.failover == "auto"
 
@@ -81,7 +81,7 @@ def _should_be_leased(view: View, task: Task) -> bool:
     if revision is None or revision.singleton:
         return False
     written = filter(None, (view.volumes.get(name) for name, mount in mounts.items() if not mount.read_only))
-    is_needed = any(volume.owner == task.node_id and _fails_over(view, volume.id) for volume in written)
+    is_needed = any(volume.owner == task.node_id and fails_over(view, volume.id) for volume in written)
     return is_needed and not _find_obstacle(view, task)
 
 

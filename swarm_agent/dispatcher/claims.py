@@ -72,6 +72,9 @@ def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> No
             NodeCondition(type=line(one.type), message=line(one.message))
             for one in said.conditions[:_MAX_CONDITIONS]
         )
+    if said.pool is not None:
+        older = {line(name): min(n, (1 << 63) - 1) for name, n in _kept("volumes", said.pool.older).items()}
+        changes["pool"] = msgspec.structs.replace(said.pool, fault=line(said.pool.fault), older=older)
     key, port = said.tunnel_key, said.tunnel_port
     stolen = key != node.description.tunnel_key and _is_taken(
         key, node.id, others

@@ -21,6 +21,7 @@ from swarm_agent.dispatcher.data_survey import DataSurveyor
 from swarm_agent.dispatcher.fencing import Fence
 from swarm_agent.dispatcher.heartbeat_monitor import NEW_LEADER_GRACE, HeartbeatMonitor
 from swarm_agent.dispatcher.identities import IdentityGuard
+from swarm_agent.dispatcher.lease_horizon import LeaseHorizon
 from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
@@ -82,6 +83,12 @@ log = logging.getLogger(__name__)
 FIRST_HELLO_S = 30.0  # from a node's certificate until its first session must have started
 RENEWAL_NS = 50_000_000  # time for each node to renew its certificate, when all have to
 REOPENED = 2  # sessions with outdated timing, for each node that joins or is removed
+_DETAIL_LEVELS = {  # from which level on these fields of a description are stored
+    "volume_tools": features.LEVEL_5,
+    "unlimited_logs": features.LEVEL_11,
+    "unchanged_files": features.LEVEL_12,
+    "pool": features.LEVEL_13,
+}
 
 
 class Dispatcher:
@@ -112,7 +119,8 @@ class Dispatcher:
         self.data = DataSurveyor(store, self.sessions)
         self.paths = PathTracker(store, propose, self.sessions)
         self._usage = UsageHistory(store, asyncio.get_running_loop().time())
-        self._fence = Fence(store, confirm, self.sessions.get, self.change_node)
+        self._horizon = LeaseHorizon(store, propose, now)
+        self._fence = Fence(store, confirm, self.sessions.get, self.change_node, self._horizon.admit)
         self._identities = IdentityGuard(store, self.sessions, self._liveness, self.change_node)
         self.on_level: Callable[[], None] = lambda: None  # called when a node has reported its feature level
         self.on_check: Callable[[str, Examination], None] = lambda _node_id, _found: None
@@ -131,6 +139,7 @@ class Dispatcher:
                 group.create_task(self._heartbeats.run())
                 group.create_task(self._reports.run())
                 group.create_task(self._fence.run())
+                group.create_task(self._horizon.run())
                 group.create_task(self._identities.run())
         finally:
             self.close()
@@ -363,6 +372,7 @@ class Dispatcher:
                     self.volumes.apply_task(change)
                 case Node() as node:
                     self._fence.changed(node.id, change.new)
+                    self.volumes.apply_node(change)
                     if change.old is None or change.new is None:
                         self._period_changed(REOPENED)
                     if change.old is None:  # it was issued a certificate, but may never have received it
@@ -482,25 +492,11 @@ class Dispatcher:
         legacy = node is not None and node.conditions and not node.description.conditions
         if legacy and self._store.feature_level >= features.LEVEL_6:
             return True
-        if (
-            node is not None
-            and self._store.feature_level >= features.LEVEL_5
-            and session.description.volume_tools
-            and not node.description.volume_tools
-        ):
-            return True
-        if (
-            node is not None
-            and self._store.feature_level >= features.LEVEL_11
-            and session.description.unlimited_logs
-            and not node.description.unlimited_logs
-        ):
-            return True
-        if (
-            node is not None
-            and self._store.feature_level >= features.LEVEL_12
-            and session.description.unchanged_files
-            and not node.description.unchanged_files
+        if node is not None and any(
+            self._store.feature_level >= level
+            and getattr(session.description, field)
+            and not getattr(node.description, field)
+            for field, level in _DETAIL_LEVELS.items()
         ):
             return True
         return (

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import Protocol
 
 import msgspec
@@ -49,7 +49,7 @@ class Holder(Protocol):
 
 class Fence:
     """``confirm``: returns once it is certain that this manager was still leader, in this object's term, at some time after the call; else raises
-    SwarmError. ``session_of``: the current session of a node."""
+    SwarmError. ``session_of``: the current session of a node. ``admit``: see ``LeaseHorizon``."""
 
     def __init__(
         self,
@@ -57,7 +57,9 @@ class Fence:
         confirm: Callable[[], Awaitable[None]],
         session_of: Callable[[str], Holder | None],
         change_node: ChangeNode,
+        admit: Callable[[Collection[str]], set[str]],
     ) -> None:
+        self._admit = admit
         self._store = store
         self._confirm = confirm
         self._session_of = session_of
@@ -125,8 +127,9 @@ class Fence:
             for asker in askers.values():
                 if not asker.closed:
                     asker.tell(Heard(slowness.get_own()))
+            admitted = self._admit(wishes)
             for node_id, (session, number, heard) in wishes.items():
-                if self._may_hold(session):
+                if node_id in admitted and self._may_hold(session):
                     self._over[node_id] = heard + FENCE_S
                     session.tell(Leased(number, slowness.get_own()))
 

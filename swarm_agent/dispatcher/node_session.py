@@ -40,6 +40,7 @@ class NodeSession:
         self.node_dirty = True
         self.volumes_dirty = True
         self.volume_steps: dict[str, VolumeStep] | None = None  # as last sent, by id
+        self.standby_state: tuple[dict[str, int], bool] = ({}, False)  # the rest of that message
         self.paths_wanted = PathsWanted("")  # as last sent
         self.paths_due = False  # the node has not responded to that yet
         self.paths: dict[str, PathState] = {}  # as last reported

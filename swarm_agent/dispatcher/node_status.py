@@ -58,6 +58,8 @@ def with_description(store: Store, description: NodeDescription, node: Node) -> 
         taken = msgspec.structs.replace(taken, unlimited_logs=False)
     if store.feature_level < features.LEVEL_12:
         taken = msgspec.structs.replace(taken, unchanged_files={})
+    if store.feature_level < features.LEVEL_13:
+        taken = msgspec.structs.replace(taken, pool=None)
     described = msgspec.structs.replace(node, description=taken)
     reported = [one for one in described.conditions if not conditions.get_effect(one).by_leader]
     kept = [one for one in node.conditions if conditions.get_effect(one).by_leader]

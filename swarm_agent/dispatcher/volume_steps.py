@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
 from swarm_agent.control.host_names.restores import list_for_backup
+from swarm_agent.control.tasks import same_for_tasks
 from swarm_agent.control.volumes import (
     backup_retention,
     backups,
@@ -23,6 +24,7 @@ from swarm_agent.control.volumes import (
     verification,
 )
 from swarm_agent.control.volumes.claims import sketch_task
+from swarm_agent.control.volumes.failover import owners, writes
 from swarm_agent.control.volumes.planning import read_secret
 from swarm_agent.control.volumes.steps import get_rule
 from swarm_agent.control.volumes.stores import dump_loads
@@ -152,8 +154,9 @@ def _build_step(
         peer_id = operation.target if serves else volume.owner
         peer = store.nodes.get(peer_id)
         addr = f"{peer.data_addr}:{peer.description.volume_port}" if peer else ""
+        is_final = name == "sync" or (serves and writes.is_final(store, volume, operation.snapshot))
         return replace(
-            step, action="serve" if serves else "pull", peer=peer_id, peer_addr=addr, final=name == "sync"
+            step, action="serve" if serves else "pull", peer=peer_id, peer_addr=addr, final=is_final
         )
     if name == "prune":
         pruned = operations.list_pruned(volume, operation)
@@ -298,6 +301,8 @@ class VolumeDispatcher:
 
     def apply(self, change: Change) -> None:
         for volume in filter(None, (change.old, change.new)):
+            if volume.standbys:
+                self._wake(volume.owner)
             for operation in filter(None, (*volume.operations, volume.verification)):
                 self._wake(volume.owner)
                 self._wake(operation.target)
@@ -325,6 +330,14 @@ class VolumeDispatcher:
             level = logging.WARNING if result.error else logging.INFO
             log.log(level, "volume %s: %s: %s", change.row.id, old.kind, result.error or "complete")
 
+    def apply_node(self, change: Change) -> None:
+        """What an owner waits for at its shutdown depends on its own state, and on that of its standbys."""
+        old, new = change.old, change.new
+        if old is not None and new is not None and not same_for_tasks(old, new):
+            for volume in self._store.volumes.all():
+                if volume.standbys and new.id in (volume.owner, *(s.node_id for s in volume.standbys)):
+                    self._wake(volume.owner)
+
     def apply_task(self, change: Change) -> None:
         """A task that has started may have to be inspected."""
         task = change.new
@@ -346,7 +359,17 @@ class VolumeDispatcher:
         sent, session.volume_steps = session.volume_steps, steps
         # in a new session, even an empty list matters: it cancels the steps of the previous one
         changed = bool(steps or len(self._store.volumes)) if sent is None else sent.keys() != steps.keys()
-        return [VolumeSteps(tuple(steps.values()))] if changed else []
+        before, session.standby_state = session.standby_state, self._describe_standbys(session)
+        changed = changed or before != session.standby_state
+        return [VolumeSteps(tuple(steps.values()), *session.standby_state)] if changed else []
+
+    def _describe_standbys(self, session: NodeSession) -> tuple[dict[str, int], bool]:
+        """Return ``confirmed`` and ``has_unsent`` of ``VolumeSteps``."""
+        store = self._store
+        volumes = store.volumes.all() if session.level >= features.LEVEL_13 else ()
+        own = [one for one in volumes if one.owner == session.node_id and owners.is_tracked(store, one)]
+        confirmed = {one.id: number for one in own if (number := owners.get_confirmed(one))}
+        return confirmed, any(writes.delays_shutdown(store, one) for one in own)
 
     async def receive(self, session: NodeSession, reports: Iterable[VolumeReport]) -> None:
         for raw in reports:

@@ -30,7 +30,12 @@ from swarm_agent.manager.log_broker import LogBroker
 from swarm_agent.manager.log_reading import AccessLogReading, LogLine, LogQuery, LogReading, MergedLogReading
 from swarm_agent.manager.node_tunnels import NodeTunnels
 from swarm_agent.manager.past import Past
-from swarm_agent.manager.recovery import choose_log_start, extend_lineage, mark_restored_claims
+from swarm_agent.manager.recovery import (
+    choose_log_start,
+    extend_lineage,
+    forget_write_times,
+    mark_restored_claims,
+)
 from swarm_agent.manager.replica import Replica
 from swarm_agent.manager.role_manager import admit, become_only_manager, stay_manager
 from swarm_agent.manager.rpc_handlers import Execute, RpcHandlers
@@ -231,6 +236,7 @@ class Manager:
             await become_only_manager(self.store, replica.propose, recovery.node)
         if alone:
             await self._wait_to_lead("as the only manager")
+            await forget_write_times(self.store, replica.propose)
             await stay_manager(self.store, replica.propose, self.settings.node_id)
             await self.tell_addresses()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import islice
 
 from msgspec.structs import replace
@@ -10,10 +11,12 @@ from swarm_agent.control import rehearsal
 from swarm_agent.control.departures.requests import cancel as cancel_departure
 from swarm_agent.control.loop import Propose
 from swarm_agent.control.volumes.claims import mark_restored
+from swarm_agent.control.volumes.failover import writes
 from swarm_agent.control.volumes.operations import reset_restored
 from swarm_agent.manager.backup import Recovery
 from swarm_agent.objects import backup_choice, features
 from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.raft import Member
 from swarm_agent.raft.core import ConfState, SnapshotMeta
 from swarm_agent.raft.force_new_cluster import begin_from, stand_alone
@@ -53,12 +56,27 @@ async def extend_lineage(store: Store, propose: Propose, recovery: Recovery, now
             return
 
 
+async def forget_write_times(store: Store, propose: Propose) -> None:
+    """Drop the times at which volumes were last written: the others may have gone on without this manager."""
+    await _change_volumes(store, propose, writes.forget)
+
+
+async def _change_volumes(
+    store: Store, propose: Propose, change: Callable[[ManagedVolume], ManagedVolume]
+) -> None:
+    """Change each record once. The controllers run meanwhile, and may add new evidence."""
+    left = sorted(volume.id for volume in store.volumes.all())
+    while stale := [v for v in map(store.volumes.get, left) if v and v != change(v)][:BATCH_SIZE]:
+        result = await propose(tuple(Group(f"volume/{v.id}", (Put(change(v), v.version),)) for v in stale))
+        done = {volume.id for volume, accepted in zip(stale, result.accepted, strict=True) if accepted}
+        left = [name for name in left if name not in done]
+
+
 async def mark_restored_claims(store: Store, propose: Propose) -> None:
     """Tasks may have moved since the backup was made, and the hosts with their data have yet to rejoin."""
     while batch := list(islice((c for c in store.volume_claims.all() if c != mark_restored(c)), BATCH_SIZE)):
         await propose(tuple(Group(f"volume/{c.volume}", (Put(mark_restored(c), c.version),)) for c in batch))
-    while stale := list(islice((v for v in store.volumes.all() if v != reset_restored(v)), BATCH_SIZE)):
-        await propose(tuple(Group(f"volume/{v.id}", (Put(reset_restored(v), v.version),)) for v in stale))
+    await _change_volumes(store, propose, lambda volume: writes.forget(reset_restored(volume)))
     # Their hosts may never return, and the restore decides where their data goes.
     while leaving := [cancel_departure(node) for node in store.nodes.all() if node.departure]:
         await propose(tuple(Group(f"node/{n.id}", (Put(n, n.version),)) for n in leaving[:BATCH_SIZE]))

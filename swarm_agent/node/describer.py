@@ -18,6 +18,7 @@ from swarm_agent.agent.checks.live_restore import check_live_restore
 from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.engine.engine_health import EngineHealth
 from swarm_agent.agent.network_applier import NetworkApplier
+from swarm_agent.agent.pool_monitor import PoolMonitor
 from swarm_agent.agent.session.describe import Certified, describe, volume_events
 from swarm_agent.agent.session.handover_reporter import HandoverReporter
 from swarm_agent.agent.session.held_ports import HeldPorts
@@ -67,6 +68,7 @@ class NodeDescriber:
         self.conditions = LocalConditions(self._report_change)
         self.handover = HandoverReporter(self._network, views, self._report_change)
         self.seeds = SeedWatcher(self._engine, self._environment.files, self._report_change)
+        self.pool = PoolMonitor(self._environment.volume_pool(self._config.volume_pool), self._report_pool)
         self.health = EngineHealth(
             self._engine, self.conditions, self._environment.engine_disks(), self._network.check_netd
         )
@@ -166,12 +168,17 @@ class NodeDescriber:
             manager_trouble=manager,
             port_handover=self.handover.status,
             unchanged_files=self.seeds.unchanged,
+            pool=self.pool.state,
         )
 
     def build_for_hello(self) -> NodeDescription:
         """Return the description for a new session, and count it as reported."""
         self._reported = self._build()
         return self._reported
+
+    def _report_pool(self) -> None:
+        self._report_change()
+        self.due.set()  # the node's tools depend on the pool
 
     def _report_change(self) -> None:
         whole = self._build()

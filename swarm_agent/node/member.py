@@ -151,6 +151,7 @@ class LocalMember:
             "state directory check": lambda: self.monitor.run(self.node_files.hints, self.in_session),
             "disk reserve": lambda: self.monitor.keep_ballast(self.workload.worker.is_removal_stuck),
             "volume events": self._describer.watch_volumes,
+            "volume pool": self._describer.pool.run,
             "project files": self._describer.seeds.run,
             "host ports": self._describer.watch_ports,
             "host path checks": self.workload.paths.run,

@@ -25,7 +25,6 @@ from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.node.workload import Workload
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.reverse_proxy.access_log.stream import send_access_log
 from swarm_agent.rpc.grpc import Client
 from swarm_agent.rpc.messages import (
@@ -38,6 +37,7 @@ from swarm_agent.rpc.messages import (
     Piece,
     Trust,
     TunnelWanted,
+    VolumeSteps,
 )
 from swarm_agent.system.supervision import Supervisor
 
@@ -76,7 +76,7 @@ class MemberOrders:
         worker = self._worker = workload.worker
         access_log = partial(send_access_log, workload.proxy.access_log)
         self._logs = LogSender(self._context.engine, self._readers, access_log)
-        self._volume_steps = workload.volume_steps
+        self._volume_steps, self._pool = workload.volume_steps, workload.pool
         self._data = workload.data
         self.assign_paths = workload.paths.assign
         self._views, self._handover = views, handover
@@ -111,9 +111,10 @@ class MemberOrders:
         except OSError as err:  # managers prove their descent from the old root for a while
             log.error("cannot save the new root certificate: %s", err)
 
-    def assign_volume_steps(self, steps: tuple[VolumeStep, ...]) -> None:
+    def assign_volume_steps(self, message: VolumeSteps) -> None:
+        self._pool.expect(message.confirmed, has_unsent=message.has_unsent)
         with self._supervisor.contain("volume steps"):
-            self._volume_steps.assign(steps)
+            self._volume_steps.assign(message.steps)
 
     def logs_wanted(self, wanted: LogsWanted) -> None:
         self._supervisor.spawn(self._logs.send(wanted), "logs")

@@ -60,12 +60,14 @@ class Workload:
 
         thaw_abandoned(config.state_dir)
         delete_abandoned(config.state_dir, config.volume_pool)
+        self.pool = describer.pool
         self.volume_steps = StepRunner(
             environment.volume_executor or create_executor,
             images,
             session.report_volume,
             describer.send,
             config.state_dir,
+            self.pool.check,
         )
         self.worker = Worker(
             node_files.membership.node_id,

@@ -271,10 +271,13 @@ class Silent(msgspec.Struct, frozen=True, tag="silent"):
     nodes: tuple[str, ...]
 
 
-class VolumeSteps(msgspec.Struct, frozen=True, tag="volume-steps"):
+class VolumeSteps(msgspec.Struct, frozen=True, omit_defaults=True, tag="volume-steps"):
     """All the node's steps. Only sent to nodes that know feature level 5."""
 
     steps: tuple[VolumeStep, ...]
+    # Level 13, like the next. The standbys' newest snapshot of each volume that the node owns.
+    confirmed: dict[str, int] = {}
+    has_unsent: bool = False  # a standby may lack writes, so a shutdown should wait for a last snapshot
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):

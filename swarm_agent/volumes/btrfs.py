@@ -9,7 +9,7 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
-from swarm_agent.agent.volume_support import SUBVOLUME_INODE
+from swarm_agent.agent.volume_support import LAST_SNAPSHOT, SUBVOLUME_INODE
 from swarm_agent.volumes import files
 from swarm_agent.volumes.processes import VolumeError, lock, run
 
@@ -110,7 +110,18 @@ class PoolVolume:
             if not (self.snapshots / str(number)).exists():
                 await self.check_no_nested_subvolume()
                 await clone(self.live, self.snapshots / str(number), read_only=True)
+            await asyncio.to_thread(self._record_last)
             return await _identify(self.snapshots / str(number))
+
+    def _record_last(self) -> None:
+        """Keep the newest number, so that deleted snapshots do not look like an older pool."""
+        draft = self.folder / f"{LAST_SNAPSHOT}.new"
+        try:
+            names = (path.name for path in self.snapshots.iterdir())
+            draft.write_text(str(max(int(name) for name in names if name.isdecimal())))
+            draft.replace(self.folder / LAST_SNAPSHOT)
+        except OSError as err:
+            log.info("cannot record the last snapshot of volume %s: %s", self.folder.name, err)
 
     async def send(self, number: int, parent: int, stream: int) -> None:
         options = ["-p", str(self.snapshots / str(parent))] if parent else []
@@ -154,4 +165,6 @@ class PoolVolume:
         if not os.path.lexists(self.live):
             with contextlib.suppress(OSError):
                 self.snapshots.rmdir()
+                for path in self.folder.glob(f"{LAST_SNAPSHOT}*"):
+                    path.unlink()
                 self.folder.rmdir()

@@ -435,6 +435,7 @@ class Process:
             echoes=lambda: SimEchoes(host.path_limits),
             unanswered=report_no_traffic,
             volume_tools=lambda *_: host.volumes.list_tools() if host.volumes else (),
+            volume_pool=lambda _: host.volumes and host.volumes.read_pool,
             volume_executor=lambda: host.volumes,
             engine_disks=lambda: host.engine.read_disks,
             containers=lambda engine: open_containers(engine, host.engine),

@@ -69,6 +69,12 @@ class SimStorage:
                 if any(name in self.pool for name in list_written(container)):
                     self.host.engine.fail(container)
 
+    async def read_pool(self, names):
+        if self.pool_fault == "missing":
+            return "not mounted", {}
+        newest = {n: max(self.snapshots[n], default=0) if n in self.pool else -1 for n in names}
+        return self.pool_fault, newest
+
     def _check_pool(self, step):
         writes = step.action in ("snapshot", "pull", "clone", "fetch", "stage", "activate", "adopt")
         reads = step.action in ("check", "serve", "backup", "survey", "reattach", "prune")

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control.scheduler import volume_affinity
 from swarm_agent.control.volumes import managed, operations, planning
+from swarm_agent.control.volumes.failover import writes
 from swarm_agent.objects.errors import SwarmError
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import simulation
@@ -546,7 +547,7 @@ def ignore_errors(patch):
 
 
 def underestimate_loss(patch):
-    patch.setattr(managed, "estimate_loss", lambda *_: 0)
+    patch.setattr(writes, "estimate_loss", lambda *_: 0)
 
 
 def overwrite_diverged_copy(patch):

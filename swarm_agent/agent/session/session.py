@@ -23,7 +23,7 @@ from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.leases import RENEW_S
 from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.stored.records import Node, NodeDescription, TaskStatus
-from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.rpc.grpc import Call, Redirect, Rpc, is_connection_refused, is_handshake_timeout
 from swarm_agent.rpc.messages import (
     BEATS_A_PERIOD,
@@ -96,7 +96,7 @@ class Orders(Protocol):
     async def managers_changed(self, managers: tuple[ManagerAddress, ...]) -> None: ...
     async def trust(self, told: Trust) -> None: ...
     def silent(self, nodes: tuple[str, ...]) -> None: ...
-    def assign_volume_steps(self, steps: tuple[VolumeStep, ...]) -> None: ...
+    def assign_volume_steps(self, message: VolumeSteps) -> None: ...
     def check_data(self, wanted: DataWanted) -> None: ...
     def assign_paths(self, wanted: PathsWanted) -> None: ...
     def logs_wanted(self, wanted: LogsWanted) -> None: ...
@@ -458,9 +458,9 @@ class SessionAgent:
                     await self._orders.trust(message)
                 case Silent(nodes):
                     self._orders.silent(nodes)
-                case VolumeSteps(steps):
+                case VolumeSteps():
                     self._takes_volume_reports = True
-                    self._orders.assign_volume_steps(steps)
+                    self._orders.assign_volume_steps(message)
                 case PathsWanted(request_id):
                     self._paths_request = request_id
                     self._orders.assign_paths(message)

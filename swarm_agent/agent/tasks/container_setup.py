@@ -225,6 +225,7 @@ class ContainerSetup:
             task, revision, self._engine, container.name, is_rollback=self._is_rollback
         )
         await shared.task_socket.prepare(task, revision)
+        await self._prepare_volumes(())  # it may also have brought another pool
         if self.is_leased:
             shared.lease.cover(container_id)
         await container.begin(self._call_start(container.name, container_id))

@@ -8,7 +8,7 @@ import msgspec
 
 from swarm_agent.control.data import data_map
 from swarm_agent.control.deployments import history
-from swarm_agent.control.diagnostics.managed_volumes import list_group_gaps
+from swarm_agent.control.diagnostics.managed_volumes import is_broken, list_group_gaps
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import advice, backups, managed
 from swarm_agent.control.volumes.stores import stack_standbys, standby_needs
@@ -133,7 +133,7 @@ def _describe_group(view: View, group: ProtectedGroup, now: int) -> StandbyGroup
     current = managed.list_current_standbys(view, records[0]) if records else []
     hosts = [managed.get_hostname(view, standby.node_id) for standby in current]
     gaps = list_group_gaps(view, records, group.policy, now)
-    if lost := [volume for volume in records if volume.lost_at]:
+    if lost := [volume for volume in records if volume.lost_at or is_broken(view, volume)]:
         due = advice.describe_due_failover(view, lost[0], now)
         remedy = f"wait, because {due}" if due else "see swarmctl doctor"
         state, text = "unprotected", f"the data is unavailable: {remedy}"

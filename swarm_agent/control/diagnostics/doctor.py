@@ -224,6 +224,7 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
         yield finding(
             effect.code, host, effect.entry, condition.message, since=condition.since, reference=reference
         )
+    yield from managed_volumes.find_pool_problems(view, node)
     if node.description.other_swarm:
         what = f"the engine's built-in swarm mode is {node.description.other_swarm}"
         yield finding("ENGINE_SHARED", host, "engine", what)

@@ -12,7 +12,7 @@ from swarm_agent.control import leasing, rehearsal
 from swarm_agent.control.data import data_map
 from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.scheduler.feasibility import state_of
-from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.volumes import (
     advice,
     backup_health,
@@ -25,14 +25,16 @@ from swarm_agent.control.volumes import (
     state_backups,
     verification,
 )
+from swarm_agent.control.volumes.failover import owners
 from swarm_agent.control.volumes.stores import standby_needs
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.objects.findings import INFO
+from swarm_agent.objects.findings import INFO, WARNING
 from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
+from swarm_agent.objects.stored.pool_records import FULL
 from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.objects.stored.volume_records import DumpLoad, KeptCopy, ManagedVolume
 from swarm_agent.objects.volumes import has_copy, uses_volumes
@@ -76,6 +78,8 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 found = replace(found, do="run one of the commands in this finding")
             elif code == "VOLUME_UNAVAILABLE" and (due := advice.describe_due_failover(view, volume, now)):
                 found = replace(found, do=f"wait: {due}")
+            elif code == "VOLUME_UNAVAILABLE" and (volume.broken_at or owners.is_rewound(view, volume)):
+                found = replace(found, do=f"repair {volume.hostname}, or run a command of this finding")
             elif code == "VOLUME_COPY_DIVERGED":
                 found = replace(found, do=_format_diverged(view, volume))
             elif code == "VOLUME_REPLICATION_DEGRADED":
@@ -200,6 +204,7 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
                 f"{managed.format_location(view, volume)}: {advice.format_recovery(view, volume)}",
             )
         return
+    yield from _check_owner(view, volume, now)
     if (
         policy.on_drain == "move"
         and managed.is_evacuating(view.nodes.get(volume.owner))
@@ -217,6 +222,43 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     if diverged := _list_diverged(view, volume):
         where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
         yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
+
+
+def _check_owner(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:
+    if is_broken(view, volume):
+        text = (
+            f'volume "{volume.id}" is unusable on {volume.hostname} ({owners.describe_fault(view, volume)})'
+        )
+        has_standby = managed.list_promotable(view, volume)
+        remedy = advice.format_recovery(view, volume, now) if has_standby else "no standby can take over"
+        yield "VOLUME_UNAVAILABLE", f"{text}: {remedy}"
+
+
+def is_broken(view: View, volume: ManagedVolume) -> bool:
+    """Return whether the owner's engine or pool is unusable, and a writer of the volume does not serve."""
+    return bool(volume.broken_at and owners.describe_fault(view, volume) and _list_failing(view, volume))
+
+
+def _list_failing(view: View, volume: ManagedVolume) -> list[str]:
+    """Return the writing services that have a slot whose task is not running, or has just been restarted."""
+    return [
+        user.service.spec.name or ""
+        for user in data_map.list_writers(view, volume.id)
+        if (tasks := list(filter(live, data_map.list_slot_tasks(view, [user]))))
+        and all(not t.ready or (t.failures and t.created_at >= volume.broken_at) for t in tasks)
+    ]
+
+
+def find_pool_problems(view: View, node: Node) -> Iterator[Finding]:
+    """Report a reachable node's unusable pool, with the services that fail on it."""
+    if (pool := node.description.pool) is None or not pool.fault:
+        return
+    owned = [volume for volume in managed.list_owned_by(view, [node.id]) if volume.replicated]
+    text = f"its volume pool is {pool.fault}"
+    if names := sorted({name for volume in owned for name in _list_failing(view, volume)}):
+        text += f", so the tasks of {standby_needs.join_names(names)} crash or cannot start"
+    severity = None if owned or pool.fault == FULL else WARNING
+    yield finding("VOLUME_POOL_UNUSABLE", node.description.hostname, "volume pool", text, severity=severity)
 
 
 def _list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:

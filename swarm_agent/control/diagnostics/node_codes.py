@@ -96,6 +96,13 @@ NODE_CODES: Final[dict[str, Code]] = {
         "once it is full, its volumes cannot be written or replicated",
         "delete kept copies with swarmctl volume prune, or enlarge the pool of {node}",
     ),
+    "VOLUME_POOL_UNUSABLE": Code(
+        CRITICAL,
+        "Its pool for replicated volumes is full, read-only, unreadable or not mounted",
+        "its volumes cannot be written or replicated",
+        "if it is full, raise swarm_agent_volume_pool_size or enlarge its device, and run site.yml; "
+        "otherwise, on {node}: journalctl -k; mount /var/lib/swarm-volumes",
+    ),
     "PROXY_FAILING": Code(
         CRITICAL,
         "Its reverse proxy does not respond, or rejects a change",

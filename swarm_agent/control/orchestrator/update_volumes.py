@@ -32,6 +32,7 @@ def lacks_volume(view: View, service: Service) -> bool:
             elif (
                 lookups.is_waiting(volume)
                 or managed.is_held(volume)
+                or volume.broken_at
                 or (
                     managed.is_lost(view, volume)
                     and not (managed.may_start_empty(view, volume) or data_map.is_unplaced(view, volume))

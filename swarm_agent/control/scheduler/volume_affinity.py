@@ -38,6 +38,7 @@ from swarm_agent.control.scheduler.shared_volumes import awaits_paths, choose_co
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.volumes import advice, claims, location, lookups, managed
+from swarm_agent.control.volumes.failover import owners
 from swarm_agent.control.volumes.stores import groups
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
@@ -192,8 +193,10 @@ def _describe_unavailable(view: View, service: Service, task: Task, volume: Mana
     if node_id := location.find_successor(view, volume):
         return f'volume "{name}" is switching to the copy on {managed.get_hostname(view, node_id)}'
     missing = managed.is_missing(view, volume) and not managed.may_start_empty(view, volume)
-    if missing or lost_node(view.nodes.get(volume.owner)):
+    if missing or lost_node(view.nodes.get(volume.owner)) or owners.is_rewound(view, volume):
         return f"{managed.format_location(view, volume)}: {advice.format_recovery(view, volume)}"
+    if state := owners.describe_closed_pool(view, volume):
+        return f'volume "{name}" is on node {volume.hostname}, whose pool is {state}'
     others = managed.list_tasks(view, volume) if _writes(view, service, task, name) else []
     if others and not managed.is_exclusive(view, name):
         others = [other for other in others if _is_predecessor(view, other, task)]

@@ -18,15 +18,16 @@ from collections import Counter
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
-from swarm_agent.control import leasing, rehearsal
+from swarm_agent.control import rehearsal
 from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import claims, managed
+from swarm_agent.control.volumes.failover import owners, rules, writes
 from swarm_agent.control.volumes.stores import followers
 from swarm_agent.objects.durations import duration_text
-from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.pool_records import NO_DATA
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
 from swarm_agent.objects.volumes import has_copy
 from swarm_agent.store import View
@@ -36,47 +37,61 @@ MAX_UNRECORDED = 3  # copies that one message offers
 FAILOVER_MARGIN = MINUTE  # a failover that has not begun so long after its time is not worth waiting for
 
 
-def format_recovery(view: View, volume: ManagedVolume) -> str:
-    """Return how to continue without the owner's copy, and why earlier attempts failed."""
+def format_recovery(view: View, volume: ManagedVolume, now: int = 0) -> str:
+    """Return how to continue without the owner's copy, and why earlier attempts failed.
+
+    ``now`` is needed only for a broken owner, whose tasks may still write.
+    """
     if leading := _find_leading(view, volume):
         return f"it has no standby, and follows {leading.id}: {format_recovery(view, leading)}"
     errors = (f"a failover failed ({s.error}); " for s in volume.standbys if managed.has_failed(volume, s))
     standbys = managed.rank_standbys(view, volume)
-    is_replaceable = standbys and volume.lost_at
-    remedy = _format_standbys(view, volume, standbys) if is_replaceable else _format_restores(view, volume)
-    return "".join(errors) + remedy
+    if standbys and rules.find_outage(view, volume):
+        remedies = [_format_standbys(view, volume, standbys[0], now)]
+    elif owners.is_rewound(view, volume) and not managed.is_missing(view, volume):
+        remedies = [*_list_absent_standbys(view, volume), *_list_restores(view, volume)]
+    else:
+        remedies = [_format_restores(view, volume)]
+    return "".join(errors) + "; ".join((*remedies, *_list_older_choice(view, volume)))
+
+
+def _list_absent_standbys(view: View, volume: ManagedVolume) -> list[str]:
+    newest = (s.node_id for s in volume.standbys if s.snapshot == owners.get_confirmed(volume))
+    hosts = (managed.get_hostname(view, one) for one in newest if lost_node(view.nodes.get(one)))
+    return [f"to continue with the newer data, bring {host} back" for host in hosts]
+
+
+def _list_older_choice(view: View, volume: ManagedVolume) -> list[str]:
+    """Offer the copy of an owner that has gone back in time, if it has all volumes of the group."""
+    newest = owners.find_rewind(view, volume)
+    if newest is None or lost_node(view.nodes.get(volume.owner)) or managed.is_missing(view, volume):
+        return []
+    if any(owners.find_rewind(view, one) == NO_DATA for one in managed.list_unit(view, volume)):
+        return []
+    age = f"of about {_format_time(newest)}" if newest > 0 else "of unknown age"
+    command = f"swarmctl volume use {volume.id} {name_node(view, volume.owner)}"
+    return [f"to continue with the older data {age}, and keep the standby's as a copy, run {command}"]
 
 
 def describe_due_failover(view: View, volume: ManagedVolume, now: int) -> str:
-    """Return when a lost volume fails over automatically; "" if it needs an operator."""
+    """Return when a volume fails over automatically; "" if it needs an operator."""
     volume = _find_leading(view, volume) or volume
-    standbys, policy = managed.rank_standbys(view, volume), _find_automatic_policy(view, volume)
-    if policy is None or not standbys or _find_failover_obstacle(view, volume, policy, standbys):
+    verdict = rules.judge(view, volume)
+    if verdict is None or verdict.obstacle or _describe_setback(view, volume):
         return ""
-    if volume.operation and volume.operation.kind == "failover":
+    if verdict.is_immediate or (volume.operation and volume.operation.kind == "failover"):
         return "the automatic failover is in progress"
-    due = volume.lost_at + policy.grace_period
-    return f"the automatic failover begins at {_format_time(due)}" if now < due + FAILOVER_MARGIN else ""
+    is_pending = now < verdict.due + FAILOVER_MARGIN
+    return f"the automatic failover begins at {_format_time(verdict.due)}" if is_pending else ""
 
 
-def _find_automatic_policy(view: View, volume: ManagedVolume) -> VolumePolicy | None:
-    """Return the volume's policy if that asks for a failover now."""
-    policy = data_map.find_policy(view, volume.id)
-    is_lost = volume.lost_at and lost_node(view.nodes.get(volume.owner))
-    return policy if is_lost and policy is not None and policy.failover == "auto" else None
-
-
-def _find_failover_obstacle(
-    view: View, volume: ManagedVolume, policy: VolumePolicy, standbys: list[VolumeStandby]
-) -> str:
-    if unleased := _describe_unleased(view, volume):
-        return f"it does not fail over automatically: {unleased}"
-    if managed.estimate_loss(volume, standbys[0]) > policy.max_loss:
-        return f"a failover would exceed max-loss ({duration_text(policy.max_loss)})"
-    if any(managed.has_failed(volume, standby) for standby in standbys):
+def _describe_setback(view: View, volume: ManagedVolume) -> str:
+    """Return what has become of an automatic failover that was due in this outage, or ""."""
+    if any(managed.has_failed(volume, standby) for standby in managed.list_promotable(view, volume)):
         return "it is retried"
-    last = volume.results.get("failover")
-    if last and last.error and not last.steps and last.finished_at >= volume.lost_at and not volume.operation:
+    last, outage = volume.results.get("failover"), rules.find_outage(view, volume)
+    is_recent = last and outage and last.finished_at >= outage.since
+    if last and is_recent and last.error and not last.steps and not volume.operation:
         return f"its automatic failover was refused: {last.error}"
     return ""
 
@@ -87,12 +102,6 @@ def _find_leading(view: View, volume: ManagedVolume) -> ManagedVolume | None:
     lost = (one for one in map(view.volumes.get, names) if one and one.lost_at and one.owner == volume.owner)
     replicated = (one for one in lost if not managed.is_opted_out(view, one.id))
     return next((one for one in replicated if managed.list_promotable(view, one)), None)
-
-
-def _describe_unleased(view: View, volume: ManagedVolume) -> str:
-    """A writer of any volume of the group prevents its automatic failover."""
-    found = (leasing.describe_unleased(view, member) for member in managed.list_unit(view, volume))
-    return next(filter(None, found), "")
 
 
 def describe_newer_copy(view: View, volume: ManagedVolume) -> str:
@@ -169,12 +178,12 @@ def _format_fencing(view: View, volumes: list[ManagedVolume]) -> tuple[str, str]
     return "run", ""
 
 
-def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby) -> str:
+def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, now: int = 0) -> str:
     policy = data_map.find_policy(view, volume.id)
     is_automatic = policy is not None and policy.failover == "auto"
-    will_be_fenced = is_automatic and not _describe_unleased(view, volume)
+    will_be_fenced = is_automatic and not rules.describe_unleased(view, volume)
     run, force = _format_fencing(view, [] if will_be_fenced else managed.list_unit(view, volume))
-    loss = duration_text(managed.estimate_loss(volume, standby))
+    loss = duration_text(writes.forecast_loss(view, volume, standby, now))
     emptied = "".join(f" and all of {one.id}" for one in followers.list_emptied(view, volume))
     text = (
         f"to continue on {managed.get_hostname(view, standby.node_id)} and lose up to {loss} "
@@ -186,13 +195,13 @@ def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby) 
     return text
 
 
-def _format_standbys(view: View, volume: ManagedVolume, standbys: list[VolumeStandby]) -> str:
-    policy, text = _find_automatic_policy(view, volume), _format_failover(view, volume, standbys[0])
-    if policy is None:
-        return text
-    if obstacle := _find_failover_obstacle(view, volume, policy, standbys):
+def _format_standbys(view: View, volume: ManagedVolume, standby: VolumeStandby, now: int) -> str:
+    verdict, text = rules.judge(view, volume), _format_failover(view, volume, standby, now)
+    if verdict is not None and (obstacle := verdict.obstacle or _describe_setback(view, volume)):
         return f"{obstacle}; {text}"
-    due, grace = _format_time(volume.lost_at + policy.grace_period), duration_text(policy.grace_period)
+    if verdict is None or not verdict.due:
+        return text
+    due, grace = _format_time(verdict.due), duration_text(verdict.grace_period)
     return (
         f"it fails over automatically at {due}, after the grace period ({grace}). Wait for that, or, {text}"
     )

@@ -10,14 +10,13 @@ from swarm_agent.control.data.data_map import VolumeUser
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import at_work, lost_node, runs_under_lease, stopped
 from swarm_agent.control.volumes import backups, claims
+from swarm_agent.control.volumes.failover import owners
 from swarm_agent.control.volumes.stores import groups, sharing
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import backup_scope
 from swarm_agent.objects.labels.volume_options import BackupPolicy
-from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Service, Task, VolumeClaim, VolumeCopy
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
@@ -234,7 +233,9 @@ def get_owner_copy(view: View, volume: ManagedVolume) -> VolumeCopy:
 
 
 def is_lost(view: View, volume: ManagedVolume) -> bool:
-    return bool(lost_node(view.nodes.get(volume.owner))) or is_missing(view, volume)
+    """Whether the current data is out of reach. That of a broken owner may still be moved or backed up."""
+    is_down = bool(lost_node(view.nodes.get(volume.owner)))
+    return is_down or is_missing(view, volume) or owners.is_rewound(view, volume)
 
 
 def has_whole_set(unit: Iterable[ManagedVolume], node_id: str) -> bool:
@@ -259,19 +260,16 @@ def list_promotable(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
 
 
 def has_failed(volume: ManagedVolume, standby: VolumeStandby) -> bool:
-    """Whether a failover to the standby has failed since the owner was lost."""
+    """Whether a failover to the standby has failed since the owner was lost or broke."""
+    last = volume.results.get("failover")
+    if last and last.error and last.error == standby.error and last.finished_at > volume.broken_at > 0:
+        return True  # replications continue, so not every error is a failover's
     return bool(standby.error) and standby.attempted_at > volume.lost_at > 0
 
 
 def rank_standbys(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
     """The promotable standbys in the order to try them: one that has failed comes after all others."""
     return sorted(list_promotable(view, volume), key=lambda s: s.attempted_at if has_failed(volume, s) else 0)
-
-
-def estimate_loss(volume: ManagedVolume, standby: VolumeStandby) -> int:
-    """The time from a snapshot to the end of the lost owner's lease, rounded up to a second."""
-    period = max(0, volume.lost_at - standby.snapshot) + int(LEASE_S * SECOND)
-    return -(-period // SECOND) * SECOND
 
 
 def get_hostname(view: View, node_id: str) -> str:
@@ -282,6 +280,8 @@ def format_location(view: View, volume: ManagedVolume) -> str:
     node = view.nodes.get(volume.owner)
     if not lost_node(node) and is_missing(view, volume):
         return f'volume "{volume.id}" is missing on node {volume.hostname}'
+    if not lost_node(node) and owners.is_rewound(view, volume):
+        return f'the pool of node {volume.hostname} lacks writes to volume "{volume.id}" that a standby has'
     state = "no longer in the swarm" if node is None else state_of(node)
     return f'volume "{volume.id}" is on node {volume.hostname}' + (f", which is {state}" if state else "")
 

@@ -24,6 +24,7 @@ from swarm_agent.control.volumes import (
     outside_data,
     verification,
 )
+from swarm_agent.control.volumes.failover import owners, rules, writes
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.host_name_records import limit_host_names
@@ -238,7 +239,7 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         return f"{operation.steps[0]} on {host} timed out: check its engine and its disk"
     if finality.is_outdated(view, volume, operation) or (
         operation.kind == "failover"
-        and not any(managed.is_lost(view, v) for v, _ in list_group(view, volume))
+        and all(rules.is_owner_back(view, v) for v, _ in list_group(view, volume))
     ):
         return f"node {volume.hostname} is back with the current data"
     if finality.is_cancelled(view, volume, operation):
@@ -452,7 +453,7 @@ def reset_restored(volume: ManagedVolume) -> ManagedVolume:
 
 def change_owner(view: View, volume: ManagedVolume, node_id: str, reason: str, now: int) -> ManagedVolume:
     """Begin the next epoch. ``reason``: of the previous owner's copy."""
-    volume = keep_copy(volume, volume.owner, volume.id, reason, now)
+    volume = keep_copy(writes.forget(volume), volume.owner, volume.id, reason, now)
     return replace(
         volume,
         owner=node_id,
@@ -497,7 +498,8 @@ def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int
     reason = _classify_displaced(volume, operation)
     if kind == "failover":  # the standby may be older than the source of the last move
         volume = protect_copies(volume, since=operation.snapshot)
-    volume = change_owner(view, volume, operation.target, "moved" if kind == "move" else "diverged", now)
+    is_complete = kind == "move" or (kind == "failover" and writes.is_final(view, old, operation.snapshot))
+    volume = change_owner(view, volume, operation.target, "moved" if is_complete else "diverged", now)
     if has_copy(view.nodes.get(operation.target), aside):
         volume = keep_copy(volume, operation.target, aside, reason, now)
     # a snapshot up to the promoted one is part of the new history too
@@ -507,9 +509,8 @@ def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int
     ]
     if operation.snapshot and len(standbys) < len(old.standbys):
         attempted_at = now if kind == "move" else 0
+        snapshot = 0 if owners.is_rewound(view, old) else operation.snapshot
         standbys.append(
-            VolumeStandby(
-                node_id=old.owner, snapshot=operation.snapshot, epoch=volume.epoch, attempted_at=attempted_at
-            )
+            VolumeStandby(node_id=old.owner, snapshot=snapshot, epoch=volume.epoch, attempted_at=attempted_at)
         )
     return replace(volume, standbys=tuple(standbys), replicated=old.replicated or kind == "adopt")

@@ -26,6 +26,7 @@ from swarm_agent.control.volumes import (
     replication,
     verification,
 )
+from swarm_agent.control.volumes.failover import owners, writes
 from swarm_agent.control.volumes.policies import VolumePolicyPass
 from swarm_agent.control.volumes.steps import RETRY, compute_deadline
 from swarm_agent.control.volumes.stores import groups
@@ -126,6 +127,7 @@ class ManagedVolumeController(Controller):
             return
         if volume is not None:
             leasing.reconcile(p, volume)
+            _withdraw_unstarted(p, volume)
             p.view.group(_GROUP)
         if volume is not None and _reconcile_record(p, volume, group):
             return
@@ -146,7 +148,7 @@ def _is_labelled(service: Service) -> bool:
 
 def _get_placement_state(volume: ManagedVolume) -> tuple[object, ...]:
     """What waiting tasks depend on. Routine replication does not change it."""
-    standbys = volume.standbys if volume.lost_at else ()
+    standbys = (volume.standbys, volume.written_until) if volume.lost_at else ()
     state = (volume.owner, volume.epoch, volume.operation, volume.lost_at, volume.results, volume.lookup)
     return (*state, standbys)
 
@@ -178,8 +180,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
         changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):
         changed = backups.end_history(operations.protect_copies(changed))
-    lost = changed.epoch and managed.is_lost(store, changed)
-    changed = replace(changed, lost_at=(changed.lost_at or tx.now) if lost else 0)
+    changed = writes.record(store, changed, tx.now)
     if changed != volume:
         tx.put(changed)
     return changed != volume
@@ -353,6 +354,13 @@ def _gather_readers(tx: Transaction, volume: ManagedVolume) -> bool:
         tx.put(changed)
         _replace_tasks(tx, tasks)
     return bool(tasks)
+
+
+def _withdraw_unstarted(tx: Transaction, volume: ManagedVolume) -> None:
+    """Take back the tasks that wait on the owner for its pool, because they would prevent a failover."""
+    if owners.describe_fault(tx.view, volume) and owners.describe_closed_pool(tx.view, volume):
+        tasks = managed.list_tasks(tx.view, volume)
+        _replace_tasks(tx, [t for t in tasks if not (t.status.container and t.status.container.pid)])
 
 
 def _replace_tasks(tx: Transaction, tasks: list[Task]) -> None:

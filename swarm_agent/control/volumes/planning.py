@@ -26,6 +26,7 @@ from swarm_agent.control.volumes import (
     state_backups,
     verification,
 )
+from swarm_agent.control.volumes.failover import rules, writes
 from swarm_agent.control.volumes.stores import dump_loads, fit, followers, refusals
 from swarm_agent.objects import features
 from swarm_agent.objects.causes.codes import Cause
@@ -189,12 +190,11 @@ class VolumePlanner:
     ) -> list[ManagedVolume]:
         view = self._view
         unit = managed.list_unit(view, volume)
-        lost = [member for member in unit if member.lost_at and managed.is_lost(view, member)]
-        if not lost:
+        if rules.find_outage(view, volume) is None:
             raise FailedPrecondition(
                 f"volume {volume.id} is available on {volume.hostname}: swarmctl volume move loses no data"
             )
-        volume = max(lost, key=lambda member: member.lost_at)
+        volume = max(unit, key=lambda member: member.lost_at)
         standbys = [s for s in managed.rank_standbys(view, volume) if node_id in ("", s.node_id)]
         if not standbys:
             where = f" on {managed.get_hostname(view, node_id)}" if node_id else ""
@@ -208,14 +208,18 @@ class VolumePlanner:
             standbys,
             key=lambda s: (
                 bool(self._find_misfit(users, self._usage.rows[s.node_id])),
-                managed.estimate_loss(volume, s) > max_loss,
+                writes.estimate_loss(view, volume, s, self._now) > max_loss,
             ),
         )
-        target, loss = self._usage.rows[standby.node_id], managed.estimate_loss(volume, standby)
+        target, loss = (
+            self._usage.rows[standby.node_id],
+            writes.estimate_loss(view, volume, standby, self._now),
+        )
         check_tool(target, "btrfs")
         if misfit := self._find_misfit(users, target):
             raise FailedPrecondition(misfit)
         if loss > max_loss:
+            loss = writes.forecast_loss(view, volume, standby, self._now)
             raise FailedPrecondition(
                 f"the standby on {target.description.hostname} may lack {duration_text(loss)} of writes: "
                 f"confirm with --accept-loss {duration_text(loss)}"

@@ -22,6 +22,7 @@ from swarm_agent.control.volumes import (
     operations,
     verification,
 )
+from swarm_agent.control.volumes.failover import rules
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.replication import ReplicationPass
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
@@ -160,14 +161,13 @@ class VolumePolicyPass:
             tx.put(operations.begin(volume, operation, tx.now))
 
     def _fail_over(self) -> None:
-        view, volume, policy = self._tx.view, self._volume, self._policy
-        if policy.failover != "auto" or not volume.lost_at or not lost_node(view.nodes.get(volume.owner)):
+        verdict = rules.judge(self._tx.view, self._volume)
+        if verdict is None or verdict.awaits_fence:
             return
-        unit = managed.list_unit(view, volume)
-        if self._is_due(volume.lost_at + policy.grace_period) and all(
-            managed.is_stopped(view, member) for member in unit
-        ):
-            self._start("failover", lambda v: self._planner.plan_failover(v, "", policy.max_loss))
+        if verdict.due and self._is_due(verdict.due):
+            self._start("failover", lambda v: self._planner.plan_failover(v, "", self._policy.max_loss))
+        elif verdict.is_immediate:
+            self._start("failover", lambda v: self._planner.plan_failover(v, "", 0))
 
     def _evacuate(self) -> None:
         volume = self._volume

@@ -20,16 +20,18 @@ from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import managed, operations
+from swarm_agent.control.volumes.failover import owners, writes
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.control.volumes.stores import fit
 from swarm_agent.objects.labels.volume_options import VolumePolicy
-from swarm_agent.objects.spec.defaults import MINUTE
+from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 
 STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer
+URGENT_RETRY = 2 * SECOND  # at least, from a failure to the attempt to send a last snapshot
 MAX_FAILURES = 4  # consecutive ones, after which a standby is replaced; two once max-loss is exceeded
 MAX_REPLACEMENTS = 3  # if that many fail too, the owner is the likely cause
 
@@ -167,10 +169,14 @@ class ReplicationPass:
             or any(operation.target == node_id for volume in unit for operation in volume.operations)
             or not managed.is_ready(tx.view.nodes.get(node_id))
             or not all(operations.may_replicate(volume, node_id) for volume in unit)
+            or not owners.can_send(tx.view, unit[0])
         ):
             return
         current = managed.has_whole_set(unit, node_id)
-        if self._is_due(max(compute_due_time(s, self._policy.interval, current=current) for s in standbys)):
+        due = max(compute_due_time(s, self._policy.interval, current=current) for s in standbys)
+        if writes.is_replication_urgent(tx.view, unit, standbys[0]):
+            due = min(due, standbys[0].failed_at + URGENT_RETRY)
+        if self._is_due(due):
             operation = VolumeOperation(id=tx.new_id(), kind="replicate", target=node_id, automatic=True)
             if len(unit) > 1:
                 operation = replace(

@@ -10,9 +10,11 @@ from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.control.volumes import claims, location, lookups, managed, operations
+from swarm_agent.control.volumes.failover import owners
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.labels.backup_scope import name_path_volume
+from swarm_agent.objects.stored.pool_records import NO_DATA
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy
@@ -72,6 +74,8 @@ def use_copy(
         FailedPrecondition: the node has no copy, or cannot run a task.
     """
     selected = [claim for claim in selected if claims.is_active(store, claim)] or selected
+    if accepted := _accept_older(store, selected[0].volume, node):
+        return [*accepted, *selected]
     places = {location.locate(store, claim) for claim in selected}
     is_lost = all(lost_node(store.nodes.get(place)) for place in places)  # so all its users need another
     # Replicas are meant to have copies of their own, unless the volume is to be backed up as one.
@@ -90,6 +94,26 @@ def use_copy(
         for sibling in siblings:
             by_volume.setdefault(sibling.volume, []).append(sibling)
     return [row for chosen in by_volume.values() for row in switch_claims(store, chosen, node, allow_empty)]
+
+
+def _accept_older(store: Store, name: str, node: Node) -> list[ManagedVolume]:
+    """The records of a group that continues on its owner's older pool. The standbys' snapshots are kept."""
+    volume = store.volumes.get(name)
+    if volume is None or volume.owner != node.id or not owners.is_rewound(store, volume):
+        return []
+    if managed.is_missing(store, volume):
+        return []
+    unit = managed.list_unit(store, volume)
+    for member in unit:
+        if data_map.is_busy(member):
+            raise FailedPrecondition(
+                f"volume {member.id} has an operation in progress: wait for it, or cancel it"
+            )
+        if owners.find_rewind(store, member) == NO_DATA:
+            warning = managed.find_last_standbys(store, member) or "see swarmctl doctor"
+            raise FailedPrecondition(f"the pool of {member.hostname} lacks volume {member.id}: {warning}")
+    kept = (operations.keep_snapshots(store, member, store.now) for member in unit)
+    return [replace(operations.mark_diverged(member), operations=()) for member in kept]
 
 
 def _find_holder(store: Store, claim: VolumeClaim) -> Node | None:

@@ -51,6 +51,7 @@ from swarm_agent.objects.stored.notification_records import Notifications
 from swarm_agent.objects.stored.one_off_records import OneOff
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.policy_records import StackPolicy
+from swarm_agent.objects.stored.pool_records import PoolState
 from swarm_agent.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.objects.stored.volume_records import ManagedVolume, StateBackup
@@ -197,6 +198,7 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     port_handover: dict[str, PortHandover] = {}  # by service id (feature level 5)
     unlimited_logs: bool = False  # the engine does not rotate them (feature level 11)
     unchanged_files: dict[str, bool] = {}  # by volume: it equals its project's files (feature level 12)
+    pool: PoolState | None = None  # feature level 13
 
 
 class NodeStatus(Part, frozen=True, kw_only=True):

@@ -191,7 +191,7 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     owner: str  # node id
     hostname: str = ""  # of the owner; outlives the node's record
     epoch: int = 1  # 0: it has no data yet
-    lost_at: int = 0  # since when the owner is down, or lacks the volume
+    lost_at: int = 0  # since when the owner is down, lacks the volume, or has an older copy than a standby
     replicated: bool = False  # it is a subvolume in the owner's pool
     standbys: tuple[VolumeStandby, ...] = ()
     copies: tuple[KeptCopy, ...] = ()
@@ -214,6 +214,10 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     inspected: str = ""  # the id of the container that was inspected when it started
     # Level 11. The periods whose writes the data lacks because of restores, oldest first.
     gaps: tuple[tuple[int, int], ...] = ()
+    # Level 13, like the next two; see ``control.volumes.failover``.
+    broken_at: int = 0  # since when the owner reports its engine or its pool as unusable
+    written_until: int = 0  # no task has written since; 0: one may be writing
+    leased_until: int = 0  # the owner is granted no lease after this time; 0: no limit
 
     @property
     def operation(self) -> VolumeOperation | None:

@@ -163,7 +163,7 @@ def test_new_agent_removes_what_a_killed_one_has_left(tmp_path):
 
     async def start():
         executor = SimpleNamespace(remove_scratch=lambda: scratch.remove_remains(node, node.folder))
-        await asyncio.gather(*StepRunner(lambda: executor, None, None, None, str(tmp_path))._cleanups)
+        await asyncio.gather(*StepRunner(lambda: executor, None, None, None, str(tmp_path), None)._cleanups)
 
     asyncio.run(start())
     assert (node.has_container, left.exists()) == (False, False)

@@ -7,6 +7,7 @@ import itertools
 import os
 import shutil
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -154,7 +155,9 @@ class Node:
 
     async def run_task(self, text, *, is_owner):
         """Start a task as the agent and the engine do, and let it write. Returns what it found."""
-        await StepRunner(lambda: self.executor, None, None, None, self.root).prepare_start("data", is_owner)
+        await StepRunner(lambda: self.executor, None, None, None, self.root, AsyncMock()).prepare_start(
+            "data", is_owner
+        )
         if "data" not in self.volumes:
             self.create("data")
         found = self.read() if (self.locate() / "rows").exists() else ""
@@ -269,7 +272,7 @@ def test_task_on_a_former_owner_gets_the_subvolume_that_a_prune_has_left(tmp_pat
 
 
 def test_volume_without_a_journal_needs_no_executor(tmp_path):
-    runner = StepRunner(lambda: pytest.fail("it was created"), None, None, None, tmp_path)
+    runner = StepRunner(lambda: pytest.fail("it was created"), None, None, None, tmp_path, AsyncMock())
     for name in ("data", "", "x" * 300):
         asyncio.run(runner.prepare_start(name, False))
 

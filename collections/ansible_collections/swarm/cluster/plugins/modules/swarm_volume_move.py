@@ -44,7 +44,8 @@ options:
     type: str
   failover:
     description:
-      - Continue on a standby because the owner is lost. This loses the writes since the standby's snapshot.
+      - Continue on a standby because the owner is lost, or its engine or pool keeps a writer from running.
+        This loses the writes since the standby's snapshot.
       - Never moves a volume whose owner is available. Nothing changes then, and the task fails if O(node)
         is another node.
       - The module does not wait for the service's task to start on the standby.
@@ -154,7 +155,8 @@ def fail_over(volumes: _volumes.VolumeClient, name: str) -> None:
     params = volumes.module.params
     loss = nanoseconds(params["accept_loss"] or 0, "accept_loss")
     volume = volumes.wait_for_failover(name)
-    if volume.get("OwnerAvailable") and params["node"] in (None, volume["Owner"], volume["OwnerID"]):
+    is_usable = volume.get("OwnerAvailable") and not volume.get("OwnerBroken")
+    if is_usable and params["node"] in (None, volume["Owner"], volume["OwnerID"]):
         if params["node"] is None:  # a host that has just died is still available
             volumes.module.warn(f"no failover was made: {name} is available on {volume['Owner']}")
         volumes.details["node"] = volume["Owner"]

@@ -1,0 +1,123 @@
+"""Reports whether this node's pool is usable, and whether it has gone back in time.
+
+The leader sends the newest confirmed snapshot of each volume that the node owns. The pool had that snapshot
+before any standby, so a pool without it has been replaced by an older copy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarm_agent.agent.volume_support import LAST_SNAPSHOT, is_pool_mounted
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.stored.pool_records import FULL, MISSING, NO_DATA, READ_ONLY, UNREADABLE, PoolState
+from swarm_agent.system import ticks
+from swarm_agent.system.waiting import wait_for_event
+
+log = logging.getLogger(__name__)
+
+INTERVAL_S = 2.0
+HUNG_S = 30.0
+MIN_FREE = 32 << 20  # bytes; a database that fails to extend its log frees some space again
+
+
+class PoolReading(NamedTuple):
+    fault: str
+    newest: Mapping[str, int]  # snapshots by volume; empty if the pool cannot be read
+
+
+ReadPool = Callable[[Collection[str]], Awaitable[PoolReading]]
+
+
+def open_pool(path: str) -> ReadPool | None:
+    """Return a reader that keeps a hung disk off the event loop, or None if the node has no pool."""
+    return (lambda names: asyncio.to_thread(read_pool, path, names)) if path else None
+
+
+def read_pool(path: str, names: Collection[str]) -> PoolReading:
+    try:
+        if not is_pool_mounted(path):
+            return PoolReading(MISSING, {})
+        status = os.statvfs(path)
+        newest = {name: _find_newest(Path(path, "volumes", name)) for name in names}
+    except OSError as err:
+        log.warning("cannot read the volume pool: %s", err)
+        return PoolReading(UNREADABLE, {})
+    if status.f_flag & os.ST_RDONLY:  # as btrfs becomes after an I/O error
+        return PoolReading(READ_ONLY, newest)
+    return PoolReading(FULL if status.f_bavail * status.f_frsize < MIN_FREE else "", newest)
+
+
+def _find_newest(folder: Path) -> int:
+    if not (folder / "live").is_dir():
+        return NO_DATA
+    numbers: list[str] = []
+    with contextlib.suppress(FileNotFoundError):
+        numbers += (path.name for path in (folder / "snapshots").iterdir())
+    with contextlib.suppress(FileNotFoundError):
+        numbers.append((folder / LAST_SNAPSHOT).read_text(errors="replace"))
+    return max((int(number) for number in numbers if number.isdecimal()), default=0)
+
+
+class PoolMonitor:
+    """``changed`` is called after each change of ``state``, which is None on a node without a pool."""
+
+    def __init__(self, read: ReadPool | None, changed: Callable[[], None]) -> None:
+        self._read = read
+        self._changed = changed
+        self._confirmed: Mapping[str, int] | None = None
+        self._due = asyncio.Event()
+        self._reading = asyncio.Lock()
+        self.state = PoolState(is_unchecked=True) if read else None
+        self.has_unsent = False  # as in ``VolumeSteps``
+
+    def expect(self, confirmed: Mapping[str, int], *, has_unsent: bool) -> None:
+        """Take over the leader's record of the standbys."""
+        self.has_unsent = has_unsent
+        if confirmed != self._confirmed:
+            self._confirmed = confirmed
+            self._due.set()
+
+    async def run(self) -> None:
+        while True:
+            self._due.clear()
+            await self._compare()
+            await wait_for_event(self._due, ticks.compute_delay(INTERVAL_S) if self._read else None)
+
+    async def check(self, name: str) -> None:
+        """Raise Unavailable unless the pool has all that the volume's standbys have."""
+        if name not in (self._confirmed or ()):
+            return
+        state = await self._compare()
+        if state.fault in (MISSING, UNREADABLE):
+            raise Unavailable(f"volume {name} is in this node's pool, which is {state.fault}")
+        if name in state.older:
+            raise Unavailable(f"volume {name} is older here than on its standby: see swarmctl doctor")
+
+    async def _compare(self) -> PoolState:
+        async with self._reading:
+            if self._read is None or self.state is None:
+                return PoolState()
+            confirmed, is_unchecked = self._confirmed or {}, self._confirmed is None
+            hung = replace(self.state, fault=UNREADABLE)
+            timer = asyncio.get_running_loop().call_later(HUNG_S, self._report, hung)
+            try:
+                fault, newest = await self._read(confirmed)
+            finally:
+                timer.cancel()
+            older = {name: number for name, number in newest.items() if number < confirmed[name]}
+            self._report(PoolState(fault=fault, older=older, is_unchecked=is_unchecked))
+            return self.state
+
+    def _report(self, state: PoolState) -> None:
+        if state != self.state:
+            self.state = state
+            self._changed()

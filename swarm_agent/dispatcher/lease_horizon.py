@@ -1,0 +1,71 @@
+"""Records in advance until when the owner of a volume may be granted leases (feature level 13).
+
+Leases are not in the log. Without this limit, a leader that is elected after a blackout would have to assume
+that the writers had run all the time. ``docs/design/fencing.md`` has the argument.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection
+
+from msgspec.structs import replace
+
+from swarm_agent.control import leasing
+from swarm_agent.control.loop import Propose
+from swarm_agent.control.volumes.failover import owners
+from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.store import Group, Put, Store
+
+log = logging.getLogger(__name__)
+
+AHEAD = 30 * SECOND  # it is extended when half of this is left
+
+
+class LeaseHorizon:
+    """Lives for one term of leadership. Its writes run beside the grants, so a slow disk delays no lease."""
+
+    def __init__(self, store: Store, propose: Propose, now: Callable[[], int]) -> None:
+        self._store = store
+        self._propose = propose
+        self._now = now
+        self._expiring: set[str] = set()  # names of volumes
+        self._due = asyncio.Event()
+
+    def admit(self, node_ids: Collection[str]) -> set[str]:
+        """Return those of the nodes that may get a lease now, and have their limits extended in time."""
+        admitted, now = set(node_ids), self._now()
+        for volume in self._store.volumes.all() if node_ids else ():
+            if volume.owner not in node_ids or volume.leased_until > now + AHEAD // 2:
+                continue
+            if volume.leased_until or self._needs_limit(volume):
+                self._expiring.add(volume.id)
+                self._due.set()
+            if 0 < volume.leased_until < now:
+                admitted.discard(volume.owner)
+        return admitted
+
+    def _needs_limit(self, volume: ManagedVolume) -> bool:
+        """A single manager leads even with a full disk, and must then still grant leases."""
+        store = self._store
+        is_automatic = owners.is_tracked(store, volume) and leasing.fails_over(store, volume.id)
+        return is_automatic and sum(node.role == "manager" for node in store.nodes.all()) > 1
+
+    async def run(self) -> None:
+        """Write the limits until cancelled. The next heartbeat repeats a write that has failed."""
+        while True:
+            await self._due.wait()
+            volumes = filter(None, map(self._store.volumes.get, sorted(self._expiring)))
+            try:
+                await self._propose(tuple(map(self._extend, volumes)))
+            except SwarmError as err:
+                log.info("cannot extend the limit of leases: %s", err)
+            self._expiring.clear()
+            self._due.clear()
+
+    def _extend(self, volume: ManagedVolume) -> Group:
+        until = self._now() + AHEAD if self._needs_limit(volume) else 0
+        return Group(f"volume/{volume.id}", (Put(replace(volume, leased_until=until), volume.version),))

@@ -1,0 +1,256 @@
+"""Owners that are neither healthy nor dead: shut down, broken, back in time, or lost in a blackout."""
+
+import asyncio
+import re
+
+import pytest
+
+from swarm_agent.node import shutdown
+from swarm_agent.objects.errors import Unavailable
+from tests.lib.sim_cluster import simulation
+from tests.sim.test_sim_cluster import now
+from tests.sim.test_sim_volumes import GROUPED, PREFIX, GroupWorld
+
+slow = pytest.mark.slow
+GRACE_S = 30
+LABELS = GROUPED | {f"{PREFIX}failover.grace-period": f"{GRACE_S}s", f"{PREFIX}failover.max-loss": "1m"}
+
+
+class Trio(GroupWorld):
+    """Three managers. ``db`` writes data, and ``web`` writes uploads."""
+
+    services = (("web", 1, "uploads"),)
+
+    async def begin(self, labels):
+        cluster = self.cluster
+        await cluster.start(3, 0)
+        await self.until("the level rises", lambda: cluster.store.feature_level >= 12)
+        for name, volume in (("db", "data"), ("web", "uploads")):
+            mounts = [{"Type": "volume", "Source": volume, "Target": f"/{volume}"}]
+            await cluster.create(name, 1, "slow:1", Labels=LABELS | labels, Container={"Mounts": mounts})
+        await self.measure_outage()
+        await asyncio.sleep(8)
+        owner, standby = cluster[self.owner], cluster.host_of(self.record.standbys[0].node_id)
+        return owner, standby, next(host for host in cluster.hosts.values() if host not in (owner, standby))
+
+    async def measure_outage(self):
+        began = now()
+        await self.until("both write", lambda: all(self.list_writers()[name] for name in self.together))
+        took = now() - began
+        await self.settle()
+        return took
+
+    async def read_advice(self):
+        return (await self.list_findings())["VOLUME_UNAVAILABLE"]
+
+    async def follow_advice(self):
+        loss = re.search(r"swarmctl volume failover \w+ --accept-loss (\w+)", await self.read_advice())[1]
+        await asyncio.sleep(5)
+        await self.request("failover", AcceptLoss=loss)
+        await self.until("it has failed over", lambda: "failover" in self.record.results)
+        await self.measure_outage()
+
+    async def rewind(self, owner):
+        """Boot the owner with its pool as it was 12 s earlier."""
+        image = owner.volumes.copy_disk()
+        await asyncio.sleep(12)
+        await owner.power_cut()
+        with self.accept_loss():
+            owner.volumes.restore_disk(image)
+        owner.start()
+
+
+def play(story, labels=None, level=None):
+    async def main(cluster):
+        world = Trio(cluster)
+        equip = cluster.prepare_host
+
+        def prepare(host):
+            equip(host)
+            host.feature_level = level
+
+        cluster.prepare_host = prepare
+        await story(world, *await world.begin(labels or {}))
+        world.check()
+        if (lost := world.lost["data"]) and (failover := world.record.results.get("failover")):
+            assert lost[-1] - lost[0] <= failover.loss / 1e9
+
+    with simulation(1) as sim:
+        sim.run(main(sim.cluster))
+
+
+def test_clean_shutdown_fails_over_at_once_without_loss():
+    async def story(world, owner, standby, _third):
+        await owner.shut_down()
+        assert await world.measure_outage() < 5
+        assert (world.owner, world.record.results["failover"].loss) == (standby.name, 0)
+        owner.start()
+        await asyncio.sleep(12)
+        assert not await world.list_findings()
+
+    play(story)
+
+
+@slow
+@pytest.mark.parametrize("case", ["all reboot", "third is down", "standby is down", "on-drain"])
+def test_rebooted_owner_keeps_its_data_if_no_standby_may_take_over(case):
+    async def story(world, owner, standby, third):
+        if down := {"third is down": third, "standby is down": standby}.get(case):
+            await down.power_cut()
+            await asyncio.sleep(15)
+        hosts, began = (owner, standby, third) if case == "all reboot" else (owner,), now()
+        await asyncio.gather(*(host.shut_down() for host in hosts))
+        assert now() - began < 30
+        await asyncio.sleep(10)
+        for host in hosts:
+            host.start()
+        assert await world.measure_outage() < 20
+        assert world.owner == owner.name
+
+    play(story, {f"{PREFIX}on-drain": "wait"} if case == "on-drain" else {})
+
+
+@slow
+@pytest.mark.parametrize("fault", ["hangs", "fails"])
+def test_failed_last_snapshot_delays_the_shutdown_only_until_its_deadline(fault):
+    async def story(world, owner, standby, _third):
+        if fault == "hangs":
+            standby.volumes.hangs.add("pull")
+        else:
+            standby.volumes.errors["pull"] = "I/O error"
+        began, world.max_loss_s = now(), 15
+        await owner.shut_down()
+        assert now() - began < 15 + (shutdown.SNAPSHOT_S if fault == "hangs" else 0)
+        assert await world.measure_outage() > GRACE_S
+
+    play(story)
+
+
+@pytest.mark.parametrize("fault", ["engine", pytest.param("pool", marks=slow)])
+def test_broken_owner_fails_over_after_the_grace_period(fault):
+    async def story(world, owner, standby, _third):
+        began, world.max_loss_s = now(), 7
+        if fault == "engine":
+            owner.kill_engine()
+        else:
+            await owner.power_cut()
+            owner.volumes.set_pool_fault("missing")
+            owner.start()
+        await asyncio.sleep(15)
+        assert "it fails over automatically at" in await world.read_advice()
+        await world.measure_outage()
+        assert GRACE_S < now() - began < GRACE_S + 20
+        assert world.owner == standby.name
+
+    play(story)
+
+
+@slow
+def test_writer_that_outlives_its_engine_is_stopped_only_by_the_command():
+    async def story(world, owner, standby, _third):
+        owner.engine.go_down()
+        (task,) = world.cluster.running("db")
+        owner.engine.fail(next(one for one in owner.engine.running() if one.task_id == task.id))
+        await asyncio.sleep(GRACE_S + 20)
+        assert world.list_writers()["uploads"] == [owner.name]
+        assert "may still be writing" in await world.read_advice()
+        world.max_loss_s = 90
+        await world.follow_advice()
+        assert world.owner == standby.name
+
+    play(story)
+
+
+@slow
+def test_full_pool_is_critical_and_names_the_crashing_services():
+    async def story(world, owner, standby, _third):
+        owner.volumes.set_pool_fault("full")
+        await asyncio.sleep(15)
+        findings = (await world.cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
+        (found,) = (one for one in findings if one["Code"] == "VOLUME_POOL_UNUSABLE")
+        assert found["Severity"] == "critical"
+        assert "is full, so the tasks of db and web crash" in found["What"]
+        assert (await world.cluster.api("GET", "/swarm-agent/volumes/data"))["OwnerBroken"]
+        world.max_loss_s = 7
+        await world.follow_advice()
+        assert world.owner == standby.name
+
+    play(story)
+
+
+@pytest.mark.parametrize("choice", ["standby", "owner"])
+def test_older_pool_waits_for_the_choice_between_both_copies(choice):
+    async def story(world, owner, standby, _third):
+        await world.rewind(owner)
+        await asyncio.sleep(15)
+        assert not world.list_writers()
+        assert re.search(rf"swarmctl volume use \w+ {owner.name}", await world.read_advice())
+        if choice == "standby":
+            world.max_loss_s = 7
+            await world.follow_advice()
+        else:
+            world.rewinds.update(world.together)
+            await world.cluster.api("POST", "/swarm-agent/volumes/data/use", {"Node": owner.name})
+            await world.measure_outage()
+        assert world.owner == (standby if choice == "standby" else owner).name
+        await asyncio.sleep(12)  # replications must not delete the other copy
+
+    play(story)
+
+
+@slow
+def test_older_pool_starts_below_level_13():
+    async def story(world, owner, _standby, _third):
+        world.rewinds.update(world.together)
+        await world.rewind(owner)
+        world.required.clear()
+        await world.measure_outage()
+        assert world.owner == owner.name
+        assert world.record.written_until == world.record.leased_until == 0
+        assert not any(node.description.pool for node in world.cluster.store.nodes.all())
+
+    play(story, level=12)
+
+
+def test_blackout_does_not_count_as_lost_writes():
+    async def story(world, owner, standby, third):
+        for host in (owner, standby, third):
+            await host.power_cut()
+        await asyncio.sleep(120)
+        standby.start()
+        third.start()
+        world.max_loss_s = 7
+        assert await world.measure_outage() < GRACE_S + 20
+
+    play(story)
+
+
+@slow
+def test_forced_quorum_with_an_outdated_log_states_the_whole_loss():
+    async def story(world, owner, standby, third):
+        await standby.power_cut()
+        await asyncio.sleep(100)
+        await owner.power_cut()
+        await third.power_cut()
+        standby.start()
+        await asyncio.sleep(10)
+        await standby.api("POST", "/swarm/init", {"ForceNewCluster": True, "ListenAddr": "0.0.0.0:2377"})
+        await asyncio.sleep(GRACE_S + 20)
+        assert "would exceed max-loss" in await world.read_advice()
+        world.max_loss_s = 110
+        await world.follow_advice()
+
+    play(story)
+
+
+@slow
+def test_no_writer_outlives_the_recorded_limit_of_its_lease(monkeypatch):
+    async def refuse(_groups):
+        raise Unavailable("the disk hangs")
+
+    async def story(world, owner, _standby, _third):
+        monkeypatch.setattr(world.cluster.leader().manager.dispatcher._horizon, "_propose", refuse)
+        await world.until("the writers end", lambda: not world.list_writers())
+        assert owner.now() < world.record.leased_until + 13 * 10**9
+
+    play(story)

@@ -1,0 +1,93 @@
+"""A node compares its pool with the snapshots that its standbys have confirmed."""
+
+import asyncio
+import errno
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from swarm_agent.agent import pool_monitor
+from swarm_agent.agent.pool_monitor import PoolMonitor, open_pool, read_pool
+from swarm_agent.agent.volume_steps import StepRunner
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.stored.pool_records import FULL, MISSING, NO_DATA, READ_ONLY, UNREADABLE, PoolState
+from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.volumes.btrfs import PoolVolume
+
+
+@pytest.fixture
+def pool(tmp_path, monkeypatch):
+    monkeypatch.setattr(pool_monitor, "is_pool_mounted", lambda _path: True)
+    for name in ("data/live", "data/snapshots/9", "data/snapshots/10", "data/snapshots/other", "new/live"):
+        (tmp_path / "volumes" / name).mkdir(parents=True)
+    return tmp_path
+
+
+def watch(pool, **confirmed):
+    monitor = PoolMonitor(open_pool(str(pool)), lambda: None)
+    assert monitor.state.is_unchecked
+    monitor.expect(confirmed, has_unsent=False)
+    return monitor
+
+
+def test_newest_snapshot_is_known_after_its_deletion(pool):
+    assert read_pool(pool, ["data", "new", "gone"]) == ("", {"data": 10, "new": 0, "gone": NO_DATA})
+    volume = PoolVolume(pool / "volumes/data")
+    volume._record_last()
+    (volume.snapshots / "10").rmdir()
+    assert read_pool(pool, ["data"]).newest == {"data": 10}
+
+
+@pytest.mark.parametrize(
+    ("flag", "free", "fault"), [(0, 32, ""), (0, 31, FULL), (os.ST_RDONLY, 99, READ_ONLY)]
+)
+def test_pool_that_takes_no_writes_is_still_compared(pool, monkeypatch, flag, free, fault):
+    monkeypatch.setattr(
+        os, "statvfs", lambda _: SimpleNamespace(f_flag=flag, f_bavail=free, f_frsize=1 << 20)
+    )
+    assert read_pool(pool, ["data"]) == (fault, {"data": 10})
+
+
+def test_unmounted_pool_starts_nothing(tmp_path):
+    with pytest.raises(Unavailable, match=MISSING):
+        asyncio.run(watch(tmp_path, data=10).check("data"))
+
+
+def test_failing_pool_starts_nothing(pool, monkeypatch):
+    def fail(_path):
+        raise OSError(errno.EIO, "I/O error")
+
+    monkeypatch.setattr(os, "statvfs", fail)
+    with pytest.raises(Unavailable, match=UNREADABLE):
+        asyncio.run(watch(pool, data=10).check("data"))
+
+
+def test_hung_pool_is_reported_until_it_responds(monkeypatch):
+    monkeypatch.setattr(pool_monitor, "HUNG_S", 0)
+    reported, faults = asyncio.Event(), []
+
+    async def read(_names):
+        await reported.wait()
+        return "", {"data": 10}
+
+    monitor = PoolMonitor(read, lambda: (faults.append(monitor.state.fault), reported.set()))
+    monitor.expect({"data": 10}, has_unsent=False)
+    asyncio.run(monitor.check("data"))
+    assert faults == [UNREADABLE, ""]
+
+
+def test_older_volume_is_neither_started_nor_copied(pool):
+    async def main():
+        monitor = watch(pool, data=10, new=1)
+        await monitor.check("data")
+        await monitor.check("unreplicated")
+        assert monitor.state == PoolState(older={"new": 0})
+        runner = StepRunner(lambda: pytest.fail("it ran"), None, None, None, pool, monitor.check)
+        with pytest.raises(Unavailable, match="older here"):
+            await runner.prepare_start("new", True)
+        steps = [VolumeStep(id="1", action=one, volume="new") for one in ("serve", "backup", "reattach")]
+        for step in (*steps, VolumeStep(id="1", action="snapshot", volume="data", names=("data", "new"))):
+            assert "older here" in (await runner._attempt(step)).error
+
+    asyncio.run(main())

@@ -1,0 +1,35 @@
+"""No lease is granted after the time that the log has for it."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.dispatcher.lease_horizon import LeaseHorizon
+from tests.unit.control.test_failover import AUTOMATIC, Group, at
+from tests.unit.control.test_managed_volumes import REPLICATED
+
+
+def admit(group, seconds, node_ids=("n1", "n2")):
+    """Return the admitted nodes, and the limit once the requested writes are committed."""
+    horizon = LeaseHorizon(group.store, None, lambda: at(seconds))
+    admitted = horizon.admit(node_ids)
+    group.commit(tuple(horizon._extend(group.store.volumes.get(name)) for name in horizon._expiring))
+    return admitted, group.volume.leased_until
+
+
+def test_limit_is_extended_in_advance_and_never_exceeded():
+    group, both = Group(), {"n1", "n2"}
+    assert admit(group, 0) == (both, at(30))
+    assert admit(group, 14) == (both, at(30))
+    assert admit(group, 15) == (both, at(45))
+    assert admit(group, 45) == (both, at(75))
+    assert admit(group, 76, ["n2"]) == ({"n2"}, at(75))
+    assert admit(group, 76) == ({"n2"}, at(106))
+
+
+@pytest.mark.parametrize("case", ["manual", "level 12", "one manager"])
+def test_needless_limit_is_removed(case):
+    group = Group(REPLICATED if case == "manual" else AUTOMATIC, 12 if case == "level 12" else 13)
+    if case == "one manager":
+        group.write(*(replace(group.node(name), role="worker") for name in ("n2", "n3")))
+    group.edit(leased_until=at(5))
+    assert admit(group, 0) == ({"n1", "n2"}, 0)

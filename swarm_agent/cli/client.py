@@ -32,7 +32,9 @@ UNKNOWN_ROUTE = (
     " with -H ssh://USER@HOST or DOCKER_HOST"
 )
 _WRITE_BYTES = 256 << 10  # the timeout applies to each write, so that a slow link does not exceed it
-_READING_POSTS = re.compile(r"/swarm-agent/(compose|stacks/[^/]+/plan|services/control/progress)(\?|$)")
+_READING_POSTS = re.compile(
+    r"/swarm-agent/(compose|stacks/[^/]+/plan|volumes/[^/]+/restore-plan|services/control/progress)(\?|$)"
+)
 _UNAVAILABLE = (502, 503, 504)
 _links: dict[str, AgentLink] = {}  # by URL
 _links_lock = threading.Lock()

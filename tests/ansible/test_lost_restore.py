@@ -8,6 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_agent.cli import doctor
+from swarm_agent.cli.client import Failed
+from swarm_agent.cli.stacks import backups
 from swarm_agent.cli.volumes import replacement
 from tests.ansible.test_stack_backup_commands import swarmctl  # noqa: F401
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
@@ -224,3 +226,18 @@ def test_doctor_gives_each_restore_once_on_a_terminal(swarm, deploy):
     commands = ("stack restore shop --lost", f"volume restore {CACHE}", f"volume restore {FILES}")
     assert [text.count(command) for command in commands] == [1, 1, 1]
     assert text.count("which is down (see VOLUME_UNAVAILABLE)") == 2
+
+
+def test_restore_works_with_an_agent_that_lacks_the_routes(swarm, deploy, swarmctl, monkeypatch):
+    site, call = deploy(), backups.call
+
+    def call_released(socket, method, path, body=None):
+        if "/restore-" in path:
+            failure = Failed("page not found")
+            failure.status, failure.cause_code = 404, "unknown_route"
+            raise failure
+        return call(socket, method, path, body)
+
+    monkeypatch.setattr(backups, "call", call_released)
+    code, output = swarmctl("restore")
+    assert (code, list_restored(site), "prune" in output) == (0, [CACHE, FILES], False)

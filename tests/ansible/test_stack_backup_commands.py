@@ -39,7 +39,9 @@ def swarmctl(swarm, monkeypatch, capsys):  # noqa: F811
         try:
             return swarm.sim.run(swarm.cluster.api(method, route, body, query))
         except ApiError as error:
-            raise Failed(str(error)) from error
+            failure = Failed(str(error))
+            failure.status = error.status
+            raise failure from error
 
     def run(*words, command="stack", name="shop"):
         code = 0

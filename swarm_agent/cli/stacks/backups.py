@@ -16,7 +16,6 @@ from swarm_agent.cli.volumes import backups, operations, replacement, restarts
 from swarm_agent.objects.json_types import Json
 
 _VOLUMES = "/swarm-agent/volumes"
-_JOINT_LEVEL = 12  # the feature level that restores several groups of volumes in one operation
 
 
 def _list_stores(path: str, stack: str) -> list[Json]:
@@ -200,7 +199,7 @@ def _start_restores(
     body = {"Force": arguments.force}
     if arguments.lost:
         body |= planner.require_lost(_list_planned(plans.values()))
-    if len(plans) > 1 and not arguments.partial and planner.level >= _JOINT_LEVEL:
+    if len(plans) > 1 and not arguments.partial and planner.can_restore_jointly():
         joint = call(path, "POST", to_stack_path(arguments.stack, "restore"), {**body, "Volumes": wanted})
         return {one["Volumes"][0]: one for one in joint}, []
     started, errors = {}, []

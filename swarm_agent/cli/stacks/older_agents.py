@@ -97,6 +97,7 @@ def judge_deployment(stack: Json, number: int) -> tuple[str, int]:
 
 # --- restores, below feature level 13. The results have the form of the leader's responses. ---------------
 _VOLUMES = "/swarm-agent/volumes"
+_JOINT_LEVEL = 12  # the feature level that restores several groups of volumes in one operation
 _LOCATION = {"Repository": "repository", "Secret": "secret", "EnvSecret": "env-secret"}
 Request = Callable[..., Any]  # takes a method, a target and perhaps a body
 
@@ -288,6 +289,10 @@ def _check_companions(present: _PresentData, name: str, names: list[str]) -> Non
 def check_still_lost(request: Request, names: Iterable[str]) -> None:
     if back := ", ".join(filter(_read_present(request).is_healthy, names)):
         raise Failed(f"nothing was restored: the data of {back} is available again")
+
+
+def can_restore_jointly(request: Request) -> bool:
+    return bool(request("GET", "/info")["Swarm"].get("FeatureLevel", 1) >= _JOINT_LEVEL)
 
 
 def judge_failed_restore(result: Json) -> str:

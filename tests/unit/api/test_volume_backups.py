@@ -111,7 +111,7 @@ def test_module_does_not_restore_over_an_available_volume_of_the_same_task(tmp_p
         assert (await predict(alone=True))["volumes"] == ["shop_data"]
         assert (await predict(replace=True))["volumes"] == ["shop_data", "shop_wal"]
 
-    monkeypatch.setattr("swarm_agent.api.leader.volume_operations._list", list_backups)
+    monkeypatch.setattr("swarm_agent.api.leader.volume_operations.read_backups", list_backups)
     play(tmp_path, scenario)
 
 

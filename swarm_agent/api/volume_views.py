@@ -126,6 +126,7 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     ``Empty``: in a list of backups, whether it is a dump of a few bytes whose size nobody has accepted.
     ``Load``: in that list, the ``State`` of the volume's last load or failed load, if it was of this backup.
     ``Instant``: in ``LastBackup``, the cost of its copy of one instant, if it needed one.
+    ``Fallback``: ``instant`` if such a copy replaced a dump, or ``files`` if that copy was impossible.
     """
 
     id: str = msgspec.field(name="ID")
@@ -141,6 +142,7 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     empty: bool = False
     load: str = ""
     instant: Maybe[InstantCopyView] = msgspec.UNSET
+    fallback: Maybe[str] = msgspec.UNSET
 
 
 class DumpLoadView(ApiAnswer, frozen=True, kw_only=True):
@@ -309,6 +311,7 @@ def show_backup(backup: VolumeBackup) -> VolumeBackupView:
         shrunk_from=backup.shrunk_from,
         former_size=backup.former_size,
         empty=backup.is_empty,
+        fallback=backup.fallback or msgspec.UNSET,
         instant=_show_instant(backup.instant) if backup.instant else msgspec.UNSET,
     )
 

@@ -255,7 +255,8 @@ def _bound(place: OutsideData) -> OutsideData:
     return replace(place, **texts)
 
 
-def _bound_backup(backup: VolumeBackup) -> VolumeBackup:
+def _bound_backup(backup: VolumeBackup, level: int) -> VolumeBackup:
+    backup = replace(backup, fallback=claims.line(backup.fallback) if level >= features.LEVEL_13 else "")
     texts = {field: claims.line(getattr(backup, field)) for field in ("id", "history", "host", "shrunk_from")}
     backup = replace(backup, former_size=min(max(backup.former_size, 0), (1 << 63) - 1))
     if backup.instant is not None:
@@ -372,12 +373,13 @@ class VolumeDispatcher:
         return confirmed, any(writes.delays_shutdown(store, one) for one in own)
 
     async def receive(self, session: NodeSession, reports: Iterable[VolumeReport]) -> None:
+        level = self._store.feature_level
         for raw in reports:
             step = (session.volume_steps or {}).get(raw.id)
             if step is None:
                 continue
-            stored = tuple(_limit_to_level(step, _bound_backup(one)) for one in raw.backups)
-            other = _bound_backup(raw.other_writer) if raw.other_writer and step.owner else None
+            stored = tuple(_limit_to_level(step, _bound_backup(one, level)) for one in raw.backups)
+            other = _bound_backup(raw.other_writer, level) if raw.other_writer and step.owner else None
             report = replace(raw, error=claims.line(raw.error), backups=stored)
             report = replace(report, other_writer=other and backups.summarize(other))
             report = replace(

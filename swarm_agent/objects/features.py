@@ -207,6 +207,7 @@ LEVELS: dict[int, Level] = {
         (
             "failovers that depend on the state of the owner's data",
             "the label placement.peers",
+            "the fallbacks of backups in listings and results",
             "plans of restores, and lookups of a folder's backups under each of its names",
             "notifications of failovers and of kills by a lease",
         )

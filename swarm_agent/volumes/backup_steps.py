@@ -42,7 +42,7 @@ from swarm_agent.volumes import (
     verification,
 )
 from swarm_agent.volumes.dumps import scratch
-from swarm_agent.volumes.dumps.docker_cli import run_docker
+from swarm_agent.volumes.dumps.docker_cli import DockerFailed, run_docker
 from swarm_agent.volumes.dumps.loader import DumpLoader
 from swarm_agent.volumes.live import confirmation, databases
 from swarm_agent.volumes.live.instant import GuessNotCopied
@@ -66,6 +66,7 @@ log = logging.getLogger(__name__)
 
 ALTERNATIVES = 5  # earlier backups that a failed restore names
 _EXEC_WHILE_FROZEN = b"cannot exec in a paused container"  # runc's error; docker exec prints it to stdout
+_UNUSABLE = (recipes.NO_PROGRAM, recipes.NO_ACCESS, 126, 127)  # the last two: of sh and docker exec
 _NO_OUTPUT = "the dump command wrote nothing to its standard output"
 
 
@@ -226,7 +227,10 @@ class _Runner:
                 if search.obstacle:
                     raise
                 log.warning("volume %s is backed up as plain files: %s", self._step.volume, error)
-                search = StoreSearch(search.started_at, obstacle=str(error))
+                search = StoreSearch(search.started_at, obstacle=str(error), refusal=search.refusal)
+            except databases.RecipeUnusable as error:
+                log.warning("volume %s is backed up without a dump: %s", self._step.volume, error)
+                search = StoreSearch(search.started_at, refusal=str(error))
 
     async def _back_up(self, search: StoreSearch) -> VolumeReport:
         root = await self._storage.locate(self._step.volume)
@@ -239,6 +243,8 @@ class _Runner:
                 "size": str(size),
                 **method,
             }
+            if instant and instant.is_skipped:
+                tags["fallback"] = "files"
             if self._step.started_at:
                 tags["started"] = str(self._step.started_at)
             watchers = [self.repository.detect_stall()] if self._policy.consistency == "stop" else []
@@ -250,7 +256,7 @@ class _Runner:
         stored = ResticSnapshot(
             saved, self._step.started_at or search.started_at, self.repository.stored_tags
         )
-        backup = replace(stored.summarize(), instant=instant)
+        backup = replace(stored.summarize(), instant=instant, fallback=tags.get("fallback", ""))
         other = backup_choice.find_other_writer(self.repository.preceding, self._step.get_owner(), backup.at)
         return VolumeReport(id=self._step.id, backups=(backup,), other_writer=other)
 
@@ -291,7 +297,9 @@ class _Runner:
 
     @contextlib.asynccontextmanager
     async def _open_live(self, root: Path, search: StoreSearch) -> AsyncIterator[_Source]:
-        database = await databases.find_database(self._step, self._policy, self._storage, root)
+        database = await databases.find_database(
+            self._step, self._policy, self._storage, root, search.refusal
+        )
         tags, reason = {"consistency": "live"}, ""
         if isinstance(database, databases.UndumpedDatabase):
             reason = database.reason
@@ -301,20 +309,34 @@ class _Runner:
         async with self._open_view(root, replaced, search if inspects else None) as view:
             tree, size, instant, confirm = view
             if database is None:
+                if "fallback" in tags:  # an idle store needs no copy, but the result must name the reason
+                    instant = instant or InstantCopy()
                 instant = instant and replace(instant, reason=instant.reason or reason)
                 yield _Source(tree, size, tags, instant, confirm)
                 return
             with (tree.folder / DUMP).open("x+b", buffering=0) as dump:
-                command = recipes.build_command(recipes.RECIPES[database.recipe].dump)
-                try:
-                    await self._write_dump(dump, database.container, command, database.variables)
-                    if not os.fstat(dump.fileno()).st_size:
-                        raise VolumeError(_NO_OUTPUT)
-                except VolumeError as error:
-                    raise VolumeError(f"recipe {database.recipe}: {error}; correct that, or {STOP}") from None
+                await self._run_recipe(dump, database)
                 dumped = os.fstat(dump.fileno()).st_size
             tags = {**database.build_tags(), DUMP_SIZE: str(dumped)}
             yield _Source(tree._replace(names=(*tree.names, DUMP)), size + dumped, tags, instant, confirm)
+
+    async def _run_recipe(self, dump: IO[bytes], database: databases.RunningDatabase, user: str = "") -> None:
+        """Raises RecipeUnusable. If root lacks the capabilities to reach the data, its owner dumps it."""
+        command = recipes.build_command(recipes.RECIPES[database.recipe].dump)
+        try:
+            await self._write_dump(dump, database.container, command, database.variables, user)
+            if not os.fstat(dump.fileno()).st_size:
+                raise VolumeError(_NO_OUTPUT)
+        except VolumeError as error:
+            code = error.exit_code if isinstance(error, DockerFailed) else 0
+            if code == recipes.NO_ACCESS and database.is_root and not user:
+                dump.seek(0)
+                dump.truncate()
+                await self._run_recipe(dump, database, f"{database.owner.st_uid}:{database.owner.st_gid}")
+            elif code in _UNUSABLE and _EXEC_WHILE_FROZEN not in os.pread(dump.fileno(), 512, 0):
+                raise databases.RecipeUnusable(str(error)) from None
+            else:
+                raise VolumeError(f"recipe {database.recipe}: {error}; correct that, or {STOP}") from None
 
     def _open_view(
         self, root: Path, replaced: Sequence[PathExclusion], search: StoreSearch | None
@@ -354,10 +376,16 @@ class _Runner:
         return await asyncio.to_thread(hide_secrets, output, self._policy.command, container)
 
     async def _write_dump(
-        self, dump: IO[bytes], container: str, command: Sequence[str], env: Mapping[str, str] | None = None
+        self,
+        dump: IO[bytes],
+        container: str,
+        command: Sequence[str],
+        env: Mapping[str, str] | None = None,
+        user: str = "",
     ) -> str:
         """Return the command's error output."""
-        argv = ("exec", *(f"--env={name}" for name in env or ()), container, *command)
+        options = [f"--env={name}" for name in env or ()] + ([f"--user={user}"] if user else [])
+        argv = ("exec", *options, container, *command)
         async with files.guard_disk(self._storage.folder):
             try:
                 errors = await run_docker(

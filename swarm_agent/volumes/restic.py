@@ -119,6 +119,7 @@ class ResticSnapshot(NamedTuple):
             shrunk_from=shrunk_from,
             former_size=former_size,
             is_empty=shrinking.is_empty_dump(self.tags),
+            fallback=self.tags.get("fallback", ""),
         )
 
     def summarize(self) -> VolumeBackup:

@@ -165,3 +165,35 @@ async def report_a_copy_that_approaches_its_limits(world):
 )
 def test_retention(scenario):
     simulate(scenario)
+
+
+async def report_a_fallback(world, level, expected):
+    prepare = world.cluster.prepare_host
+
+    def limit_level(host):
+        prepare(host)
+        host.feature_level = level
+
+    world.cluster.prepare_host = limit_level
+    await world.deploy(LABELS)
+    for storage in world.storages.values():
+
+        async def execute(step, progress, original=storage.execute):
+            report = await original(step, progress)
+            backups = report and tuple(replace(one, fallback="files") for one in report.backups)
+            return report and replace(report, backups=backups)
+
+        storage.execute = execute
+    world.max_loss_s = 60
+    assert await world.run("backup") == await world.run("restore") == ""
+    shown = await world.cluster.api("GET", "/swarm-agent/volumes/data")
+    (restored,) = (one["Restored"] for one in shown["Results"] if one["Kind"] == "restore")
+    assert shown["LastBackup"].get("Fallback") == restored.get("Fallback") == expected
+    if expected:
+        plan = await world.cluster.api("POST", "/swarm-agent/volumes/data/restore-plan", {})
+        assert "may be inconsistent" in str(plan["Warnings"])
+
+
+@pytest.mark.parametrize(("level", "expected"), [(12, None), (13, "files")])
+def test_fallback_is_recorded_from_level_13(level, expected):
+    simulate(report_a_fallback, level, expected)

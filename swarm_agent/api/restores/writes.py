@@ -79,7 +79,10 @@ async def _plan(backend: Leader, command: StartVolumeOperation) -> RestorePlanVi
     return RestorePlanView(
         volumes=[_show_volume(store, volume, found.get(volume.id)) for volume in changed],
         node=volume_operations.show_started(store, command, changed).node,
-        warnings=list(plans.list_warnings(store, names, force=command.force, is_copy=bool(command.copy))),
+        warnings=[
+            *plans.list_warnings(store, names, force=command.force, is_copy=bool(command.copy)),
+            *plans.list_fallbacks(found),
+        ],
         backup_problem=own if isinstance(own, RestoreRemark) else None,
     )
 

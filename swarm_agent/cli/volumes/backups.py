@@ -161,6 +161,8 @@ def build_repository_query(arguments: argparse.Namespace) -> dict[str, str | byt
 
 def _list_notes(backup: Json) -> Iterator[str]:
     yield from (note for key, note in _NOTES.items() if backup.get(key))
+    if fallback := backup.get("Fallback"):  # feature level 13
+        yield f"fallback-{fallback}"
     if note := _LOAD_NOTES.get(backup.get("Load", "")):
         yield note
 

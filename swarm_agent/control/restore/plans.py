@@ -15,12 +15,13 @@ Any restore warns:
 
 6. of such a newer copy;
 7. of a healthy volume, if it is forced or other data is lost, because then only that may be meant;
-8. of an anonymous volume inside a restored one, if it is forced. Otherwise ``outside_data`` refuses it.
+8. of an anonymous volume inside a restored one, if it is forced. Otherwise ``outside_data`` refuses it;
+9. of a backup whose usual method was impossible.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -40,6 +41,10 @@ from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeBacku
 from swarm_agent.store import View
 
 SCOPES = ("auto", "lost", "all")
+_FALLBACKS = {
+    "instant": "a copy of one instant in place of a dump, so the database starts as after a crash",
+    "files": "a copy of files that were in use, so its database may be inconsistent",
+}
 Presence = Literal["none", "lost", "healthy"]
 
 
@@ -47,7 +52,7 @@ class RestoreRemark(msgspec.Struct, frozen=True, rename="pascal"):
     """A warning or refusal. ``Advice`` has commands of swarmctl; other clients choose theirs by ``Code``.
 
     ``Code``: healthy, healthy-companion, newer-copy, anonymous-volume, no-backup, no-default, uncovered,
-    excluded or read-only. ``Name``: of the volume or path.
+    fallback, excluded or read-only. ``Name``: of the volume or path.
     """
 
     code: str
@@ -240,6 +245,14 @@ def list_warnings(view: View, names: Sequence[str], *, force: bool, is_copy: boo
                 f"anonymous volume {place.source} on {present[name].host}"
             )
             yield RestoreRemark("anonymous-volume", name, text)
+
+
+def list_fallbacks(chosen: Mapping[str, VolumeBackup | RestoreRemark]) -> Iterator[RestoreRemark]:
+    """Apply rule 9 to the result of ``choose_backup`` for each volume."""
+    for name, backup in chosen.items():
+        if isinstance(backup, VolumeBackup) and backup.fallback in _FALLBACKS:
+            text = f"{name}: backup {backup.id} is {_FALLBACKS[backup.fallback]}"
+            yield RestoreRemark("fallback", name, text, f"for others, see swarmctl volume backups {name}")
 
 
 def choose_backup(

@@ -367,9 +367,14 @@ def build_owner(view: View, name: str) -> BackupOwner:
 
 
 def summarize(backup: VolumeBackup) -> VolumeBackup:
-    """Return the part of a listed backup that a record keeps at feature level 11."""
+    """Return the part of a listed backup that a record keeps from feature level 11 on."""
     return VolumeBackup(
-        id=backup.id, at=backup.at, size=backup.size, history=backup.history, host=backup.host
+        id=backup.id,
+        at=backup.at,
+        size=backup.size,
+        history=backup.history,
+        host=backup.host,
+        fallback=backup.fallback,
     )
 
 

@@ -65,6 +65,8 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     former_size: int = 0  # of that backup
     is_empty: bool = False  # a dump of a few bytes whose size nobody has accepted
     instant: InstantCopy | None = None  # Level 12. Only in ``last_backup`` and in the report of a backup.
+    # Level 13. "instant": a copy of one instant replaced the dump. "files": no such copy was possible.
+    fallback: str = ""
 
 
 class DumpLoad(_Part, frozen=True, kw_only=True):

@@ -46,6 +46,7 @@ class RunningDatabase(NamedTuple):
     owner: os.stat_result
     variables: Mapping[str, str]  # for the dump; they may have a password
     tags: Mapping[str, str] = {}
+    is_root: bool = False  # the container's user, which may therefore be replaced by the data's owner
 
     def list_exclusions(self) -> list[PathExclusion]:
         recipe, base = RECIPES[self.recipe], str(self.place)
@@ -69,6 +70,10 @@ class UndumpedDatabase(NamedTuple):
     tags: Mapping[str, str]  # for the backup
 
 
+class RecipeUnusable(VolumeError):
+    """The server's container lacks a program or a permission that its dump needs."""
+
+
 class _Writer(NamedTuple):
     id: str
     spec: ContainerSpec
@@ -85,9 +90,12 @@ class _Server(NamedTuple):
 
 
 async def find_database(
-    step: VolumeStep, policy: BackupPolicy, storage: VolumeStorage, root: Path
+    step: VolumeStep, policy: BackupPolicy, storage: VolumeStorage, root: Path, refusal: str = ""
 ) -> RunningDatabase | UndumpedDatabase | None:
-    """Return None if the volume has only files. Raises VolumeError if its tasks have to be stopped."""
+    """Return None if the volume has only files. Raises VolumeError if its tasks have to be stopped.
+
+    ``refusal``: why an earlier attempt could not run the recipe.
+    """
     if policy.consistency != "auto":
         return None
     found = await _list_servers(step, policy, storage, root)
@@ -99,15 +107,18 @@ async def find_database(
     method = combine_methods([one.method for one in found])
     if method.kind == "unsafe":
         raise VolumeError(f"{method.reason}, so {method.text}")
-    if report.refusal or method.kind != "recipe":
+    refusal = refusal or report.refusal
+    if refusal or method.kind != "recipe":
         for one in found:
             await asyncio.to_thread(_check_whole, one, policy, step.volume)
         reason = method.reason
         if method.kind == "recipe" and method.server:
-            reason = f"{PRODUCTS[method.server.product].title} cannot be dumped: {report.refusal}"
+            reason = f"{PRODUCTS[method.server.product].title} cannot be dumped: {refusal}"
+            reason += "; the copy has only what it has saved" * (method.recipe in WITH_SNAPSHOT)
         if not step.may_freeze:
             raise VolumeError(f"{reason}, so no live method is safe: {STOP}")
-        return UndumpedDatabase(reason, tags)
+        has_recipe = found[0].method.server is not None
+        return UndumpedDatabase(reason, {**tags, "fallback": "instant"} if has_recipe else tags)
     database = await asyncio.to_thread(_describe_database, writer, method, step.volume, root)
     _check_not_excluded(policy, database.place)
     return database._replace(tags=tags)
@@ -267,6 +278,7 @@ def build_spec(container: Mapping[str, Any], image: ImageConfig, name: str, root
         args=arguments if is_replaced or arguments != tuple(image.get("Cmd") or ()) else None,
         env=tuple(config.get("Env") or ()),
         dir=config.get("WorkingDir"),
+        user=config.get("User"),
         mounts=tuple(mounts),
     )
 
@@ -287,7 +299,8 @@ def _describe_database(writer: _Writer, method: BackupMethod, name: str, root: P
             "name its data directory in the service's command"
         ) from None
     variables = recipes.build_variables(method.server, settings.env, str(directory))
-    return RunningDatabase(writer.id, method.recipe, place, owner, variables)
+    is_root = (writer.spec.user or "").partition(":")[0] in ("", "0", "root")
+    return RunningDatabase(writer.id, method.recipe, place, owner, variables, is_root=is_root)
 
 
 def _search(root: Path, marker: str) -> PurePosixPath:

@@ -48,6 +48,7 @@ class StoreSearch(NamedTuple):
     is_store: bool = False  # the whole volume
     obstacle: str = ""  # to a copy of stores that were only guessed, which are now read like other files
     lock: str = ""  # another process's, which keeps a snapshot from being confirmed
+    refusal: str = ""  # why the recipe cannot run in the server's container
 
     @property
     def is_last(self) -> bool:

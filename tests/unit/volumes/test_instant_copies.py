@@ -345,6 +345,7 @@ def test_guessed_store_that_does_not_fit_is_stored_as_files(node, monkeypatch):
     monkeypatch.setattr(freezer, "LIMIT_S", 0.0)
     copy = node.store().instant
     assert (copy.is_skipped, "'/store/pages'" in copy.reason, node.freezes) == (True, True, 0)
+    assert node.run("list-backups").backups[0].fallback == "files"
     node.write("queue", LEVELDB)
     with pytest.raises(VolumeError, match="cannot make a copy of one instant"):
         node.back_up()

@@ -188,3 +188,14 @@ def test_damaged_backups_displace_no_intact_one():
     intact, *damaged, _ = (repository.store(hours) for hours in days(4))
     assert choose_expired(repository.backups, repository.policy) == [intact]
     assert choose_expired(repository.backups, repository.policy, damaged=[one.id for one in damaged]) == []
+
+
+@pytest.mark.parametrize(("fallback", "kept"), [("files", [1, 2, 5, 6]), ("instant", [2, 5, 6])])
+def test_fallbacks_do_not_displace_all_usual_backups(fallback, kept):
+    repository = Repository("last=2")
+    for day in range(7):
+        repository.store(24 * day).tags.update({"fallback": fallback} if day > 2 else {"recipe": "redis"})
+        repository.forget()
+    assert repository.hours == [24 * day for day in kept]
+    repository.back_up(*days(7, 9))
+    assert repository.hours == days(7, 9)

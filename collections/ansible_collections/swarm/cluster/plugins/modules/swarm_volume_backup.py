@@ -160,6 +160,9 @@ def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
     started = volumes.operate(name, "backup", {"AcceptSize": volumes.module.params["accept_size"] or None})
     for member in () if volumes.module.check_mode else started["Volumes"]:
         last = volumes.find(member).get("LastBackup") or {}
+        if last.get("Fallback") and (reason := last.get("Instant", {}).get("Reason")):
+            method = "plain files" if last["Fallback"] == "files" else "a copy of one instant"
+            volumes.module.warn(f"{member}: backup {last['ID']} fell back to {method}: {reason}")
         if last.get("ShrunkFrom"):
             volumes.details["shrunk"][member] = last["ShrunkFrom"]
             volumes.module.warn(

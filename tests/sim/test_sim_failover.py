@@ -169,7 +169,7 @@ def test_full_pool_is_critical_and_names_the_crashing_services():
         findings = (await world.cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
         (found,) = (one for one in findings if one["Code"] == "VOLUME_POOL_UNUSABLE")
         assert found["Severity"] == "critical"
-        assert "is full, so the tasks of db and web crash" in found["What"]
+        assert "is full, so the tasks of db, web crash" in found["What"]
         assert (await world.cluster.api("GET", "/swarm-agent/volumes/data"))["OwnerBroken"]
         world.max_loss_s = 7
         await world.follow_advice()
@@ -249,7 +249,9 @@ def test_no_writer_outlives_the_recorded_limit_of_its_lease(monkeypatch):
         raise Unavailable("the disk hangs")
 
     async def story(world, owner, _standby, _third):
-        monkeypatch.setattr(world.cluster.leader().manager.dispatcher._horizon, "_propose", refuse)
+        monkeypatch.setattr(
+            world.cluster.leader().manager.replica.leadership.dispatcher._horizon, "_propose", refuse
+        )
         await world.until("the writers end", lambda: not world.list_writers())
         assert owner.now() < world.record.leased_until + 13 * 10**9
 

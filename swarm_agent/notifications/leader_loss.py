@@ -37,4 +37,4 @@ async def report_leader_loss(
 
     async with asyncio.TaskGroup() as group:
         group.create_task(journal.save_changes())
-        group.create_task(Notifier(context, journal, observe, lasting=LASTING, heartbeats=False).run())
+        group.create_task(Notifier(context, journal, observe, lasting=LASTING, is_leader=False).run())

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from swarm_agent.control import rehearsal
 from swarm_agent.control.diagnostics import mutes
-from swarm_agent.notifications import outbox, rules, texts
+from swarm_agent.notifications import events, outbox, rules, texts
 from swarm_agent.notifications.journals import JournalStorage
 from swarm_agent.notifications.sender import Transmission, Transmit
 from swarm_agent.objects.errors import SwarmError
@@ -54,11 +54,11 @@ class Notifier:
         observe: Callable[[], FindingSet],
         *,
         lasting: int = rules.LASTING,
-        heartbeats: bool = True,
+        is_leader: bool = True,
     ) -> None:
         self._context, self._store = context, context.store
         self._journal, self._observe = journal, observe
-        self._lasting, self._heartbeats = lasting, heartbeats
+        self._lasting, self._is_leader = lasting, is_leader
         self._timers = rules.Timers()
         self._deliveries: dict[tuple[str, str], asyncio.Task[None]] = {}  # by name and URL
 
@@ -85,13 +85,16 @@ class Notifier:
     async def _evaluate(self) -> None:
         found, now, timers = self._observe(), self._context.now(), self._timers
         muted = {one.key for one, _ in mutes.apart(found.findings, self._store.cluster, now)[1]}
+        happened = list(events.list_events(self._store, found.findings, now)) if self._is_leader else []
 
         def edit(journal: NotificationJournal) -> NotificationJournal:
             settings = self._store.notifications
             if settings is None:
                 return journal
             origin = self._context.format_origin()
-            observed = rules.Observation(found, now, settings.receivers, muted, settings.silences, origin)
+            observed = rules.Observation(
+                found, now, settings.receivers, muted, settings.silences, origin, happened
+            )
             journal, self._timers = rules.evaluate(journal, timers, observed, self._lasting)
             return outbox.keep_receivers(journal, settings.urls)
 
@@ -106,7 +109,7 @@ class Notifier:
         for name, url in settings.urls.items() if settings is not None else ():
             if (name, url) in self._deliveries:
                 continue
-            if name == HEARTBEAT and self._heartbeats:
+            if name == HEARTBEAT and self._is_leader:
                 self._deliveries[name, url] = group.create_task(self._send_heartbeats(url))
             elif outbox.list_pending(self._journal.read(), name):
                 self._deliveries[name, url] = group.create_task(self._deliver(name, url))

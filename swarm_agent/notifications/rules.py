@@ -10,6 +10,7 @@
 6. A problem that is reported ``FLAPPING_REPORTS`` times in an hour must be gone for ``FLAPPING_CLEARING``.
 7. Problems that are due together share a message, and messages are at least ``SPACING`` apart.
 8. A new receiver gets the open problems, because it will get their ends.
+9. An event is reported once, without a wait and without an end. Events of one kind share a message.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from msgspec.structs import replace
 from swarm_agent.control.diagnostics.findings import CODES
 from swarm_agent.control.diagnostics.ranking import HOST_FAULTS
 from swarm_agent.notifications import outbox, texts
+from swarm_agent.notifications.events import MEMORY, SwarmEvent
 from swarm_agent.objects.findings import CRITICAL, INFO, Finding, FindingSet
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.notification_records import (
@@ -69,6 +71,7 @@ class Observation(NamedTuple):
     muted: Collection[str] = ()  # keys of findings
     silences: Iterable[Silence] = ()
     origin: str = ""  # names the swarm and the manager in messages
+    events: Collection[SwarmEvent] = ()
 
 
 class Sighting(NamedTuple):
@@ -97,7 +100,7 @@ def evaluate(
         now,
         timers.queued_at,
     )
-    journal = _forget_old_problems(_add_receivers(journal, observed), now)
+    journal = _report_events(_forget_old_problems(_add_receivers(journal, observed), now), observed)
     if now - timers.queued_at < SPACING:
         return journal, timers
     due = [
@@ -105,8 +108,7 @@ def evaluate(
         for one in candidates
         if timers.seen[one.key].total >= lasting + CONSEQUENCES_DELAY * (one.code in HOST_FAULTS)
         and _is_news(one, journal.problems.get(one.key))
-        and one.key not in observed.muted
-        and not is_silenced(one, observed.silences, now)
+        and not _is_suppressed(one, observed)
     ]
     ended = [
         key
@@ -123,6 +125,23 @@ def is_silenced(one: Finding, silences: Iterable[Silence], now: int) -> bool:
         and (not silence.node or silence.node in one.hosts or one.code in _MAINTENANCE_EFFECTS)
         for silence in silences
     )
+
+
+def _is_suppressed(one: Finding, observed: Observation) -> bool:
+    return one.key in observed.muted or is_silenced(one, observed.silences, observed.now)
+
+
+def _report_events(journal: NotificationJournal, observed: Observation) -> NotificationJournal:
+    current = {one.key for one in observed.events}
+    latest = sorted(journal.events.items(), key=lambda item: (item[0] in current, item[1]))
+    reported = {key: at for key, at in latest[-MAX_PROBLEMS - len(current) :] if observed.now - at < MEMORY}
+    due = [
+        one
+        for one in observed.events
+        if one.key not in reported and not (one.finding and _is_suppressed(one.finding, observed))
+    ]
+    journal = replace(journal, events=reported | {one.key: observed.now for one in due})
+    return _queue(journal, texts.describe_events(due), observed)
 
 
 def _update_sightings(

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.notifications.events import SwarmEvent
 from swarm_agent.objects.findings import CRITICAL, Finding
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.notification_records import OutgoingMessage, ReportedProblem
@@ -58,6 +59,17 @@ def describe_resolved(problems: Sequence[ReportedProblem], remaining: int) -> li
         OutgoingMessage(kind="success", title=title, body=f"No longer the case:\n{lines}{outro}")
         for title, lines in _list("Resolved", problems)
     ]
+
+
+def describe_events(events: Sequence[SwarmEvent]) -> list[OutgoingMessage]:
+    messages = []
+    for kind, word in dict.fromkeys((one.kind, one.word) for one in events):
+        same = [one for one in events if (one.kind, one.word) == (kind, word)]
+        parts = ["\n".join(map(format_line, (one.headline, *one.details))) for one in same]
+        for page, body in _paginate(parts, "\n\n"):
+            title = _format_title(word, same[page.start].headline, len(page))
+            messages.append(OutgoingMessage(kind=kind, title=title, body=body))
+    return messages
 
 
 def describe_open(problems: Sequence[ReportedProblem], receiver: str) -> list[OutgoingMessage]:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 
 import pytest
 
 from swarm_agent.objects.spec.defaults import SECOND
+from tests.lib.fake_engine import Program
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_receivers import PATH, SimReceivers
 from tests.sim.test_sim_findings import PORT, get_gateway
+from tests.sim.test_sim_volumes import AUTOMATIC, simulate
 
 
 def play(story, seed=1, managers=3, workers=1):
@@ -266,3 +269,36 @@ def test_reports_and_resolutions_alternate_through_random_elections(seed):
         disturbing.cancel()
 
     play(story, seed)
+
+
+def test_failover_and_the_return_of_its_service_are_reported():
+    async def story(world):
+        owner, _ = await world.deploy(AUTOMATIC)
+        receivers = SimReceivers(world.cluster)
+        await receivers.add("ops")
+        await asyncio.sleep(10)
+        world.max_loss_s = 10
+        await world.cluster[owner].power_cut()
+        message = await receivers.wait_for("Failover: ")
+        await receivers.wait_for("Running again: db")
+        stated = re.search(rf"{world.owner} has taken over, and lacks up to (\d+)s of writes", message.title)
+        assert world.lost["data"][-1] - world.lost["data"][0] <= int(stated[1])
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("is_starting", [False, True])
+def test_kill_by_the_lease_is_reported_with_its_cause(is_starting):
+    async def story(cluster, receivers):
+        if is_starting:
+            cluster["w1"].engine.registry["web:1"] = Program(start_s=20, start_error="runc: broken pipe")
+        await cluster.create("db", Labels={"swarm-agent.singleton": "strict"}, **on_node("w1"))
+        await asyncio.sleep(5)
+        (task,) = cluster.tasks("db")
+        await cluster["m1"].kill()
+        await asyncio.sleep(20)
+        cluster["m1"].start()
+        await receivers.wait_for(f"Killed: w1: the node's lease expired, so container {task.name} was")
+        assert cluster.store.tasks.get(task.id).status.err_code == "lease_expired"
+
+    play(story, managers=1)

@@ -21,13 +21,14 @@ from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import HostPorts
 from swarm_agent.agent.tasks.inherited_volumes import describe_unkept, inherit_volumes
-from swarm_agent.agent.tasks.lease import Lease
+from swarm_agent.agent.tasks.lease import ENDED, Lease
 from swarm_agent.agent.tasks.project_mounts import bind_files
 from swarm_agent.agent.tasks.route_port import PortAccess
 from swarm_agent.agent.tasks.task_networks import attach_request
 from swarm_agent.agent.tasks.task_socket import TaskSocket
 from swarm_agent.network.model.contract import ContainerNetwork, NodeNetwork
 from swarm_agent.objects import kept_volumes, ports
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import defaults
@@ -237,5 +238,6 @@ class ContainerSetup:
             with permit, self._shared.health.expect_progress(starts=True):
                 await self._engine.call("POST", f"/containers/{name}/start", timeout_s=120)
         except EngineError as err:
-            lease.ended(container_id)  # the engine refuses, so nothing runs
+            if lease.ended(container_id):  # nothing runs, and the runtime's error would hide the kill
+                raise SwarmError(ENDED).with_cause(Cause.LEASE_EXPIRED) from err
             raise EngineError(err.status, f"starting container failed: {err}") from err

@@ -112,6 +112,7 @@ class Lease:
         self._containers = containers
         self._guard = guard
         self._now = now
+        self.report_kill: Callable[[str], None] = lambda _container: None  # once it has ended
         self._number = 0
         self._sent: dict[int, float] = {}  # when unconfirmed beats were sent, by number
         self._granted = asyncio.Event()
@@ -214,6 +215,7 @@ class Lease:
         if container not in self._lost:
             return False
         del self._lost[container]
+        self.report_kill(container)
         return True
 
     # --- expiry ------------------------------------------------------------------------------------------------------

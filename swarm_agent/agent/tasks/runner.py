@@ -186,7 +186,7 @@ class Runner:
                 await self._give_up(step.do, f"internal error on this node, see its log: {err!r}")
 
     async def _blame(self, err: Exception) -> str:
-        if isinstance(err, TaskFailed) and err.cause_code == Cause.LEASE_EXPIRED:
+        if isinstance(err, SwarmError) and err.cause_code == Cause.LEASE_EXPIRED:
             return Cause.NODE_FAULT
         if self._diagnose is None or self.desired >= TaskState.SHUTDOWN:
             return ""

@@ -106,6 +106,7 @@ class Worker:
             ExitCauses(self._is_shutting_down),
         )
         self.lease = lease
+        lease.report_kill = self._record_lease_kill
         self.health = health
         self.must_halt: Callable[[str], bool] = lambda _task_id: False  # see ``node.shutdown``
         self.runners: dict[str, Runner] = {}
@@ -344,6 +345,12 @@ class Worker:
 
     def _interfered(self, task: Task, what: str) -> None:
         self._remember("CONTAINER_CHANGED", task.name, what)
+
+    def _record_lease_kill(self, container: str) -> None:
+        runners = (*self.runners.values(), *self._ending.values())
+        names = (one.task.name for one in runners if one.controller.container.container_id == container)
+        name = next(names, container[:12])
+        self._remember("LEASE_EXPIRED", name, f"the node's lease expired, so container {name} was killed")
 
     def _remember(self, code: str, name: str, what: str) -> None:
         trouble = Trouble(code=code, entry=f"container {name}", what=what)

@@ -328,6 +328,13 @@ NODE_CODES: Final[dict[str, Code]] = {
         "manage task containers through their service: docker service scale, docker service update --force",
         examined=True,
     ),
+    "LEASE_EXPIRED": Code(
+        INFO,
+        "A container was killed within the last hour, because no leader had renewed its node's lease",
+        "its task ended as in a crash, so that it could not run beside a replacement, and is replaced",
+        "check the load of {node} and of the managers, and the network between them",
+        examined=True,
+    ),
     "CONTAINER_STRAY": Code(
         INFO,
         "A container has the swarm's labels but no task",

@@ -24,6 +24,7 @@ class Timeline:
     def __init__(self):
         self.journal, self.timers, self.now = NotificationJournal(), rules.Timers(), 1_800_000_000 * SECOND
         self.receivers, self.muted, self.silences = ["ops"], set(), []
+        self.events = []
 
     def run(self, seconds, *findings, complete=True, unreported=()):
         """Deliver and return the messages for ops while these findings last."""
@@ -31,7 +32,9 @@ class Timeline:
         for _ in range(seconds // 5):
             self.now += 5 * SECOND
             found = FindingSet(findings, complete, unreported)
-            observed = rules.Observation(found, self.now, self.receivers, self.muted, self.silences, "Swarm")
+            observed = rules.Observation(
+                found, self.now, self.receivers, self.muted, self.silences, "Swarm", self.events
+            )
             self.journal, self.timers = rules.evaluate(self.journal, self.timers, observed)
             while message := outbox.find_next(self.journal, "ops"):
                 sent.append(message)

@@ -198,7 +198,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A kept copy has writes that a failover or a later restore gave up",
         "the volume continues without the last writes before the failover or restore, and copies are never merged",
-        "on {holder}, export what you need with docker run --rm -it -v {copy}:/kept:ro IMAGE sh, and then "
+        "on {holder}, copy it, because a database cannot start read-only: docker run --rm -v {copy}:/kept:ro "
+        "-v NEW:/new --user 0 --entrypoint cp IMAGE -a /kept/. /new; export what you need from NEW, and then "
         "delete the kept copies there: swarmctl volume prune {name} --node {holder} --force. Or return to "
         "it with swarmctl volume restore {name} --copy {copy} --node {holder}, and do not prune: all writes "
         "since it was replaced are then only in a kept copy",

@@ -197,6 +197,9 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     yield from () if rehearsal.is_active(view) else _list_backup_problems(view, volume, now)
     if text := _find_stuck_installation(view, volume, now):
         yield "VOLUME_OPERATION_STUCK", text
+    if diverged := _list_diverged(view, volume):
+        where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
+        yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
     if volume.lost_at:
         if data_map.is_pinned(view, volume):
             yield (
@@ -219,9 +222,6 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
             f"{t.service_name}.{t.slot} on {managed.get_hostname(view, t.node_id)}" for t in tasks[:10]
         )
         yield "VOLUME_READER_MISPLACED", f"{name} is on {volume.hostname}, but {where} reads another copy"
-    if diverged := _list_diverged(view, volume):
-        where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
-        yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
 
 
 def _check_owner(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:
@@ -267,11 +267,13 @@ def _list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     ]
     # a restore marks older copies too, but the promoted snapshot had their writes
     failover = volume.results.get("failover")
-    return [copy for copy in diverged if failover and copy.at >= failover.snapshot]
+    return [copy for copy in diverged if failover and copy.at >= (volume.diverged_since or failover.snapshot)]
 
 
 def _format_diverged(view: View, volume: ManagedVolume) -> str:
     """Return the advice for the newest diverged copy."""
+    if volume.lost_at or volume.broken_at:
+        return "keep the copy, and first bring the volume back: see swarmctl doctor"
     copy = max(_list_diverged(view, volume), key=lambda one: one.at)
     holder = advice.name_node(view, copy.node_id)
     steps = CODES["VOLUME_COPY_DIVERGED"].do.format(name=volume.id, copy=copy.id, holder=holder)

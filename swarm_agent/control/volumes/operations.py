@@ -498,6 +498,9 @@ def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int
     reason = _classify_displaced(volume, operation)
     if kind == "failover":  # the standby may be older than the source of the last move
         volume = protect_copies(volume, since=operation.snapshot)
+        if view.cluster is not None and view.cluster.feature_level >= features.LEVEL_13:
+            first = old.diverged_since or old.results.get("failover", operation).snapshot
+            volume = replace(volume, diverged_since=first or operation.snapshot)
     is_complete = kind == "move" or (kind == "failover" and writes.is_final(view, old, operation.snapshot))
     volume = change_owner(view, volume, operation.target, "moved" if is_complete else "diverged", now)
     if has_copy(view.nodes.get(operation.target), aside):

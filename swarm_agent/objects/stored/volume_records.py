@@ -216,6 +216,9 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     inspected: str = ""  # the id of the container that was inspected when it started
     # Level 11. The periods whose writes the data lacks because of restores, oldest first.
     gaps: tuple[tuple[int, int], ...] = ()
+    diverged_since: int = (
+        0  # Level 13. The snapshot of its first failover: later copies may have lost writes.
+    )
     # Level 13, like the next two; see ``control.volumes.failover``.
     broken_at: int = 0  # since when the owner reports its engine or its pool as unusable
     written_until: int = 0  # no task has written since; 0: one may be writing

@@ -32,9 +32,9 @@ def test_what_if_tolerates_the_loss_of_a_writer_that_is_starting(swarm):
     assert (outcome.harm, outcome.stranded, outcome.interrupted[0].seconds > 120) == (False, (), True)
 
 
-def lose_owner(swarm):
-    swarm.set_node("n1", state=NodeState.DOWN)
-    node = swarm.node("n1")
+def lose_owner(swarm, name="n1"):
+    swarm.set_node(name, state=NodeState.DOWN)
+    node = swarm.node(name)
     swarm.write(replace(node, status=replace(node.status, fenced=True)))
     swarm.settle()
 
@@ -132,3 +132,22 @@ def test_removal_of_a_lost_manager_warns_that_the_failover_ends(swarm):
     plan = plan_departures(swarm.store, swarm.controllers.usage, swarm.now, swarm.id, [lost])
     assert plan.obstacles == []
     assert "need 3 managers, but 2 would remain: add hosts to protect it again" in plan.plans["n1"].notes[-1]
+
+
+def test_diverged_copy_stays_reported_through_the_next_failover():
+    def find_diverged():
+        found = managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)
+        return next(one for one in found if one.code == "VOLUME_COPY_DIVERGED")
+
+    swarm = ManagedSwarm(level=13)
+    swarm.start({GROUP_LABEL: "site", "swarm-agent.volume.standbys": "2"})
+    lose_owner(swarm)
+    for seconds in (120, 30, 30):
+        swarm.advance(seconds)
+        swarm.complete()
+    second = swarm.volume.owner
+    lose_owner(swarm, second)
+    assert "prune" not in find_diverged().do
+    swarm.advance(120)
+    swarm.complete()
+    assert find_diverged().what.endswith(f"data on n1, data on {second}")

@@ -282,6 +282,7 @@ class LocalMember:
         Anonymous volumes stay, because a host that was declared lost may have the only copy of their data.
         """
         self.workload.containers.keeps_volumes = True
+        self._supervisor.cancel(besides="session")  # or the proxy's loop would start HAProxy again
         await self.workload.worker.remove_all(FORCED_S)
         await self._leave_network()
         await self.stop()

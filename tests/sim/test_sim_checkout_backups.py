@@ -1,11 +1,10 @@
 """``x-swarm-backup`` covers the relative mounts of a checkout that is on a node."""
 
 import asyncio
-from argparse import Namespace
 
 import pytest
 
-from swarm_agent.cli.stacks import backups
+from swarm_agent.cli.stacks import older_agents
 from swarm_agent.cli.volumes.commands import _list_rows
 from swarm_agent.control.restore import inventory
 from swarm_agent.objects.labels.backup_scope import name_path_volume
@@ -141,25 +140,20 @@ def test_plan_covers_nested_paths_and_names_the_rest(play):  # noqa: F811
 
 
 @pytest.mark.parametrize(("is_available", "restored"), [(True, ["data"]), (False, ["data", "templates"])])
-def test_stack_restore_takes_read_only_paths_only_if_they_are_lost(monkeypatch, is_available, restored):
+def test_older_restore_takes_read_only_paths_only_if_they_are_lost(is_available, restored):
     stores = [
         {"Name": name, "Volume": name, "Method": method, "Problem": problem, "ReadOnly": name != "data"}
         | {"Excluded": False}
         for name, method, problem in (("data", LIVE, ""), ("templates", LIVE, ""), ("site.conf", "", "none"))
     ]
-    volumes = {
-        one["Name"]: {"Epoch": 1, "OwnerID": "a", "OwnerAvailable": is_available} for one in stores[:2]
+    state = {
+        "Epoch": 1,
+        "OwnerID": "a",
+        "Owner": "a",
+        "OwnerAvailable": is_available,
+        "Claims": [],
+        "Copies": [],
     }
-    started = []
-
-    def plan_restores(_path, _arguments, _present, names):
-        started.extend(names)
-        return {}, {}
-
-    monkeypatch.setattr(backups, "call", lambda *_: {"Backups": stores})
-    monkeypatch.setattr(backups, "_read_present", lambda _path: backups.PresentData(volumes, set()))
-    monkeypatch.setattr(backups, "_plan_restores", plan_restores)
-    backups.restore(
-        "", Namespace(stack="shop", force=False, partial=False, all=False, lost=False, dry_run=True)
-    )
+    responses = {"/swarm-agent/volumes": [{"Name": one["Name"], **state} for one in stores[:2]], "/nodes": []}
+    started = older_agents.select_volumes(lambda _, target: responses[target], stores, "auto")["Volumes"]
     assert started == restored

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from swarm_agent.control.tasks import lost_node
+from swarm_agent.reverse_proxy.controller import ReverseProxy
 from tests.lib.sim_host import ApiError
 from tests.sim import test_sim_project_files as project_files
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
@@ -75,6 +76,7 @@ async def recover(world, labels, method):
     assert [(one["Volume"], one["Method"], one["Done"]) for one in plan["Losses"]] == [
         (name, method, False) for name in BOTH
     ]
+    assert f"{source} keeps its copy of data" in str(plan)
     assert not world.record.operation
     await declare(c, source)
     await world.until("it begins", lambda: world.record.operation)
@@ -393,6 +395,32 @@ def test_two_dead_managers_are_removed_after_a_forced_quorum(mode):
         await c.api("POST", ROUTE, {mode: ids})
         await until(c, "both removals", lambda: len(c.store.nodes) == 1)
 
+    simulate(scenario)
+
+
+def test_removed_host_does_not_start_its_proxy_again(monkeypatch):
+    serving, restarted = set(), []
+
+    async def run(proxy):
+        serving.add(proxy)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            serving.remove(proxy)
+
+    async def remove(proxy):
+        await asyncio.sleep(0.1)  # for systemctl
+        restarted.append(proxy in serving)
+
+    async def scenario(world):
+        c = world.cluster
+        await c.start(1, 1)
+        await c.api("DELETE", f"/nodes/{c['w1'].node_id}", query="force=1")
+        await until(c, "the host leaves", lambda: restarted)
+        assert restarted == [False]
+
+    monkeypatch.setattr(ReverseProxy, "run", run)
+    monkeypatch.setattr(ReverseProxy, "remove", remove)
     simulate(scenario)
 
 

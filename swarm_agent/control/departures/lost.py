@@ -32,8 +32,8 @@ from swarm_agent.control.departures.model import (
     LeavingPlan,
 )
 from swarm_agent.control.restore import project_files
-from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import advice, managed, operations
+from swarm_agent.control.tasks import lost_node, runs_under_lease
+from swarm_agent.control.volumes import advice, claims, managed, operations
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.errors import FailedPrecondition, UserError
@@ -95,9 +95,21 @@ class _LostNode(LeavingDraft):
         held = (one for one in view.images.all() if is_uploaded(one.id) and node.id in one.holders)
         if images := sorted(one.id for one in held if not any(map(self._is_spared, one.holders))):
             self._notes.append(f"only lost hosts have {join_names(images)}: build or upload them again")
+        if unleased := sorted(filter(self._may_be_written, self._planned)):
+            self._notes.append(
+                f"{self._host} keeps its copy of {join_names(unleased)}, and the swarm forgets it. If the "
+                "host is only cut off, tasks still write to that copy, and the stated loss is too small"
+            )
         known = {*self._planned, *(volume.name for volume in needed)}
         self._notes += data.list_left_behind(view, node, known)
         return self._finish()
+
+    def _may_be_written(self, name: str) -> bool:
+        """Return whether the volume has a writer on the node that no lease ends."""
+        view, volume = self._view, self._view.volumes.get(name)
+        tasks = managed.list_tasks(view, volume) if volume else ()
+        writers = (task for task in tasks if not claims.get_mounts(view, task)[name].read_only)
+        return not all(runs_under_lease(view, task) for task in writers)
 
     def _is_spared(self, node_id: str) -> bool:
         return self._view.nodes.get(node_id) is not None and self._scope.leaving.get(node_id) != LOST

@@ -213,6 +213,7 @@ KEPT = keep(name="data.kept", at=101)
         ({"copies": (replace(KEPT, at=100),)}, (), False, True),
         ({"copies": (KEPT,)}, (), True, True),
         ({"copies": (KEPT, keep(snapshot=100), keep("n1", snapshot=101))}, (), True, True),
+        ({"copies": (KEPT,), "last_backup": None}, (), True, True),
         ({"copies": (keep(snapshot=101),)}, (), True, False),
         ({"copies": (keep(snapshot=1),), "last_backup": None}, (), True, False),
         (
@@ -223,7 +224,16 @@ KEPT = keep(name="data.kept", at=101)
         ),
         ({}, ("data",), True, False),
     ],
-    ids=["older", "kept", "useless snapshots", "snapshot", "no backup", "standby", "unrecorded"],
+    ids=[
+        "older",
+        "kept",
+        "useless snapshots",
+        "kept, no backup",
+        "snapshot",
+        "no backup",
+        "standby",
+        "unrecorded",
+    ],
 )
 def test_copy_that_may_be_newer_is_refused_and_warned_of(shop, fields, reported, is_newer, is_only_kept):
     shop.record(lost_at=200, **fields)

@@ -267,6 +267,34 @@ def test_services_that_stay_behind_are_named_in_every_run(swarm, kind):
         assert "exclusive: true" in warning
 
 
+@pytest.mark.parametrize("kind", ["secret", "config"])
+def test_service_task_warns_while_it_keeps_an_older_version(swarm, kind):
+    def list_warnings(**options):
+        result = swarm.declare("web:1", **{f"{kind}s": [{f"{kind}_name": "key"}]}, **options)
+        return [text for text in result["warnings"] if "version" in text]
+
+    swarm.run(f"swarm_{kind}", name="key", data="first")
+    assert list_warnings() == list_warnings() == list_warnings(force_update=True) == []
+    swarm.run(f"swarm_{kind}", name="key", data="second")
+    for options in ({}, {"check": True}, {"force_update": True}):
+        (warning,) = list_warnings(**options)
+        assert f"stays on an older version of {kind} key" in warning
+        assert "exclusive: true" in warning
+    assert list_warnings(labels={f"swarm-agent.{kind}s": "pin"}) == []
+    assert list_warnings(exclusive=True) == []
+
+
+def test_config_has_a_diff_by_lines(swarm):
+    def store(data, **options):
+        return swarm.run("swarm_config", name="key", data=data, _ansible_diff=True, **options)["diff"]
+
+    assert store("a\nb\n") == {"before": "", "after": "a\nb\n"}
+    assert store("a\nc\n", labels={"team": "web"}) == [
+        {"before": "a\nb\n", "after": "a\nc\n"},
+        {"before": {"labels": {}}, "after": {"labels": {"team": "web"}}},
+    ]
+
+
 def test_base64_may_have_line_breaks(swarm):
     store_key(swarm, "first!")
     assert not store_key(swarm, "Zmly\nc3Qh\n", data_is_b64=True)["changed"]

@@ -110,3 +110,13 @@ def test_binary_config_is_rejected_with_the_remedy(tmp_path):
     (entry,), _ = parse_lists(convert_to_plain({"configs": [{"name": "logo", "data": b"\x89PNG"}]}))
     run = EntryRun(entry, {"socket": str(tmp_path / "unused"), "context": None, "timeout": 1}, True).run()
     assert run.error.startswith("data: is not UTF-8 text: pass it through the filter b64encode")
+
+
+@pytest.mark.parametrize("data", [{"user": "hunter2"}, {"hunter2": True}, ["hunter2"]])
+def test_mapping_as_data_gets_a_warning_that_names_to_json(tmp_path, capsys, monkeypatch, data):
+    warnings = []
+    monkeypatch.setattr(_units, "warn", warnings.append)
+    run_module(capsys, str(tmp_path / "none.sock"), "swarm_secret", name="login", data=data)
+    (warning,) = warnings
+    assert warning.startswith("data: convert the value with to_json")
+    assert "hunter2" not in warning

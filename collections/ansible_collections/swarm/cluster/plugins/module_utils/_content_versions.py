@@ -81,6 +81,21 @@ class CurrentVersions:
             and spec["Name"] not in self._fetch(one)["Services"]
         ]
 
+    def describe_kept(self, before: Json, after: Json) -> Iterator[str]:
+        """Warn about each older version that a service has kept, although no label selects it."""
+        labels, name = after.get("Labels") or {}, after["Name"]
+        for one in sorted(set(list_references(before)).intersection(list_references(after))):
+            try:
+                current = {} if get_selection(labels, *one) else self._fetch(one)
+            except ApiError as error:
+                yield f"cannot check whether service {name} has the current {' '.join(one)}: {error}"
+                continue
+            if current and name not in current["Services"]:
+                yield (
+                    f"service {name} stays on an older version of {' '.join(one)}, and the current "
+                    f"version is {current['Number']}: {_format_remedy(labels, one, current['Number'])}"
+                )
+
     def _fetch(self, reference: Reference) -> Json:
         """Return the current version, or {} if there is no such object."""
         if reference not in self._found:

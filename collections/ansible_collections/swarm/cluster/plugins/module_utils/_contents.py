@@ -161,6 +161,15 @@ class ContentModule:
         return self.result([self.kind], row, 1, {}, dict(self.shown(spec["Data"], 1), labels=labels))
 
 
+def split_diff(diff):
+    """Return a config's content as a diff of texts, which Ansible compares by lines, and its changed labels as another."""
+    if "data" not in diff["after"]:
+        return [diff]
+    text = {side: diff[side].get("data", "") for side in ("before", "after")}
+    labels = {side: {"labels": diff[side].get("labels") or {}} for side in ("before", "after")}
+    return [text] if labels["before"] == labels["after"] else [text, labels]
+
+
 def digest(data):
     return "sha256:" + hashlib.sha256(data).hexdigest()
 
@@ -186,7 +195,15 @@ def main(kind):
     module = _community_options.CompatibleModule(
         (), {}, argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE
     )
-    _outcome.finish(module, "swarm_%s %s" % (kind, module.params["name"]), ContentModule(module, kind).run)
+
+    def run():
+        result = ContentModule(module, kind).run()
+        if module._diff and result.get("diff"):
+            diffs = split_diff(result["diff"])
+            result["diff"] = diffs if len(diffs) > 1 else diffs[0]
+        return result
+
+    _outcome.finish(module, "swarm_%s %s" % (kind, module.params["name"]), run)
 
 
 def look(client, kind, name):

@@ -237,6 +237,8 @@ class ServiceModule:
             query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec"}
             query.update(_succession.build_query(self.params))
             self.send("/services/{}/update".format(service["ID"]), query, after | self.defaulted)
+        for warning in self.versions.describe_kept(before, after):
+            self.module.warn(warning)
         # The swarm would refuse versions that do not exist yet.
         if predicted := self.versions.predict_labels(after):
             after = dict(after, Labels=dict(after["Labels"], **predicted))

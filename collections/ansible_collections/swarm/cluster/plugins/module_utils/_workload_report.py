@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils._contents import split_diff
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import describe_remains
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun
@@ -66,11 +67,9 @@ class Report:
             self.changes.append(f"{'remove' if run.entry.is_absent else 'create'} {label}")
         else:
             self.changes.append(f"update {label}: {details}" if details else f"update {label}")
-        diff = run.result.get("diff")
-        if diff and run.entry.kind == "config" and "data" in diff["after"]:  # compared line by line
-            diff = {side: diff[side].get("data", "") for side in ("before", "after")}
-        if diff:
-            self._diffs.append({**diff, "before_header": label, "after_header": label})
+        if diff := run.result.get("diff"):
+            diffs = split_diff(diff) if run.entry.kind == "config" else [diff]
+            self._diffs += [{**one, "before_header": label, "after_header": label} for one in diffs]
 
     def add_removal(self, one: SwarmObject) -> None:
         self.changes.append(f"remove {one.label}")

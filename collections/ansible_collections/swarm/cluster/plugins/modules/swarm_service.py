@@ -100,6 +100,7 @@ EXAMPLES = r"""
   swarm.cluster.swarm_service:
     name: web
     image: registry.example.org/web:1.4
+    exclusive: true
     replicas: 3
     publish:
       - published_port: 80
@@ -108,7 +109,15 @@ EXAMPLES = r"""
       order: start-first
       failure_action: rollback
 
-- name: Scale the service
+- name: Run a service that gets each new version of its secret
+  swarm.cluster.swarm_service:
+    name: api
+    image: registry.example.org/api:2.0
+    exclusive: true
+    secrets:
+      - secret_name: db-password
+
+- name: Scale the web server, and leave its other options unchanged
   swarm.cluster.swarm_service:
     name: web
     replicas: 5

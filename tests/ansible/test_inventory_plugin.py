@@ -69,6 +69,7 @@ def test_nodes_become_hosts(tmp_path: Path) -> None:
             "label_ssd": ["host2"],
             "modern": ["host1", "host2"],
         }
+        assert f"leaves out node {'d' * 25} (10.0.0.9)" in " ".join(done.stderr.split())
         assert variables["host2"]["ansible_host"] == "10.0.0.1"
         assert [one["swarm_keep_settings"] for one in variables.values()] == [True, True]
         assert variables["host2"]["ansible_user"] == "root"

@@ -64,6 +64,7 @@ options:
 requirements:
   - docker 7 or newer, and paramiko, on the controller
 notes:
+  - Of several nodes with one host name, only the newest that is not down becomes a host. A warning names the others.
   - C(ansible-playbook) uses the cache only if no manager is reachable, because an outdated list would undo promotions and
     removals of nodes. This collection's playbooks then refuse to run.
   - Install the requirements into Ansible's own environment, with C(pip install docker paramiko) or
@@ -141,6 +142,12 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
             self.inventory.set_variable(group, "swarm_keep_settings", True)
         for node in current(nodes):
             self.add(node)
+            for other in list_namesakes(node, nodes):
+                self.display.warning(
+                    "the inventory leaves out node %s (%s), because node %s (%s) also has the host name %s: rename one of the hosts, "
+                    "or remove the node of a host that is gone"
+                    % (other["ID"], other["Status"]["Addr"], node["ID"], node["Status"]["Addr"], node["Description"]["Hostname"])
+                )
 
     def ask(self):
         """The nodes, from the first manager that answers."""
@@ -193,6 +200,12 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
         self._set_composite_vars(self.get_option("compose"), variables, name, strict=strict)
         self._add_host_to_composed_groups(self.get_option("groups"), variables, name, strict=strict)
         self._add_host_to_keyed_groups(self.get_option("keyed_groups"), variables, name, strict=strict)
+
+
+def list_namesakes(node, nodes):
+    """Return the other nodes with this one's host name, except for former nodes at the same address."""
+    named = [one for one in nodes if one is not node and one["Description"]["Hostname"] == node["Description"]["Hostname"]]
+    return [one for one in named if one["Status"]["State"] != "down" or one["Status"]["Addr"] != node["Status"]["Addr"]]
 
 
 def current(nodes):

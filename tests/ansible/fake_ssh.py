@@ -64,7 +64,7 @@ def record(host, what, arguments=None):
 
 def run_module(host, kind):
     text = sys.stdin.read()
-    name = re.search(r"plugins\.modules\.(\w+)", text)[1]
+    name = re.search(r"(?:plugins|ansible)\.modules\.(\w+)", text)[1]
     arguments = {key: f'"{key}": true' in text for key in ("new_swarm", "_ansible_check_mode")}
     record(host, name, arguments)
     if kind == "hung":

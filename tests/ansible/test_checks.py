@@ -140,7 +140,7 @@ def test_known_variables_come_from_the_roles() -> None:
     } <= known
 
 
-OPTIONS = yaml.safe_load(swarm_inventory.PLAYBOOKS.read_text())
+OPTIONS = swarm_inventory.load_playbook_options()
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_options_of_playbooks(playbook: str, given: dict[str, Any], said: str) -
 
 
 def test_every_playbook_checks_its_options() -> None:
-    playbooks = swarm_inventory.PLAYBOOKS.parents[1] / "playbooks"
+    playbooks = Path(swarm_inventory.__file__).parents[2] / "playbooks"
     assert {path.stem for path in playbooks.glob("[!_]*.yml")} == set(OPTIONS)
     for name, options in OPTIONS.items():
         text = (playbooks / f"{name}.yml").read_text()

@@ -39,7 +39,7 @@ from tests.lib import manual
 PREFIX = "swarm.cluster."
 PARSER = arguments_parser()
 ROLE_OPTIONS = swarm_inventory.load_role_options()
-PLAYBOOK_OPTIONS = yaml.safe_load(swarm_inventory.PLAYBOOKS.read_text())
+PLAYBOOK_OPTIONS = swarm_inventory.load_playbook_options()
 DOCUMENTS = manual.list_documents()
 # Variables of Ansible, of Vault, and of roles for Docker that the collection reads.
 FOREIGN_VARIABLES = ("ansible_", "vault_", "docker_")

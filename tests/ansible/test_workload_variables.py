@@ -47,6 +47,12 @@ def test_list_of_another_role_gets_the_remedy():
     assert problems[-1].endswith("list it in swarm_allowed_variables")
 
 
+@pytest.mark.parametrize("services", [[{**WEB[0], "replcas": 2}], [*WEB, {"name": "api"}]])
+def test_mistake_in_our_list_gets_no_advice_to_ignore_the_list(services):
+    (problem,) = list_problems([{"swarm_services": services}])
+    assert "swarm_allowed_variables" not in problem
+
+
 def test_equal_lists_and_lists_that_need_facts_are_accepted():
     assert list_problems([{"swarm_services": WEB}] * 2, [{}]) == []
     assert list_problems([{"swarm_services": TAGGED}] * 2) == []

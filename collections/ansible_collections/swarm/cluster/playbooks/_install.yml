@@ -36,6 +36,12 @@
       ansible.builtin.meta: end_play
       when: lookup('swarm.cluster.swarm_site', 'are_all_installed')
 
+    - name: Check that a new swarm gets all its settings
+      tags: [always]
+      swarm.cluster.swarm_inventory:
+        stage: inspected
+      run_once: true
+
     - name: Check the agent's variables and source
       tags: [always]
       ansible.builtin.import_role:

@@ -9,7 +9,7 @@
 
 - name: Find changed addresses
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
+  gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
   vars:
     cluster_stated: "{{ swarm_agent_advertise_addr | default('', true) or swarm_advertise_addr | default('', true) }}"
     cluster_known: "{{ ansible_facts.cluster_host.swarm.address }}"
@@ -20,6 +20,11 @@
          | select('in', cluster_own.values() | flatten) | first }}
   roles: [pipelining]
   tasks:
+    - name: Check the variables that use facts
+      swarm.cluster.swarm_inventory:
+        stage: gathered
+      run_once: true
+
     - name: Keep the host's settings
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent

@@ -10,7 +10,7 @@
 
 - name: Check the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
+  gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
   any_errors_fatal: true
   vars: &scratch
     cluster_scratch: /var/lib/swarm-agent/backup

@@ -9,7 +9,10 @@
 - name: Check the inventory
   tags: [always]
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
+  gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  # A release needs only one manager.
+  ignore_unreachable: "{{ cluster_variable_check.roles | default([]) == ['swarm_workloads'] }}"
+  roles: [pipelining]
   tasks:
     - name: Check groups and variables
       swarm.cluster.swarm_inventory:

@@ -10,7 +10,8 @@
 
 - name: Check the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
+  gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  roles: [pipelining]
   tasks:
     - name: Check groups and variables
       swarm.cluster.swarm_inventory:

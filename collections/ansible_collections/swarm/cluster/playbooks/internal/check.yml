@@ -12,3 +12,4 @@
       swarm.cluster.swarm_inventory:
         playbook: "{{ cluster_checked_playbook }}"
       run_once: true
+      register: cluster_variable_check

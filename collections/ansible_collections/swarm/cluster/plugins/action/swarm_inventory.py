@@ -11,16 +11,15 @@ import os
 import re
 from pathlib import Path
 
-import yaml
 from ansible.errors import AnsibleError, AnsiblePromptInterrupt, AnsiblePromptNoninteractive
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, workload_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_check import VariableCheck
+from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import load_playbook_options, load_role_options
 
-ROLES = Path(__file__).resolve().parents[2] / "roles"
-PLAYBOOKS = ROLES.parent / "meta" / "options.yml"
 DEPRECATED = {"swarm_agent_front_door_port": "swarm_agent_join_port"}
 LOOKUP = trust_as_template("hostvars[host][name]")
 ALLOWED = "swarm_allowed_variables"
@@ -34,15 +33,6 @@ LOSSY = {
     "swarm_prune_workloads",
 }
 NEEDS_MANAGER = ("backup", "doctor", "rotate_ca", "rotate_tokens")
-
-
-def load_role_options(roles=ROLES):
-    """Every option of every role, from their argument specifications."""
-    found = {}
-    for path in sorted(roles.glob("*/meta/argument_specs.yml")):
-        for entry in yaml.safe_load(path.read_text())["argument_specs"].values():
-            found.update(entry.get("options") or {})
-    return found
 
 
 def check_variables(templar, hostvars, hosts, labelled=()):
@@ -247,7 +237,7 @@ class ActionModule(ActionBase):
 
     _requires_connection = False
     _supports_check_mode = True
-    _VALID_ARGS = frozenset(("managers", "workers", "nodes", "playbook", "remove", "confirm", "assume_yes", "compare_managers"))
+    _VALID_ARGS = frozenset(("managers", "workers", "nodes", "playbook", "remove", "confirm", "assume_yes", "compare_managers", "stage"))
 
     def run(self, tmp=None, task_vars=None):
         result = super().run(tmp, task_vars)
@@ -259,6 +249,7 @@ class ActionModule(ActionBase):
                 "assume_yes": {"type": "bool", "default": False},
                 "playbook": {"type": "str"},
                 "compare_managers": {"type": "bool", "default": False},
+                "stage": {"type": "str", "choices": ["gathered", "inspected", "creating"]},
                 "nodes": {"type": "list", "elements": "dict", "default": []},
                 "remove": {"type": "list", "elements": "str"},
             }
@@ -269,16 +260,21 @@ class ActionModule(ActionBase):
                 result.update(failed=True, msg="Cancelled. Nothing was removed.")
             return result
         if arguments["playbook"]:
-            found, warnings = self._check_run(arguments["playbook"], task_vars)
-            result.update(changed=False, problems=found, warnings=warnings)
-            if found:
-                result.update(failed=True, msg="; ".join(found))
+            result.update({"changed": False, "problems": [], **self._check_run(arguments["playbook"], task_vars)})
+            if result["problems"]:
+                result.update(failed=True, msg="; ".join(result["problems"]))
             return result
         named = inventory_groups.read_names(self._templar, task_vars)
         managers, workers = arguments["managers"] or named.managers, arguments["workers"] or named.workers
         used_names = named._replace(managers=managers, workers=workers)
         leaving = node_states.read_leaving(self._templar, task_vars, used_names.list_members(task_vars["groups"]))
         groups, hostvars = node_states.omit_hosts(task_vars["groups"], used_names, leaving), task_vars["hostvars"]
+        check = VariableCheck(self._templar, self._loader, task_vars, self._task.get_play(), used_names)
+        if stage := arguments["stage"]:
+            found = check.check_gathered() if stage == "gathered" else check.check_inspected(is_new=stage == "creating")
+            if found:
+                result.update(failed=True, msg="; ".join(found))
+            return result
         if arguments["compare_managers"]:
             found = [inventory_groups.describe_missing_managers(named, groups)]
             if groups.get(managers):
@@ -317,7 +313,7 @@ class ActionModule(ActionBase):
         found = group_problems(contacted, managers, workers, addresses, named.proxies)
         labelled = task_vars["ansible_play_hosts"] if task_vars.get("cluster_sets_labels") else ()
         problems, warnings = check_variables(self._templar, hostvars, hosts, labelled)
-        found += problems
+        found += problems + check.check_gathered()
         used = set().union(*(hostvars[host] for host in (*hosts, *leaving)))
         warnings += list_ignored_files(task_vars.get("ansible_inventory_sources") or (), groups, used)
         keys = {host: self._own(hostvars[host], "ansible_ssh_private_key_file") for host in hosts}
@@ -333,7 +329,7 @@ class ActionModule(ActionBase):
         return result
 
     def _check_run(self, playbook, task_vars):
-        """Check a playbook's groups, options and hosts. Returns (problems, warnings). The task's own host may be unrelated to the swarm."""
+        """Check a playbook's groups, options and hosts. Returns the task's result. The task's own host may be unrelated to the swarm."""
         groups, hostvars, selected = task_vars["groups"], task_vars["hostvars"], task_vars["ansible_play_hosts_all"]
         extra = load_extra_vars(self._loader)
         play = {**self._task.get_play().get_vars(), **extra}
@@ -342,7 +338,7 @@ class ActionModule(ActionBase):
         # A larger playbook may import this one, and be limited to other hosts.
         elsewhere = "ansible_limit" in task_vars and playbook != "migrate"
         if elsewhere and not names and inventory_groups.list_swarms(by_host, groups):
-            return [], ["%s.yml does nothing, because --limit has no host of a swarm" % playbook]
+            return {"warnings": ["%s.yml does nothing, because --limit has no host of a swarm" % playbook]}
         names = names or inventory_groups.read_names(self._templar, task_vars)
         members = names.list_members(groups)
         first = next((host for host in members if host in selected), selected[0])
@@ -354,13 +350,14 @@ class ActionModule(ActionBase):
             found = inventory_groups.list_name_problems(names, by_host, groups)
             found += inventory_groups.list_manager_problems(playbook, names, groups)
         if elsewhere and not found and first not in members:
-            return [], ["%s.yml does nothing, because --limit has no host of %s or %s" % (playbook, names.managers, names.workers)]
+            return {"warnings": ["%s.yml does nothing, because --limit has no host of %s or %s" % (playbook, names.managers, names.workers)]}
         found = found or inventory_groups.list_source_problems(names, groups, variables, play)
         try:
             leaving = node_states.read_leaving(self._templar, task_vars, members)
         except AnsibleError as error:
-            return ["invalid inventory: " + error.message], []
-        found = found or node_states.list_problems(names, groups, leaving)
+            return {"problems": ["invalid inventory: " + error.message]}
+        checked = VariableCheck(self._templar, self._loader, task_vars, self._task.get_play(), names).check_offline(playbook)
+        found = found or node_states.list_problems(names, groups, leaving) or checked["problems"]
         groups = node_states.omit_hosts(groups, names, leaving)
         if not found and playbook in shared_variables.PLAYBOOKS:
             found = self._compare_managers(groups.get(names.managers, ()), hostvars)
@@ -378,16 +375,16 @@ class ActionModule(ActionBase):
             found = find_host_problems(playbook, groups, selected, removes, step, names)
             if found and left_out:
                 found.append("it leaves out %s, whose swarm_node_state is not present" % ", ".join(left_out))
-        known = yaml.safe_load(PLAYBOOKS.read_text())
+        known = load_playbook_options()
         allowed = inventory_groups.read_allowed(self._templar, variables)
         found += option_problems(playbook, extra, known, allowed)
         ours = {*load_role_options(), *known[playbook]}
-        warnings = inventory_groups.warn_of_missing_groups(names, groups)
+        warnings = checked["warnings"] + inventory_groups.warn_of_missing_groups(names, groups)
         for own in (variables, *({**hostvars.raw_get(host), **play} for host in members)):
             warnings += own_variables.list_case_problems(set(own).difference(inventory_groups.read_allowed(self._templar, own)), ours)
         found += own_variables.list_misspelt_groups(set(variables).difference(allowed))
         found += run_facts.list_cache_problems(task_vars)
-        return list(dict.fromkeys(found)), list(dict.fromkeys(warnings))
+        return {**checked, "problems": list(dict.fromkeys(found)), "warnings": list(dict.fromkeys(warnings))}
 
     def _compare_managers(self, managers, hostvars):
         def evaluate(host, name):

@@ -46,6 +46,14 @@ options:
     type: bool
     default: false
     version_added: 0.9.0
+  stage:
+    description:
+      - Only finish what the task with O(playbook) has left open.
+      - V(gathered) evaluates the settings that need facts. V(inspected) refuses unused variables beside the user's playbook if the
+        hosts have no swarm, and V(creating) in any case.
+    type: str
+    choices: [gathered, inspected, creating]
+    version_added: 0.11.0
   remove:
     description:
       - With O(nodes), host names or ids of nodes to remove. The module then refuses those that are in the inventory.

@@ -124,12 +124,12 @@ def _normalize(value: Any) -> Any:
 def _group_hosts(values: Variables) -> list[list[str]]:
     groups: dict[str, list[str]] = {}
     for host, value in values.items():
-        first = next((other for other in groups if _is_equal(values[other], value)), host)
+        first = next((other for other in groups if is_equal(values[other], value)), host)
         groups.setdefault(first, []).append(host)
     return list(groups.values())
 
 
-def _is_equal(one: Any, other: Any) -> bool:
+def is_equal(one: Any, other: Any) -> bool:
     with contextlib.suppress(AnsibleError):  # a Vault value whose password this run lacks
         return bool(one is other or one == other)
     return False

@@ -9,8 +9,12 @@ While a playbook of the collection runs, Ansible looks for files beside that pla
 
 from __future__ import annotations
 
+import contextlib
 import json
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
+from difflib import get_close_matches
+from itertools import starmap
 from pathlib import Path
 from typing import Any
 
@@ -45,14 +49,27 @@ def list_defined(templar: Templar, variables: Variables) -> list[str]:
 
 def read_lists(templar: Templar, loader: Any, variables: Variables) -> dict[str, Any]:
     """Return the defined lists, as options of ``swarm_workloads``. Raises AnsibleError."""
+    return {
+        VARIABLES[name]: convert_to_plain(evaluate(templar, loader, variables, variables[name]))
+        for name in list_defined(templar, variables)
+    }
+
+
+def evaluate(templar: Templar, loader: Any, variables: Variables, value: Any) -> Any:
+    """Resolve the templates of a list, or of a part of it. Raises AnsibleError."""
     directories = [str(path) for path in list_directories(variables)]
     paths = {"playbook_dir": directories[0], "ansible_search_path": directories}
-    resolve = templar.copy_with_new_env(available_variables={**variables, **paths}).template
+    with use_basedir(loader, directories[0]):  # where the password lookup stores its files
+        return templar.copy_with_new_env(available_variables={**variables, **paths}).template(value)
+
+
+@contextlib.contextmanager
+def use_basedir(loader: Any, directory: str) -> Iterator[None]:
+    """Make Ansible act as if the current play were in this directory."""
     basedir = loader.get_basedir()
-    loader.set_basedir(directories[0])  # where the password lookup stores its files
+    loader.set_basedir(directory)
     try:
-        names = list_defined(templar, variables)
-        return {VARIABLES[name]: convert_to_plain(resolve(variables[name])) for name in names}
+        yield
     finally:
         loader.set_basedir(basedir)
 
@@ -62,7 +79,11 @@ def needs_facts(templar: Templar, loader: Any, variables: Variables) -> bool:
     try:
         read_lists(templar, loader, variables)
     except AnsibleError:
-        return True
+        # A host that could not be reached for Ansible's facts must not turn a release into a full run.
+        if variables.get("ansible_facts") or not variables.get("cluster_variable_check", {}).get(
+            "needs_facts"
+        ):
+            return True
     return any("cluster_host" in repr(variables[name]) for name in list_defined(templar, variables))
 
 
@@ -100,8 +121,16 @@ def list_problems(
                 return [f"{name} changes each time it is evaluated: {advice}"]
             problems.append(f"{name} has one value on {first} and another on {', '.join(differing)}")
     if invalid := not problems and parse_lists(values[first], "swarm_")[1]:
-        return [*invalid, "if this is a variable of your own, list it in swarm_allowed_variables"]
+        advice = "if this is a variable of your own, list it in swarm_allowed_variables"
+        return [*invalid, advice] if any(starmap(_may_be_foreign, values[first].items())) else invalid
     return _add_advice(problems)
+
+
+def _may_be_foreign(option: str, value: Any) -> bool:
+    """A list with a valid entry, or whose entries have a slightly misspelt option, is meant for us."""
+    entries, problems = parse_lists({option: value})
+    guesses = (re.search(r"option (\w+): did you mean (\w+)", text) for text in problems)
+    return not entries and not all(one and get_close_matches(one[1], [one[2]], 1, 0.75) for one in guesses)
 
 
 def _add_advice(problems: list[str]) -> list[str]:

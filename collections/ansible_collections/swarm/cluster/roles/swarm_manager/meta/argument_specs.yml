@@ -8,7 +8,8 @@ argument_specs:
       - The swarm-agent authors
     options:
       swarm_advertise_addr:
-        description: Address advertised to other nodes. Defaults to the address of the default route.
+        description: >-
+          Address advertised to other nodes, or an interface such as eth1. Defaults to the address of the default route.
         type: str
       swarm_managers_group:
         description: The inventory group of the swarm's managers. If unset, C(managers).

@@ -32,6 +32,15 @@
     - not swarm_begin_without_all | default(false) | bool
     - (swarm_manager_unreached + swarm_manager_members) | length > 0
 
+# site.yml has checked this before the installation, unless it could not inspect all managers.
+- name: Check that a new swarm gets all its settings
+  swarm.cluster.swarm_inventory:
+    stage: creating
+  run_once: true
+  when:
+    - swarm_manager_seed == ''
+    - not ansible_check_mode
+
 - name: Create a swarm
   swarm.cluster.swarm_member:
     advertise_addr: "{{ swarm_advertise_addr | default(ansible_facts.cluster_host.address) }}"

@@ -9,8 +9,8 @@ argument_specs:
     options:
       swarm_advertise_addr:
         description: >-
-          Address advertised to other nodes. Defaults to the address of the default route. A worker follows
-          changes of its address unless this is an IP address.
+          Address advertised to other nodes, or an interface such as eth1. Defaults to the address of the default route.
+          A worker follows changes of its address unless this is an IP address.
         type: str
       swarm_managers_group:
         description: The inventory group of the swarm's managers. If unset, C(managers).

@@ -1,0 +1,131 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Report the settings that a run would ignore, as soon as that is known.
+
+1. Before any connection: undefined names, and unused files beside the user's playbook. The result is
+   registered as ``cluster_variable_check``.
+2. After Ansible has gathered facts, if a setting needs them: the names that are still undefined.
+3. After the hosts' inspection: the unused files again, which stop the creation of a swarm.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from ansible.template import Templar
+from ansible.utils.vars import load_extra_vars
+from ansible_collections.swarm.cluster.plugins.plugin_utils import (
+    inventory_groups,
+    node_states,
+    playbook_variables,
+    run_facts,
+    variable_references,
+    workload_variables,
+)
+from ansible_collections.swarm.cluster.plugins.plugin_utils.inventory_groups import GroupNames, Variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import UndefinedReference
+
+RESULT = "cluster_variable_check"
+Settings = list[tuple[str, Variables, str]]  # a host, its variables, and the name of one
+
+
+class VariableCheck:
+    """The checks, for a task that runs once in ``play``."""
+
+    def __init__(self, templar: Templar, loader: Any, variables: Variables, play: Any, names: GroupNames):
+        self._templar, self._loader, self._variables, self._play = templar, loader, variables, play
+        self._overrides = {**play.get_vars(), **load_extra_vars(loader)}
+        self._managers = variables["groups"].get(names.managers, ())
+        self._members = names.list_members(variables["groups"])
+        self._hosts = [host for host in self._members if host in variables["ansible_play_hosts"]]
+        self._earlier = variables.get(RESULT) or {}
+
+    def check_offline(self, playbook: str) -> dict[str, Any]:
+        """Return the task's result, with ``problems`` and ``warnings``."""
+        roles = variable_references.select_roles(playbook, self._variables, self._play.tags)
+        settings = self._list_settings(playbook, roles)
+        undefined = self._find_undefined(settings)
+        errors = {one: hosts for one, hosts in undefined.items() if not (one.may_be_fact and roles)}
+        # The unused files may be those that name the groups.
+        hosts = self._hosts or self._variables["ansible_play_hosts"]
+        unused, warnings = playbook_variables.describe_unused(
+            self._templar, self._loader, self._variables, hosts, self._overrides
+        )
+        warnings += [*unused, *self._warn_of_import_variables()]
+        if not undefined:
+            warnings += _warn_of_values(settings)
+        return {
+            "problems": _describe(errors),
+            "warnings": warnings,
+            "playbook": playbook,
+            "roles": sorted(roles),
+            "needs_facts": bool(undefined),
+            "unused": unused if playbook != "restore" and playbook_variables.list_given_playbooks() else [],
+        }
+
+    def check_gathered(self) -> list[str]:
+        """A host without facts is one that a release could not reach."""
+        if not self._earlier.get("needs_facts"):
+            return []
+        settings = self._list_settings(self._earlier["playbook"], set(self._earlier["roles"]))
+        problems = _describe(self._find_undefined([one for one in settings if one[1]["ansible_facts"]]))
+        note = "facts were gathered from the swarm's reachable hosts within --limit"
+        return [*problems, note] if problems else []
+
+    def check_inspected(self, *, is_new: bool = False) -> list[str]:
+        """``is_new``: the caller has found no swarm, also on the managers outside this run."""
+        if not self._earlier.get("unused"):
+            return []
+        facts = {host: run_facts.get_facts(self._variables["hostvars"][host]) for host in self._members}
+        has_member = any(one["stored"]["node_id"] or one["swarm"]["node_id"] for one in facts.values() if one)
+        if is_new or (not has_member and all(facts[host] for host in self._managers)):
+            return ["no swarm was created, because it would lack settings", *self._earlier["unused"]]
+        return []
+
+    def _list_settings(self, playbook: str, roles: set[str]) -> Settings:
+        hostvars, found = self._variables["hostvars"], []
+        for index, host in enumerate(node_states.select_hosts(self._templar, self._variables, self._hosts)):
+            own = {"ansible_host": host, **hostvars.raw_get(host), **self._overrides, "hostvars": hostvars}
+            names = variable_references.select_settings(
+                playbook, roles, is_manager=host in self._managers, is_first=not index
+            )
+            names.difference_update(inventory_groups.read_allowed(self._templar, own))
+            found += [(host, own, name) for name in sorted(names) if name in own]
+        return found
+
+    def _find_undefined(self, settings: Settings) -> dict[UndefinedReference, list[str]]:
+        found: dict[UndefinedReference, list[str]] = {}
+        for host, own, name in settings:
+            for one in set(variable_references.list_undefined(self._templar, self._loader, own, name)):
+                found.setdefault(one, []).append(host)
+        return found
+
+    def _warn_of_import_variables(self) -> Iterator[str]:
+        """The check of names reads ``hostvars``, which lacks the ``vars`` of an ``import_playbook``."""
+        known = variable_references.load_role_options().keys() - {node_states.VARIABLE}
+        for name in sorted(self._play.get_vars().keys() - known):
+            if name.startswith("swarm_") and name not in inventory_groups.read_allowed(
+                self._templar, self._variables
+            ):
+                advice = f"correct the name, or list it in {inventory_groups.ALLOWED}"
+                if name == node_states.VARIABLE:
+                    advice = "set it for a host of the inventory"
+                yield f"{name} is not a setting that import_playbook can pass in its vars: {advice}"
+
+
+def _describe(undefined: Mapping[UndefinedReference, Sequence[str]]) -> list[str]:
+    return [
+        f"{one.setting} cannot be evaluated on {', '.join(hosts)}: {one.cause}"
+        for one, hosts in sorted(undefined.items())
+    ]
+
+
+def _warn_of_values(settings: Settings) -> Iterator[str]:
+    for _host, own, name in settings:
+        if facts := variable_references.list_missing_facts(own, name):
+            yield (
+                f"{name} has a value without {', '.join(facts)}, so no facts are gathered for it: "
+                "remove its fallback, or gather facts in an earlier play"
+            )
+        if name in workload_variables.VARIABLES and own[name] is None:
+            yield f"{name} is null, so it is ignored and nothing of it is pruned: write [] for an empty list"

@@ -1,5 +1,6 @@
 ---
 # What runs in every environment. Each inventory links to this file from its group_vars/all.
+# The link's name sorts first, so an environment's main.yml can override any of these values.
 
 # A relative path would begin in molecule/default during a test.
 templates_dir: "{{ ansible_config_file | dirname }}/templates"

@@ -4,6 +4,7 @@ import re
 
 import pytest
 import yaml
+from ansible.parsing.dataloader import DataLoader
 from ansible.parsing.vault import VaultLib, VaultSecret
 
 from tests.lib.distribution import COLLECTION, ROOT
@@ -36,11 +37,17 @@ def test_collection_knows_the_variables_and_modules():
 
 @pytest.mark.parametrize("inventory", INVENTORIES, ids=lambda path: path.name)
 def test_environment_defines_the_variables_of_the_workloads(inventory):
-    assert (inventory / "group_vars/all/workloads.yml").samefile(EXAMPLE / "workloads.yml")
+    assert (inventory / "group_vars/all/00-workloads.yml").samefile(EXAMPLE / "workloads.yml")
     text = "".join(path.read_text() for path in (EXAMPLE / "workloads.yml", *EXAMPLE.glob("templates/*")))
     used = set(re.findall(r"{{ (\w+) }}", text))
     assert "web_replicas" in used
     assert used <= set(read_variables(inventory))
+
+
+@pytest.mark.parametrize("inventory", INVENTORIES, ids=lambda path: path.name)
+def test_environment_overrides_the_shared_values(inventory):
+    lowest = DataLoader().find_vars_files(str(inventory / "group_vars"), "all")[0]
+    assert (EXAMPLE / "workloads.yml").samefile(lowest)
 
 
 def test_only_the_scenario_has_a_vault_with_the_public_password():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import glob
 import os
 import re
 import shlex
@@ -20,6 +21,8 @@ from swarm_agent.cli.terminal import wrap
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 _KEEP_ALIVE = " ".join(f"-o {key}={value}" for key, value in KEEP_ALIVE.items())
 _TERMS = "https://letsencrypt.org/repository/"
+_VARS_PLUGINS = "vars_plugins_enabled = host_group_vars,swarm.cluster.playbook_vars"
+_ANSIBLE_CONFIGS = ("ansible.cfg", "~/.ansible.cfg", "/etc/ansible/ansible.cfg")
 _LOGIN = re.compile(rf"(?:{SSH})?({USER})@({NAME})(?::(\d{{1,5}}))?/?", re.ASCII)
 _TWO_MANAGERS = """\
 A swarm needs a majority of its managers, and the majority of two is both. If either server fails, running
@@ -126,6 +129,26 @@ def _remember(project: ProjectFile, path: str, arguments: argparse.Namespace) ->
     return True
 
 
+def _write_ansible_config() -> None:
+    """Make the variables beside a playbook apply, but only in a new project.
+
+    Ansible reads one configuration, so a new file would hide the user's. Existing variables may be stale.
+    """
+    patterns = ("group_vars", "host_vars", "*/group_vars", "*/host_vars")
+    has_config = any(os.path.lexists(Path(name).expanduser()) for name in _ANSIBLE_CONFIGS)
+    if has_config or os.environ.get("ANSIBLE_CONFIG") or any(map(glob.glob, patterns)):
+        return
+    try:
+        with Path("ansible.cfg").open("x") as file:
+            file.write(
+                f"[defaults]\n# Use the group_vars and host_vars beside your playbook.\n{_VARS_PLUGINS}\n"
+            )
+    except OSError as err:
+        print(f"warning: cannot write ansible.cfg: {err.strerror}", file=sys.stderr)
+    else:
+        print(wrap("Wrote ansible.cfg, so that the variables beside your own playbooks apply."))
+
+
 def write_inventory(path: str, arguments: argparse.Namespace) -> None:
     logins, target = parse_logins(arguments.servers), Path(arguments.output)
     if target.suffix in (".yml", ".yaml", ".json", ".toml"):
@@ -146,6 +169,7 @@ def write_inventory(path: str, arguments: argparse.Namespace) -> None:
         print(
             wrap("Without --letsencrypt, certificates come from a private CA, which browsers do not trust.")
         )
+    _write_ansible_config()
     first, is_remembered = logins[0], _remember(project, path, arguments)
     print("\n" + wrap("Install the swarm, and deploy the Compose project of the current directory:"))
     print(f"  ansible-playbook swarm.cluster.site -i {shlex.quote(str(target))}")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.cli import main
+from swarm_agent.cli import inventory, main
 from swarm_agent.cli.projects.ini_managers import list_managers
 from swarm_agent.cli.projects.project_file import ProjectFile, read_project
 
@@ -42,6 +42,18 @@ def test_one_server_takes_thirteen_lines(capsys):
     output = capsys.readouterr().out
     assert "ssh://admin@server:2222 sudo usermod -aG docker admin" in output
     assert "ssh -O exit ssh://admin@server:2222" in output
+
+
+@pytest.mark.parametrize("existing", ["notes", "ansible.cfg", ".ansible.cfg", "playbooks/group_vars/all.yml"])
+def test_only_a_new_project_gets_the_vars_plugin(tmp_path, monkeypatch, existing):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.delenv("ANSIBLE_CONFIG", raising=False)
+    monkeypatch.setattr(inventory, "_ANSIBLE_CONFIGS", inventory._ANSIBLE_CONFIGS[:2])  # not the machine's
+    Path(existing).parent.mkdir(parents=True, exist_ok=True)
+    Path(existing).touch()
+    main(["init", "root@server"])
+    config = "".join(path.read_text() for path in tmp_path.glob("ansible.cfg"))
+    assert ("= host_group_vars,swarm.cluster.playbook_vars\n" in config) == (existing == "notes")
 
 
 def test_no_terms_are_accepted_without_the_option(capsys):

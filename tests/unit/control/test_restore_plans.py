@@ -307,6 +307,12 @@ def test_restore_is_abandoned_only_before_its_activation(steps, error, outcome):
     assert restores.judge_outcome(result) == outcome
 
 
+def test_backup_that_was_made_by_a_fallback_is_a_warning():
+    missing = plans.RestoreRemark("no-backup", "logs", "")
+    chosen = {"data": replace(BACKUP, fallback="files"), "files": BACKUP, "logs": missing}
+    assert list_names(plans.list_fallbacks(chosen)) == ["data"]
+
+
 FOLDER = "shop_dir.uploads"
 
 

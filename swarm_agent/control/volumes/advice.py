@@ -51,12 +51,12 @@ def format_recovery(view: View, volume: ManagedVolume, now: int = 0) -> str:
     elif owners.is_rewound(view, volume) and not managed.is_missing(view, volume):
         remedies = [*_list_absent_standbys(view, volume), *_list_restores(view, volume)]
     else:
-        remedies = [_format_restores(view, volume)]
+        remedies = [*_list_absent_standbys(view, volume), _format_restores(view, volume)]
     return "".join(errors) + "; ".join((*remedies, *_list_older_choice(view, volume)))
 
 
 def _list_absent_standbys(view: View, volume: ManagedVolume) -> list[str]:
-    newest = (s.node_id for s in volume.standbys if s.snapshot == owners.get_confirmed(volume))
+    newest = (s.node_id for s in volume.standbys if s.snapshot == owners.get_confirmed(volume) > 0)
     hosts = (managed.get_hostname(view, one) for one in newest if lost_node(view.nodes.get(one)))
     return [f"to continue with the newer data, bring {host} back" for host in hosts]
 
@@ -127,9 +127,7 @@ def describe_newer_copy(view: View, volume: ManagedVolume) -> str:
 def format_backup_restore(view: View, volume: ManagedVolume) -> str:
     """Return the instruction that restores the backup of a lost volume, and replaces no healthy one."""
     group = _list_group(view, volume)
-    run, force = _format_fencing(view, group)
-    if managed.rank_standbys(view, volume):  # the leader refuses to pass over a standby without it
-        force = " --force"
+    run, force = _format_restore_fencing(view, group)
     command = f"{run} swarmctl volume restore {volume.id}{force}"
     if healthy := ", ".join(other.id for other in group[1:] if _is_healthy(view, other)):
         return f"{command} --alone (without --alone, it also replaces the data of {healthy})"
@@ -178,6 +176,12 @@ def _format_fencing(view: View, volumes: list[ManagedVolume]) -> tuple[str, str]
     return "run", ""
 
 
+def _format_restore_fencing(view: View, volumes: list[ManagedVolume]) -> tuple[str, str]:
+    """Like ``_format_fencing``, for a backup. Only a forced restore passes over a standby."""
+    run, force = _format_fencing(view, volumes)
+    return run, " --force" if any(managed.find_last_standbys(view, one) for one in volumes) else force
+
+
 def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, now: int = 0) -> str:
     policy = data_map.find_policy(view, volume.id)
     is_automatic = policy is not None and policy.failover == "auto"
@@ -185,9 +189,10 @@ def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, 
     run, force = _format_fencing(view, [] if will_be_fenced else managed.list_unit(view, volume))
     loss = duration_text(writes.forecast_loss(view, volume, standby, now))
     emptied = "".join(f" and all of {one.id}" for one in followers.list_emptied(view, volume))
+    more = f" (more if {volume.hostname} was only cut off)" if force else ""
     text = (
         f"to continue on {managed.get_hostname(view, standby.node_id)} and lose up to {loss} "
-        f"of writes{emptied}, {run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
+        f"of writes{more}{emptied}, {run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
     )
     newer = _choose_copy(view, volume, [c for c in volume.copies if c.name and c.at > standby.snapshot])
     if newer and newer.reason == "diverged":  # a moved copy equals the snapshot of its move
@@ -255,7 +260,7 @@ def _format_lost_restore(view: View, volume: ManagedVolume) -> str:
     stack = stacks.pop() if len(stacks) == 1 else ""
     if not stack or any(_is_healthy(view, one) for one in group[1:]) or _has_newer_copy(view, stack, group):
         return text
-    run, force = _format_fencing(view, group)
+    run, force = _format_restore_fencing(view, group)
     command = text.removeprefix(f"{run} ")
     return f"{run} swarmctl stack restore {stack} --lost{force} (or, for this volume: {command})"
 

@@ -9,7 +9,7 @@ from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node
-from swarm_agent.control.volumes import claims, location, lookups, managed, operations
+from swarm_agent.control.volumes import backups, claims, location, lookups, managed, operations
 from swarm_agent.control.volumes.failover import owners
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
@@ -167,7 +167,9 @@ def switch_claims(
     elif volume and lookups.is_waiting(volume) and not replaced:
         rows.append(lookups.accept(volume))
     elif volume and replaced:
-        if warning := managed.find_last_standbys(store, volume):
+        # A standby that is down cannot take over. From level 6, its snapshot becomes a kept copy.
+        is_avoidable = managed.list_promotable(store, volume) or not backups.has_level_6(store)
+        if is_avoidable and (warning := managed.find_last_standbys(store, volume)):
             raise FailedPrecondition(f"{warning} first")
         volume = lookups.accept(volume) if lookups.is_waiting(volume) else volume
         rows.append(operations.switch_copy(store, volume, node.id, store.now))

@@ -1,0 +1,45 @@
+"""The advice for a volume whose owner is down names commands that the leader accepts."""
+
+import pytest
+
+from swarm_agent.control.volumes import advice, selection
+from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.spec.defaults import SECOND
+from tests.lib.data_world import BACKUP, STANDBYS
+
+SNAPSHOT = 100 * SECOND
+
+
+def lose_owner(world, labels):
+    world.place("db", "a", "n1", labels)
+    world.lose("n1")
+    return world.record("a", "n1", {"n2": SNAPSHOT}, lost_at=world.now)
+
+
+def start_empty(world):
+    chosen = list(world.store.volume_claims.all())
+    return selection.switch_claims(world.store, chosen, world.node("n3"), allow_empty=True)[0]
+
+
+def test_volume_starts_empty_only_if_its_standby_is_down_too(world):
+    volume = lose_owner(world, STANDBYS)
+    with pytest.raises(FailedPrecondition, match="swarmctl volume failover"):
+        start_empty(world)
+    world.lose("n2")
+    first, second = advice.format_recovery(world.store, volume).split("; ")
+    assert first.endswith("bring n2 back")
+    assert second.endswith("--allow-empty")
+    assert ("n2", SNAPSHOT) in [(copy.node_id, copy.snapshot) for copy in start_empty(world).copies]
+
+
+def test_restore_is_forced_past_a_standby_that_is_down(world):
+    world.declare("db", "a", STANDBYS | BACKUP)
+    world.lose("n1")
+    world.lose("n2")
+    volume = world.record("a", "n1", {"n2": SNAPSHOT}, lost_at=world.now)
+    assert advice.format_backup_restore(world.store, volume) == "run swarmctl volume restore a --force"
+
+
+def test_loss_without_a_lease_is_stated_with_its_condition(world):
+    volume = lose_owner(world, STANDBYS)
+    assert "of writes (more if n1 was only cut off)" in advice.format_recovery(world.store, volume)

@@ -20,6 +20,7 @@ from tests.lib.data_judge.stories import PATH, Event
 
 NOTICE_S = 26  # for an election, the missed heartbeats and the doctor's next pass
 START_S = 40
+REPAIRS = ("ENGINE_AWAY", "VOLUME_POOL_UNUSABLE")  # the findings that advise repairing a reachable host
 
 
 class StoryEnded(Exception):
@@ -37,6 +38,7 @@ class Player:
         for event in (Event("start"), *self.story.events):
             self.operator = Operator(self.site)
             self.promises = Promises(self.site, self.operator, self._broken)
+            self.promises.fault = event.verb
             host = self._choose_host(event)
             self.site.note(f"== {event}, on {host}")
             getattr(self, f"_play_{event.verb}", self._play_fault)(event, host)
@@ -237,7 +239,8 @@ class Player:
         if event.ending == "lost":
             self._declare_lost([host])
             return
-        if event.ending == "repaired":
+        # Without a standby, only the repair of a reachable host keeps the latest writes.
+        if event.ending == "repaired" and (is_protected or not self.operator.read_findings(*REPAIRS)):
             self._recover(0)
         site.note(f"{host} is repaired")
         site.sim.run(faults.repair(self.cluster, self.cluster[host]))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from tests.lib.data_judge.site import JudgedSite
+from tests.lib.data_judge.stories import PATH
 from tests.lib.deployments.clients import Result
 
 _WORD = r"[\w-]+(?:\.[\w-]+)*"
@@ -74,12 +75,17 @@ class Operator:
 
     def remove(self, command: str) -> Result:
         """Remove nodes, and follow the advice of each refusal."""
-        for _ in range(ROUNDS):
+        for _ in range(ROUNDS + 1):
             result = self.run(f"{command} --timeout {REMOVAL_S}")
             obstacles = result.text.partition("swarmctl: ")[2].splitlines()
             if result.is_ok:
                 break
             if any(map(self.follow, obstacles)):
+                continue
+            if "no staying node accepts shop_files" in result.text and self.has_chosen(PATH):
+                self.site.provide_path()  # and "change the service", as the refusal advises
+                self.site.deploy()
+                self.site.sleep(35)  # until the node's next check of its paths
                 continue
             leavable = [text for text in obstacles if "--leave-data" in text]
             if not leavable or "--leave-data" in command:
@@ -87,6 +93,9 @@ class Operator:
             self.accepted += leavable
             command += " --leave-data"
         return result
+
+    def has_read(self, words: str) -> bool:
+        return any(words in text for text in (*self.accepted, *(output for _, output in self.done)))
 
     def has_chosen(self, name: str) -> bool:
         """Return whether it has followed advice about this data, or about another volume of its task."""

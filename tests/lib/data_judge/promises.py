@@ -53,6 +53,7 @@ class Promises:
         self.restored: set[str] = set()  # the volumes whose backup the user has asked for
         self.lossless: set[str] = set()  # those whose owner has shut down beside a current standby
         self.forecasts: list[str] = []  # the findings that announced a failover
+        self.fault = ""
         self._messages = len(site.receivers.messages["ops"])
 
     def require(self, condition: object, promise: str, evidence: object) -> None:
@@ -110,13 +111,16 @@ class Promises:
 
     def _list_notified(self, name: str) -> list[float]:
         messages = self.site.receivers.messages["ops"][self._messages :]
-        texts = (f"{one.title}\n{one.body}" for one in messages)
-        return [loss for text in texts if "failed over" in text for loss in parse_losses(text, name)]
+        texts = (one.body.replace("no writes", "up to 0s") for one in messages if "Failover" in one.title)
+        return [loss for text in texts for loss in parse_losses(text, name)]
 
     def _check_losses(self, rewind: Rewind, stated: list[float]) -> None:
         least, most = (len(rewind.missing) - 1) * TICK_S, rewind.period_s + UNKNOWN_S
-        if self.site.story.failover != "auto":  # without a lease, a silent node may still be writing
+        # Without a lease, a silent node may still write. Two lost managers may have renewed a lease.
+        if self.site.story.failover != "auto" or self.fault == "two_lost":
             most += rewind.at - rewind.missing[-1].at
+        if self.fault == "partition" and self.operator.has_read("only cut off"):
+            least = 0
         for loss in stated:
             self.require(least <= loss <= most, LOSS, f"{rewind}, but a message states {loss:g} s")
 

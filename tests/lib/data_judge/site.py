@@ -167,11 +167,14 @@ class JudgedSite:
 
     def deploy(self, replicas: int = 1) -> Result:
         if "path" in self.mounts and not self._find_path():
-            self.cluster[self.list_working()[-1]].paths |= {"/srv", PATH}
+            self.provide_path()
         return self._deploy_stack(replicas) if self.story.is_stack else self._deploy_services(replicas)
 
+    def provide_path(self) -> None:
+        self.cluster[self.list_working()[-1]].paths |= {"/srv", PATH}
+
     def _find_path(self) -> str:
-        hosts = (host for name, host in self.cluster.hosts.items() if name not in self.ledger.gone)
+        hosts = (host for name, host in reversed(self.cluster.hosts.items()) if name not in self.ledger.gone)
         return next((host.name for host in hosts if PATH in host.paths), "")
 
     def _build_timing(self, names: list[str]) -> dict[str, str]:

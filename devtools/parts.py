@@ -442,6 +442,18 @@ _EMULATED = (
         covers="devtools/vm/ " + _UNITS + _daemon("node/shutdown.py") + _collection("playbooks/reboot.yml"),
     ),
     Part(
+        "vm-current",
+        "optional",
+        40,
+        f"{MACHINES} dockerd",
+        "devtools.vm prepare vm-current",
+        timeout=3600,
+        covers="devtools/vm/ devtools/hosts/demo.py "
+        + _UNITS
+        + _daemon("agent/usage/ network/kernel/ volumes/freezer.py")
+        + _collection("playbooks/files/test_host/ plugins/plugin_utils/local_engine.py"),
+    ),
+    Part(
         "vm-selinux",
         "optional",
         30,

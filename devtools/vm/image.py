@@ -15,6 +15,7 @@ from pathlib import Path
 from devtools.hosts.hosts import ROOT, ZIP_BYTECODE
 from devtools.hosts.packages import build_once, download_debian, list_sources, unpack_debian
 from devtools.hosts.shell import run
+from devtools.vm import additions
 from devtools.vm.emulation import emulate
 from devtools.vm.kinds import MachineKind
 
@@ -69,7 +70,14 @@ def build_disk(kind: MachineKind, files: Mapping[str, str], directory: Path) -> 
         _configure(root)
         if kind.kernel_suite:
             _replace_kernel(root, kind.kernel_suite)
-        _unpack_agent(root)
+        if kind.engine:
+            additions.replace_engine(root, kind.engine)
+        if kind.has_volume_tools:
+            additions.add_volume_tools(root, kind.suite)
+        if kind.runs_demo:
+            additions.add_demo(root)
+        else:
+            _unpack_agent(root)
         if kind.slow_agent:
             _adapt_unit(root)
         if kind.selinux:

@@ -21,6 +21,9 @@ class MachineKind:
     selinux: bool = False
     kernel_suite: str = ""  # another release whose kernel it boots
     slow_agent: bool = False  # its unit gets more time and no priority
+    engine: str = ""  # a release in place of the suite's
+    has_volume_tools: bool = False
+    runs_demo: bool = False  # it is a user's own machine, with a clone in place of the agent
 
     @property
     def packages(self) -> str:
@@ -30,6 +33,8 @@ class MachineKind:
 KINDS = {
     "bookworm": MachineKind("bookworm", "apparmor"),
     "trixie": MachineKind("trixie", f"apparmor,{_TRIXIE}"),
+    "engine28": MachineKind("trixie", f"apparmor,{_TRIXIE}", engine="28", has_volume_tools=True),
+    "demo": MachineKind("trixie", f"apparmor,{_TRIXIE}", engine="28", runs_demo=True),
     "linux5": MachineKind("bookworm", "apparmor", kernel_suite="bullseye", slow_agent=True),
     "selinux": MachineKind("trixie", f"selinux-policy-default,{_TRIXIE}", selinux=True, cpus=2),
     "arm64": MachineKind("bookworm", "apparmor,busybox-static", architecture="arm64", slow_agent=True),

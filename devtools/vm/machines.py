@@ -21,7 +21,12 @@ from devtools.vm.kinds import KINDS, MachineKind
 NUMBERS = range(1, 10)
 TEST_SUITES = {1: "trixie", 2: "bookworm"}
 # The machines of each part of the test suite: kinds by number, the manager first.
-PART_MACHINES = {"vm": TEST_SUITES, "vm-selinux": {3: "selinux"}, "vm-arm64": {4: "linux5", 5: "arm64"}}
+PART_MACHINES = {
+    "vm": TEST_SUITES,
+    "vm-selinux": {3: "selinux"},
+    "vm-arm64": {4: "linux5", 5: "arm64"},
+    "vm-current": {6: "demo", 7: "engine28"},
+}
 SUBNET = ipaddress.IPv4Network(os.environ.get("SWARM_VM_SUBNET", "172.30.95.0/24"))
 # Mitigations and address randomization make the emulator translate much more code.
 _KERNEL_OPTIONS = (

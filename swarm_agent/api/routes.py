@@ -24,6 +24,7 @@ services = ManagerModule("api.docker.services")
 tasks = ManagerModule("api.docker.tasks")
 audit = ManagerModule("api.extensions.audit")
 backup = ManagerModule("api.extensions.backup")
+restore_views = ManagerModule("api.restores.views")
 restores = ManagerModule("api.restores.requests")
 restored_data = ManagerModule("api.extensions.restored_data")
 backup_files = ManagerModule("api.extensions.backup_files")
@@ -368,7 +369,7 @@ ROUTES = add_dry_runs(
           "Restore a volume from a backup", volume_views.VolumeStartedView,
           takes=volume_operations.RestoreVolumeRequest),
     route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/restore-plan", restores.parse_plan,
-          "Show what a restore would replace, and with which backup", restores.RestorePlanView,
+          "Show what a restore would replace, and with which backup", restore_views.RestorePlanView,
           takes=volume_operations.RestoreVolumeRequest),
     route(MANAGER, ADMIN, "GET /swarm-agent/restore-selection", restores.select,
           "List the volumes that a restore takes", restores.RestoreSelection, query=("stack", "scope")),

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import volume_operations
 from swarm_agent.api.resolve import resolve
-from swarm_agent.api.restores.requests import PLAN, PlannedVolumeView, RestorePlanView
+from swarm_agent.api.restores.views import PLAN, PlannedVolumeView, RestorePlanView
 from swarm_agent.api.views import time_text
 from swarm_agent.api.volume_views import VolumeStartedView, show_backup
 from swarm_agent.control.deployments import history

@@ -27,6 +27,12 @@ upgrade:
     description: The file with that backup's key. It is created if it does not exist.
     type: path
     default: backups/swarm.key
+  cluster_switch:
+    description: >-
+      Whether data switches to its standby before an agent restarts. Otherwise its tasks keep running, but are
+      killed and replaced if the restart outlasts their lease of 12 seconds.
+    type: bool
+    default: true
   cluster_engine:
     description: Whether engines are upgraded too, to the newest packages.
     type: bool

@@ -71,6 +71,7 @@
         # A restart that outlasts the node's lease would kill their writers.
         - name: Switch data to its standbys
           ansible.builtin.include_tasks: tasks/switch.yml
+          when: cluster_switch | default(true) | bool
 
         - name: Upgrade the agent
           ansible.builtin.include_role:

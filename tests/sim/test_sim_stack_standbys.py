@@ -230,10 +230,10 @@ def test_site_survives_a_clean_poweroff_of_its_server(play):
         await asyncio.sleep(60)
         await site.deploy(services, **top)
         (group,) = await site.until_protected()
-        rows = list(site.written["shop_data"][:30])
         await power_off(c[group["Node"]])
-        await site.until("the site serves", lambda: site.is_serving(besides=group["Node"]), GRACE_S + 20)
-        assert site.storages[group["Standbys"][0]].read("shop_data")[:30] == rows
+        await site.until("the site serves", lambda: site.is_serving(besides=group["Node"]), 15)
+        assert site.storages[group["Standbys"][0]].read("shop_data") == site.written["shop_data"]
+        await asyncio.sleep(15)  # until the former owner is down, it counts as the standby
         (after,) = await site.until_protected()
         assert group["Node"] not in (after["Node"], *after["Standbys"])
         c[group["Node"]].start()

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from swarm_agent.control.data import data_map
+from swarm_agent.control.impairment import is_shutting_down
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
 from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import lost_node
@@ -176,6 +177,8 @@ class ReplicationPass:
         due = max(compute_due_time(s, self._policy.interval, current=current) for s in standbys)
         if writes.is_replication_urgent(tx.view, unit, standbys[0]):
             due = min(due, standbys[0].failed_at + URGENT_RETRY)
+        elif owners.is_tracked(tx.view, unit[0]) and is_shutting_down(tx.view.nodes.get(node_id)):
+            return  # after an attempt, a former owner would stay the standby for STANDBY_TIMEOUT
         if self._is_due(due):
             operation = VolumeOperation(id=tx.new_id(), kind="replicate", target=node_id, automatic=True)
             if len(unit) > 1:

@@ -241,3 +241,15 @@ def test_restore_works_with_an_agent_that_lacks_the_routes(swarm, deploy, swarmc
     monkeypatch.setattr(backups, "call", call_released)
     code, output = swarmctl("restore")
     assert (code, list_restored(site), "prune" in output) == (0, [CACHE, FILES], False)
+
+
+def test_advice_for_a_shared_volume_names_no_stack(swarm, deploy):
+    """The viewers of either stack read it."""
+    site = deploy()
+    mount = {"Type": "volume", "Source": CACHE, "Target": "/c", "ReadOnly": True}
+    template = {"ContainerSpec": {"Image": "web:1", "Mounts": [mount]}}
+    spec = {"Name": "blog_web", "Labels": {"com.docker.stack.namespace": "blog"}, "TaskTemplate": template}
+    swarm.sim.run(swarm.cluster.api("POST", "/services/create", spec))
+    lose_cache(swarm, site)
+    advice = read_advice(swarm)
+    assert (f"volume restore {CACHE}" in advice, "stack restore" in advice) == (True, False)

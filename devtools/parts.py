@@ -73,7 +73,9 @@ _AGENT = _daemon("agent/ dispatcher/")
 _MEMBER = _daemon("node/ manager/ ca/ rpc/ system/ environment.py config.py daemon.py")
 _NETWORK = _daemon("network/ netd/")
 _LOOP = _daemon("system/ http/ daemon.py")
-_VOLUMES = _daemon("volumes/ control/volumes/ cli/volumes/ dispatcher/volume_steps.py agent/volume_")
+_VOLUMES = _daemon(
+    "volumes/ control/data/ control/volumes/ cli/volumes/ dispatcher/volume_steps.py agent/volume_"
+)
 _VOLUMES += _daemon("backup_methods/")
 _BACKUPS = _daemon("manager/state_backup.py manager/backup.py cli/backups.py api/extensions/backup")
 _BACKUPS += _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_")

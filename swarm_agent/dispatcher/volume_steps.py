@@ -11,6 +11,7 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
+from swarm_agent.control.data import data_map
 from swarm_agent.control.host_names.restores import list_for_backup
 from swarm_agent.control.tasks import same_for_tasks
 from swarm_agent.control.volumes import (
@@ -109,7 +110,7 @@ def _list_images(store: Store, names: Iterable[str], node_id: str) -> dict[str, 
     node, images = store.nodes.get(node_id), {}
     if node is None or node.feature_level < features.LEVEL_12:
         return {}
-    for user in {user.service.id: user for user in managed.list_group_users(store, names)}.values():
+    for user in {user.service.id: user for user in data_map.list_group_users(store, names)}.values():
         spec = user.service.spec
         if defaults.is_replicated(spec) and (image := defaults.container(spec.task_template).image):
             logins = assignments.assignment(store, sketch_task(user.service, user.slot)).logins
@@ -195,9 +196,9 @@ def _is_new_node(store: Store, volume: ManagedVolume, operation: VolumeOperation
 
 def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
     node = store.nodes.get(node_id)
-    name = step.volume if managed.list_writers(store, step.volume) else step.backup_of
+    name = step.volume if data_map.list_writers(store, step.volume) else step.backup_of
     found = managed.find_backup_writer(store, name)
-    for user in [found[0]] if found else managed.list_writers(store, name):
+    for user in [found[0]] if found else data_map.list_writers(store, name):
         image = defaults.container(user.service.spec.task_template).image or ""
         logins = assignments.assignment(store, sketch_task(user.service, user.slot)).logins
         if node is not None and node.feature_level >= features.LEVEL_11:
@@ -233,7 +234,7 @@ def _mount_as_volume(mount: Mount, name: str, path: str) -> Mount:
     return replace(mount, type="volume", source=name, bind_options=None, volume_options=options)
 
 
-def _describe_writer(user: managed.VolumeUser, node: Node, name: str, path: str) -> ContainerSpec | None:
+def _describe_writer(user: data_map.VolumeUser, node: Node, name: str, path: str) -> ContainerSpec | None:
     """Other variables may be passwords, and the node of a test restore need not run the service."""
     spec = defaults.container(user.service.spec.task_template)
     env = tuple(line for line in spec.env or () if line.partition("=")[0] in LAYOUT_VARIABLES)

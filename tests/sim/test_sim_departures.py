@@ -87,7 +87,7 @@ def test_data_without_a_running_task_moves_too():
         started = await site.depart("w1")
         moved = sorted(name for one in started["Transfers"] for name in one["Volumes"])
         assert moved == ["paused", "report", "shard-1", "shard-2"]
-        assert started["Notes"] == ["w1 keeps volumes that no task needs there: unused"]
+        assert started["Notes"] == ["w1 keeps the only current data of volumes that are not in use: unused"]
         await site.until_only("m1")
         await cluster.scale("paused", 1)
         await cluster.scale("shards", 2)

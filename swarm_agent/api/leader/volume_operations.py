@@ -11,6 +11,7 @@ from swarm_agent.api.answers import StackMovedView
 from swarm_agent.api.backend import Leader, Reader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
+from swarm_agent.control.data import data_map
 from swarm_agent.control.deployments import history
 from swarm_agent.control.volumes import (
     backup_retention,
@@ -106,7 +107,7 @@ async def _choose_stack_node(backend: Leader, command: StartVolumeOperation) -> 
         return node if common else None
     is_spread = len({data.copy.node_id for data in common}) > 1
     sizes = await _measure(backend, {data.name for data in common}) if is_spread else {}
-    return stack_data.choose_target(backend.store, command.stack, common, sizes)
+    return stack_data.choose_target(backend.store, backend.controllers.usage, command.stack, common, sizes)
 
 
 def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[ManagedVolume]:
@@ -129,7 +130,7 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
         case "rekey":
             changed = planner.plan_rekey(planner.load(name), remove=force)
             if force and not command.dry_run:  # swarmctl first backs up the state, but not for a dry run
-                writers = (user.service for user in managed.list_writers(store, name))
+                writers = (user.service for user in data_map.list_writers(store, name))
                 state_backups.check_key_removal(store, complete_backup(store, None, name), writers)
             return changed
         case "prune":
@@ -167,7 +168,7 @@ def complete_backup(
     )
     if not backup.repository or not backup.secret:
         name = names[-1]  # whose backups are wanted
-        if name not in managed.list_names(store) and not managed.list_users(store, name):
+        if name not in managed.list_names(store) and not data_map.list_users(store, name):
             raise InvalidSpec(
                 f"there is no volume {name}: {managed.suggest_name(store, name) if suggests else _SEE_LIST} "
                 "(the backups of a removed volume need a repository and a secret)"

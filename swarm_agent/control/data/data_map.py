@@ -28,10 +28,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Literal, NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of
-from swarm_agent.control.tasks import at_work, lost_node
+from swarm_agent.control.tasks import at_work, live, lost_node
 from swarm_agent.control.volumes import backups, claims
 from swarm_agent.control.volumes.stores import groups, sharing
-from swarm_agent.control.volumes.stores.slots import list_candidates, list_slot_numbers
 from swarm_agent.objects import features
 from swarm_agent.objects.labels import backup_scope
 from swarm_agent.objects.labels.volume_options import VolumePolicy
@@ -47,7 +46,7 @@ from swarm_agent.objects.volumes import (
 )
 from swarm_agent.store import View, slot_index_key
 from swarm_agent.store.derived import remember
-from swarm_agent.store.volume_index import make_group_key
+from swarm_agent.store.volume_index import list_lookup_keys, make_group_key
 
 ARRIVING = ("move", "restore", "failover")  # the operations that bring a volume to their target
 
@@ -85,6 +84,28 @@ class VolumeUser(NamedTuple):
         if not defaults.is_job(service.spec) or groups.is_moving(options_of(service).volume):
             return writable
         return [name for name in writable if backups.is_covered(service, name, self.mounts[name])]
+
+
+def list_slot_numbers(view: View, service: Service) -> list[int]:
+    slots = {task.slot for task in view.tasks.by("service", service.id) if live(task)}
+    slots = slots or {c.slot for c in view.volume_claims.by("service", service.spec.name) if not c.retired}
+    return sorted(slots) or [1]
+
+
+def list_candidates(view: View, name: str) -> list[tuple[Service, int]]:
+    """Return the slots whose mounts may resolve to this name, ordered by service name and slot."""
+    found: dict[tuple[str, int], Service] = {}
+    for key, wanted in list_lookup_keys(name).items():
+        for service in view.services.by("volume", key):
+            for slot in _list_matching(view, service, wanted):
+                found[service.spec.name or "", slot] = service
+    return [(found[key], key[1]) for key in sorted(found)]
+
+
+def _list_matching(view: View, service: Service, wanted: int | None) -> list[int]:
+    if wanted is not None and any(map(live, view.tasks.by("slot", slot_index_key(service.id, wanted)))):
+        return [wanted]
+    return [slot for slot in list_slot_numbers(view, service) if wanted in (None, slot)]
 
 
 def list_slots(view: View, service: Service) -> list[VolumeUser]:

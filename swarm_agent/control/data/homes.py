@@ -46,7 +46,7 @@ class PlacedData(NamedTuple):
     is_path: bool = False
 
 
-class PathUse(NamedTuple):
+class WrittenHostPath(NamedTuple):
     """``is_current``: the node is known to have the data that the service last wrote."""
 
     path: str
@@ -100,7 +100,7 @@ def locate_data(view: View, service: Service) -> Iterator[PlacedData]:
                 yield PlacedData(record.id, service, copy, is_path=True)
 
 
-def list_path_uses(view: View, node_id: str) -> Iterator[PathUse]:
+def list_path_uses(view: View, node_id: str) -> Iterator[WrittenHostPath]:
     """Yield the host paths in which a node has or may have data, except system paths and backed-up ones.
 
     Only paths with labels have a record. Of the others, nothing is known once a service's tasks are deleted.
@@ -116,9 +116,9 @@ def list_path_uses(view: View, node_id: str) -> Iterator[PathUse]:
             last = {max(tasks, key=lambda t: t.created_at).node_id for tasks in group_by_slot(ran).values()}
             earlier = {task.node_id for task in ran} or record.seen.keys()
             if node_id in (last or record.present):
-                yield PathUse(path, service, is_current=True)
+                yield WrittenHostPath(path, service, is_current=True)
             elif node_id not in record.absent and (node_id in earlier or not earlier):
-                yield PathUse(path, service, is_current=False)
+                yield WrittenHostPath(path, service, is_current=False)
 
 
 def _list_plain_paths(service: Service) -> Iterator[str]:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from swarm_agent.backup_methods.server_data import ServerData, list_server_data
+from swarm_agent.control.data import data_map
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.volumes import managed
@@ -24,7 +25,7 @@ def find_problems(view: View, service: Service, images: Mapping[str, ImageFacts]
     """Each of the services gets the finding, because only a changed one may be examined again."""
     if not _list_data(service, images):
         return
-    for name in sorted({name for user in managed.list_slots(view, service) for name in user.written}):
+    for name in sorted({name for user in data_map.list_slots(view, service) for name in user.written}):
         for node_id, users in _group_by_files(view, name, images):
             if len(users) > 1 and any(user.service.id == service.id for user in users):
                 host = managed.get_hostname(view, node_id)
@@ -35,7 +36,7 @@ def find_problems(view: View, service: Service, images: Mapping[str, ImageFacts]
                 )
 
 
-def _join_names(service: Service, users: list[managed.VolumeUser]) -> str:
+def _join_names(service: Service, users: list[data_map.VolumeUser]) -> str:
     """Name only the tasks of the service's stack, because its viewers read the finding."""
     stack = service.spec.labels.get(STACK_LABEL)
     own = [user.name for user in users if user.service.spec.labels.get(STACK_LABEL) == stack]
@@ -53,11 +54,11 @@ def _list_data(service: Service, images: Mapping[str, ImageFacts]) -> set[Server
 
 def _group_by_files(
     view: View, name: str, images: Mapping[str, ImageFacts]
-) -> list[tuple[str, list[managed.VolumeUser]]]:
+) -> list[tuple[str, list[data_map.VolumeUser]]]:
     """Return the servers of a volume by node and directory. Unknown images must be the same program."""
-    groups: dict[tuple[str, object], list[managed.VolumeUser]] = {}
-    for user in managed.list_writers(view, name):
-        tasks = filter(at_work, managed.list_slot_tasks(view, [user]))
+    groups: dict[tuple[str, object], list[data_map.VolumeUser]] = {}
+    for user in data_map.list_writers(view, name):
+        tasks = filter(at_work, data_map.list_slot_tasks(view, [user]))
         nodes = sorted({task.node_id for task in tasks if task.node_id})
         found = _list_data(user.service, images)
         for data in (one for one in found if one.source == user.mounts[name].source):

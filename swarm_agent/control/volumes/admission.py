@@ -9,7 +9,6 @@ from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, claims, managed, state_backups
 from swarm_agent.control.volumes.stores import groups, other_stacks, sharing
-from swarm_agent.control.volumes.stores.slots import list_candidates
 from swarm_agent.objects.errors import InvalidSpec, PermissionDenied
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
@@ -181,7 +180,7 @@ def _find_straggler(services: list[Service]) -> str:
 def _list_other_users(view: View, service: Service, slots: list[data_map.VolumeUser]) -> list[Service]:
     """Return the other services with named volumes that may mount what these slots write to."""
     names = sorted({name for user in slots for name in user.written})
-    found = {other.id: other for name in names for other, _ in list_candidates(view, name)}
+    found = {other.id: other for name in names for other, _ in data_map.list_candidates(view, name)}
     return [one for one in found.values() if one.id != service.id and list_mounts(one.spec.task_template)]
 
 

@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from swarm_agent.control import rehearsal
 from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import claims, managed
+from swarm_agent.control.volumes import managed
 from swarm_agent.control.volumes.failover import owners, rules, writes
 from swarm_agent.control.volumes.stores import followers
 from swarm_agent.objects.durations import duration_text
@@ -296,8 +296,8 @@ def _may_be_newer(view: View, volume: ManagedVolume, copy: KeptCopy) -> bool:
 
 
 def _list_reachable(view: View, volume: ManagedVolume) -> list[KeptCopy]:
-    kept = (copy for copy in volume.copies if copy.id and not lost_node(view.nodes.get(copy.node_id)))
-    return [*kept, *other_copies.list_unrecorded(view, volume)]
+    complete = (one.source for one in other_copies.list_all(view, volume.id) if one.kind != "partial")
+    return [copy for copy in complete if not lost_node(view.nodes.get(copy.node_id))]
 
 
 def _list_offered(view: View, volume: ManagedVolume) -> list[KeptCopy]:
@@ -337,14 +337,12 @@ def _list_partners(view: View, volume: ManagedVolume, copy: KeptCopy) -> list[Ma
 
 def _find_holder(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
     """Return the id of a node, other than the copy's, with healthy data that the volume's tasks need."""
-    places = []
     for name in data_map.list_group(view, volume.id, "readers")[1:]:
-        if other := view.volumes.get(name):
-            places += [other.owner] if _is_healthy(view, other) else []
-        else:
-            active = (c for c in view.volume_claims.by("volume", name) if claims.is_active(view, c))
-            places += [claim.current.node_id for claim in active if not claim.current.deleted]
-    return next((one for one in places if one != copy.node_id and not lost_node(view.nodes.get(one))), "")
+        other = view.volumes.get(name)
+        for node in data_map.list_holders(view, [name]):
+            if node.id != copy.node_id and (_is_healthy(view, other) if other else has_copy(node, name)):
+                return node.id
+    return ""
 
 
 def name_node(view: View, node_id: str) -> str:

@@ -27,6 +27,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node, stores_causes
 from swarm_agent.control.volumes import claims, managed
@@ -95,8 +96,8 @@ def is_waiting(volume: ManagedVolume) -> bool:
 
 def has_placed_writer(view: View, name: str) -> bool:
     """A slot that has yet to inherit an anonymous volume counts too: its data is on that node."""
-    writers = managed.list_writers(view, name)
-    tasks = managed.list_slot_tasks(view, writers)
+    writers = data_map.list_writers(view, name)
+    tasks = data_map.list_slot_tasks(view, writers)
     if any(task.node_id and at_work(task) and name in claims.get_mounts(view, task) for task in tasks):
         return True
     derived = (claims.derive_claims(view, claims.sketch_task(one.service, one.slot)) for one in writers)
@@ -109,7 +110,7 @@ def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
         return False
     if managed.is_only_read(view, name):  # a new checkout is not an empty volume
         return False
-    writers = managed.list_writers(view, name)
+    writers = data_map.list_writers(view, name)
     has_one = len(writers) == 1 and claims.is_tracked(writers[0].service)
     if not (has_one or sharing.allows_several(view, writers)) or not managed.find_backup(view, name):
         return False
@@ -118,7 +119,7 @@ def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
     holders = [view.nodes.get(node_id) for node_id in usage.volumes.get(name, ())]
     claimed = any(view.volume_claims.by("volume", name))
     if not holders:  # an empty subvolume would overrule the claim
-        return not (claimed and managed.wants_standbys(view, name))
+        return not (claimed and data_map.wants_standbys(view, name))
     return not claimed and len(holders) == 1 and is_supported(holders[0]) and not lost_node(holders[0])
 
 
@@ -148,7 +149,7 @@ def find_obstacle(
             if labelled and is_needed(committed, usage, name):
                 return VolumeObstacle(_describe_due(name))
         elif is_waiting(volume):
-            if volume.operation is not None and managed.is_busy(volume):
+            if volume.operation is not None and data_map.is_busy(volume):
                 return describe_hold(view, name, volume.operation.kind)
             return VolumeObstacle(describe(volume) or _describe_due(name))
     return None

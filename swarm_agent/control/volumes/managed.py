@@ -29,20 +29,6 @@ from swarm_agent.objects.volumes import (
 from swarm_agent.store import View
 from swarm_agent.store.derived import remember
 
-# Aliases for the callers that do not import the map.
-list_slots = data_map.list_slots
-list_users = data_map.list_users
-list_writers = data_map.list_writers
-list_group_users = data_map.list_group_users
-list_slot_tasks = data_map.list_slot_tasks
-list_siblings = data_map.list_siblings
-list_group = data_map.list_group
-find_policy = data_map.find_policy
-wants_standbys = data_map.wants_standbys
-is_pinned = data_map.is_pinned
-is_unplaced = data_map.is_unplaced
-is_busy = data_map.is_busy
-
 
 def is_first_writer(view: View, service: Service, name: str) -> bool:
     """Whether findings about a volume belong to this service, so that each is reported once."""

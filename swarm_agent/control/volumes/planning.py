@@ -94,8 +94,7 @@ class VolumePlanner:
         view = self._view
         refusals.check_writers(view, name)
         evidence = ~PlaceEvidence.FORMER_CLAIM if source else PlaceEvidence.ANY
-        volume = view.volumes.get(name)
-        nodes = [volume.owner] if volume else list(data_map.locate(view, name, evidence))
+        volume, nodes = view.volumes.get(name), data_map.list_owners(view, name, evidence)
         hosts = ", ".join(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
         if not nodes:
             raise NotFound(f"no node has a local volume named {name}: {managed.suggest_name(view, name)}")

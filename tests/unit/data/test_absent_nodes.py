@@ -9,6 +9,7 @@ from swarm_agent.control.volumes.steps import RETRY
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.spec.defaults import MINUTE
+from swarm_agent.objects.stored.conditions import VOLUME_POOL, NodeCondition
 from swarm_agent.objects.stored.departure_records import ABSENT, LOST, Departure
 from tests.lib.data_world import (
     GLOBAL,
@@ -90,10 +91,11 @@ def test_failed_move_is_retried_later_on_another_node(world, step, fields, delay
 
 def test_move_waits_for_another_operation(world):
     world.place("db", "a", "n1")
+    world.record("0-moving", "n1", operations=operate("move", "n3"))
     world.record("0-elsewhere", "n3", operations=operate("backup", "n3"))
     world.record("a", "n1", operations=operate("backup", "n1"))
     plan = world.plan(ABSENT)
-    assert (plan.waiting, plan.transfers[0].records) == ("volume a has an operation in progress (backup)", ())
+    assert (plan.waiting, plan.transfers[1].records) == ("volume a has an operation in progress (backup)", ())
 
 
 def test_node_stays_until_the_moved_task_runs(world):
@@ -191,3 +193,12 @@ def test_source_of_a_move_stays_while_its_target_is_down(world):
     world.write(replace(world.node("n2"), departure=Departure(mode=LOST)))
     plan = world.plan(ABSENT)
     assert (plan.obstacles, "last other copy" in plan.waiting) == ((), True)
+
+
+@pytest.mark.parametrize(("is_pooled", "target"), [(True, "n3"), (False, "n2")])
+def test_full_pool_refuses_only_a_pooled_volume(world, is_pooled, target):
+    world.place("db", "a", "n1")
+    world.record("a", "n1", replicated=is_pooled)
+    full = (NodeCondition(type=VOLUME_POOL, message="full"),)
+    world.describe("n2", conditions=full)
+    assert list_transfers(world.plan(ABSENT)) == [f"move a {target}"]

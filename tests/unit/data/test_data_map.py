@@ -1,5 +1,7 @@
 """The rules for a volume's users, current copy, group and policy."""
 
+from unittest.mock import Mock
+
 import pytest
 from msgspec.structs import replace
 
@@ -242,3 +244,29 @@ def test_move_takes_along_what_its_tasks_would_lack(world):
     load = planning.VolumePlanner(world.store, world.usage, world.now, "").load
     moving = followers.list_moving(world.store, load("a"), world.node("n2"), load)
     assert [volume.id for volume in moving] == ["a", "here", "b"]
+
+
+def test_slots_come_from_live_tasks_or_else_from_claims(world):
+    def list_used():
+        return [slot for slot in (1, 2, 3, 4) if data_map.list_users(world.store, f"a{slot}")]
+
+    service = world.declare("db", "a{{.Task.Slot}}")
+    assert list_used() == [1]
+    world.claim(service, "a2", "n1", slot=2)
+    world.claim(service, "a3", "n1", slot=3, retired=True)
+    assert list_used() == [2]
+    world.run(service, "n1", slot=3, state=TaskState.SHUTDOWN)
+    world.run(service, "n1", slot=4)
+    assert list_used() == [4]
+
+
+@pytest.mark.parametrize(
+    "query",
+    ["list_users", "list_writers", "locate", "list_group", "list_siblings", "list_labelled", "find_policy"],
+)
+def test_entry_is_derived_once(world, query):
+    world.place("db", "a b", "n1", GROUP)
+    expected = getattr(data_map, query)(world.store, "a")
+    derive = Mock(wraps=world.store.derive)
+    assert getattr(data_map, query)(Mock(spec=["derive"], derive=derive), "a") == expected
+    derive.assert_called_once()

@@ -108,7 +108,9 @@ def test_host_path_of_a_service_without_tasks_is_named(world):
 
 def test_each_kind_of_remaining_data_has_its_note(world):
     world.claim(world.declare("former"), "unmounted", "n1")
-    world.record("a", "n2", copies=(keep("n1", "a.kept-1"), keep("n1", "", "partial"), keep("n3")))
+    world.record(
+        "a", "n2", copies=(keep("n1", "a.kept-1"), keep("n1", "", "partial"), keep("n0"), keep("n3"))
+    )
     world.record("b", "n2", copies=(keep("n1", "", "diverged", snapshot=1),))
     world.describe("n1", volumes=("unmounted", "stray", "a.kept-1"))
     assert [note.removeprefix("n1 keeps ") for note in world.plan(ABSENT).notes] == [

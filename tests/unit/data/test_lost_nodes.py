@@ -5,8 +5,10 @@ import pytest
 from swarm_agent.control.restore import project_files
 from swarm_agent.control.volumes import advice, operations, planning
 from swarm_agent.control.volumes.steps import RETRY
+from swarm_agent.objects.images import UPLOAD_DOMAIN
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.departure_records import LOST
+from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from tests.lib.data_world import (
     BACKUP,
@@ -238,3 +240,16 @@ def test_host_path_of_a_global_service_is_only_noted(world):
     world.run(world.declare("agent", "/srv/a", mode=GLOBAL), "n1")
     plan = world.plan(LOST)
     assert (plan.obstacles, len(plan.notes)) == ((), 1)
+
+
+def test_automatic_operation_that_gives_way_is_not_awaited(world):
+    world.record("a", "n1", operations=operate("rekey", "n1", "rekey", automatic=True))
+    assert not world.plan(LOST).waiting
+
+
+def test_uploaded_image_is_named_if_only_lost_hosts_have_it(world):
+    for name, holders in (("a", ("n1", "n2", "gone")), ("b", ("n1", "n3")), ("c", ("n2",))):
+        world.write(StoredImage(id=f"{UPLOAD_DOMAIN}/{name}", media_type="", blobs={}, holders=holders))
+    assert world.plan(LOST, "n2").notes == (
+        f"only lost hosts have {UPLOAD_DOMAIN}/a: build or upload them again",
+    )

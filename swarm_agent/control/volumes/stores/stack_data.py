@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from swarm_agent.control.data import data_map, homes
+from swarm_agent.control.data import data_map, homes, node_ranking
 from swarm_agent.control.data.homes import PlacedData
 from swarm_agent.control.deployments import history
 from swarm_agent.control.restore import project_files
@@ -176,6 +176,7 @@ def list_spread_stacks(view: View) -> Iterator[str]:
 
 def choose_target(
     view: View,
+    usage: ClusterUsage,
     stack: str,
     common: Sequence[PlacedData],
     sizes: Mapping[str, Mapping[str, int]],
@@ -199,7 +200,7 @@ def choose_target(
             f"no active node suits the constraints, affinities and host paths of all data of stack {stack}: "
             "name a node to see its obstacle, or move single volumes with swarmctl volume move"
         )
-    return min(sorted(nodes, key=lambda node: node.id, reverse=True), key=weigh)
+    return node_ranking.rank_nodes(view, usage, nodes, penalty=weigh)[0]
 
 
 def list_arriving(view: View, common: Iterable[PlacedData]) -> list[ManagedVolume]:

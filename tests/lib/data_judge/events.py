@@ -80,6 +80,7 @@ class Player:
             if not any(map(self.operator.follow, moved)):
                 break
             self._recover(START_S)
+            self.promises.check_transfers(self.operator.done[-1][1] if self.operator.done else "")
         self.site.sleep(INTERVAL_S + 3 if self.story.failover else 3)
         self.promises.check_ledger()
 
@@ -149,8 +150,11 @@ class Player:
             self.promises.require(self.ledger.places[name] == target, PLAN, f"{name} is not on {target}")
 
     def _play_restore(self, event: Event, _host: str) -> None:
+        latest = {name: own[-1][1] for name, own in self.ledger.backups.items() if own}
         plan = self._run_planned(f"volume restore {self._choose_volume(event)}")
-        self.promises.restored.update(re.findall(r"(\w+): the restore replaces", plan))
+        self.promises.restored = {
+            name: latest[name] for name in re.findall(r"(\w+): the restore replaces", plan)
+        }
 
     def _play_prune(self, event: Event, _host: str) -> None:
         self._run_planned(f"volume prune {self._choose_volume(event)}")

@@ -12,6 +12,7 @@ from tests.lib.data_judge.site import INTERVAL_S, MAX_LOSS_S, JudgedSite
 from tests.lib.data_judge.stories import PATH
 from tests.lib.deployments.swarm import Json
 from tests.lib.sim_host import EPOCH
+from tests.lib.sim_volumes import Row
 
 KEPT = "no acknowledged write is deleted or overwritten"
 ONE_WRITER = "one host at a time writes to a volume"
@@ -19,6 +20,7 @@ BEST_COPY = "tasks continue from the usable copy with the most writes"
 CONSENT = "writes are given up only by the user's choice"
 NOT_LEFT = "a removal neither leaves the best copy behind nor calls it unneeded"
 CLEAN = "a clean shutdown loses nothing"
+INSTANT = "the volumes of a task fail over from one instant"
 RETURNS = "the site returns by itself or through the printed advice"
 ADVICE = "the printed commands succeed"
 PLAN = "a plan comes true"
@@ -29,7 +31,8 @@ NOTIFIED = "a failover is notified with its loss"
 LATE_S = 20  # after a forecast's time
 # The leader cannot know when a silent node's writers ended: it needs 15 s to notice, and a lease has 16 s.
 UNKNOWN_S = 35
-_LOSS = re.compile(r"(?:up to|--accept-loss) (?=\d+[hms])(?:(\d+)h)?(?:(\d+)m)?(?:([\d.]+)s)?")
+UNKNOWN_IN_BLACKOUT_S = 43  # the log allows leases 30 s in advance, and each lasts 12 s
+_LOSS = re.compile(r"up to (?=\d+[hms])(?:(\d+)h)?(?:(\d+)m)?(?:([\d.]+)s)?")
 
 
 def parse_losses(text: str, name: str) -> Iterator[float]:
@@ -50,7 +53,7 @@ class Promises:
 
     def __init__(self, site: JudgedSite, operator: Operator, broken: dict[str, str]) -> None:
         self.site, self.ledger, self.operator, self.broken = site, site.ledger, operator, broken
-        self.restored: set[str] = set()  # the volumes whose backup the user has asked for
+        self.restored: dict[str, list[Row]] = {}  # the backups that the user has asked for, by volume
         self.lossless: set[str] = set()  # those whose owner has shut down beside a current standby
         self.forecasts: list[str] = []  # the findings that announced a failover
         self.fault = ""
@@ -63,6 +66,7 @@ class Promises:
 
     def check_ledger(self) -> None:
         self.site.sleep(TICK_S)
+        self._check_instant()
         while self.ledger.unjudged:
             self._check_rewind(self.ledger.unjudged.pop(0))
         deleted = self.ledger.take_deleted()
@@ -70,10 +74,16 @@ class Promises:
         self.require(not self.ledger.violations, ONE_WRITER, self.ledger.violations[:1])
         self.require(not self.operator.refused, ADVICE, self.operator.refused[:1])
 
+    def _check_instant(self) -> None:
+        promoted = [one for one in self.ledger.unjudged if one.operation == "failover" and one.kept]
+        for names in self.site.list_services().values():
+            ends = {one.name: one.kept[-1].at for one in promoted if one.name in names}
+            self.require(len(set(ends.values())) <= 1, INSTANT, ends)
+
     def _check_rewind(self, rewind: Rewind) -> None:
         name, story = rewind.name, self.site.story
         self.site.note(str(rewind))
-        stated = [loss for done in self.operator.done for loss in parse_losses("\n".join(done), name)]
+        stated = list(parse_losses("\n".join(output for _, output in self.operator.done), name))
         is_chosen = bool(stated) or self.operator.has_chosen(name) or self._is_reported(name)
         if not story.waits_for_data and name != PATH:
             if not is_chosen:
@@ -84,7 +94,12 @@ class Promises:
                 return
         elif rewind.operation == "failover" and rewind.kept:
             self._check_failover(rewind, stated, is_chosen=is_chosen)
-        elif name not in self.restored:
+        elif name in self.restored:
+            is_latest = rewind.kept == self.restored[name]
+            self.require(is_latest, PLAN, f"{rewind}, which is not its last backup")
+        elif name == PATH:
+            self.require(is_chosen, CONSENT, rewind)
+        else:
             self.require(is_chosen, CONSENT, rewind)
             self.require(not rewind.better, BEST_COPY, f"{rewind}; these have more: {rewind.better}")
             self._check_losses(rewind, stated)
@@ -106,7 +121,7 @@ class Promises:
         }
         self.require(not better, BEST_COPY, f"{rewind}; these have more: {better}")
         self.require(self.site.wait(lambda: self._list_notified(rewind.name), 60), NOTIFIED, rewind)
-        announced = parse_losses("\n".join(self.forecasts), rewind.name)
+        announced = parse_losses("\n".join([*self.forecasts, *self.operator.accepted]), rewind.name)
         self._check_losses(rewind, [*stated, *announced, *self._list_notified(rewind.name)])
 
     def _list_notified(self, name: str) -> list[float]:
@@ -115,9 +130,11 @@ class Promises:
         return [loss for text in texts for loss in parse_losses(text, name)]
 
     def _check_losses(self, rewind: Rewind, stated: list[float]) -> None:
-        least, most = (len(rewind.missing) - 1) * TICK_S, rewind.period_s + UNKNOWN_S
-        # Without a lease, a silent node may still write. Two lost managers may have renewed a lease.
-        if self.site.story.failover != "auto" or self.fault == "two_lost":
+        least, most = (len(rewind.missing) - 1) * TICK_S, rewind.period_s
+        most += UNKNOWN_IN_BLACKOUT_S if self.fault == "blackout" else UNKNOWN_S
+        # Without a lease, a silent node may still write. Two lost managers may have renewed a lease,
+        # and tasks keep restarting on a full pool.
+        if self.site.story.failover != "auto" or self.fault in ("two_lost", "full_pool"):
             most += rewind.at - rewind.missing[-1].at
         if self.fault == "partition" and self.operator.has_read("only cut off"):
             least = 0
@@ -142,8 +159,10 @@ class Promises:
                 self._check_losses(rewind, [losses[rewind.name]])
 
     def check_transfers(self, plan: str) -> None:
-        """Check that the volumes are where the plan of a removal has put them."""
-        for names, host in re.findall(r"(?:move|recover|;) ((?:shop_\w+,? )+)(?:from \w+ to|on) (\w+)", plan):
+        """Check that the volumes are where a removal or a choice between copies has put them."""
+        for names, host in re.findall(
+            r"(?:move|recover|;|start with the copy of) ((?:shop_\w+,? )+)(?:from \w+ to|on) (\w+)", plan
+        ):
             for name in re.findall(r"\w+", names):
                 self.require(self.ledger.places.get(name) == host, PLAN, f"{name} is not on {host}")
 

@@ -1,0 +1,54 @@
+"""Stories of changes and faults keep the promises about a site's data."""
+
+import os
+
+import pytest
+
+from tests.lib.data_judge import judge, promises
+from tests.lib.data_judge.stories import DataStory, Event
+from tests.lib.sim_volumes import SimStorage
+from tests.tiers import split_seeds
+
+SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "12")) * 10
+IN_CI = 2
+STORIES = {
+    "blackout": DataStory((Event("blackout"),), failover="auto"),
+    "dead engine": DataStory((Event("dead_engine"),), failover="auto", is_stack=False),
+    "older pool": DataStory((Event("older_pool"),), mounts=("wal",), failover="auto"),
+    "owner and standby lost": DataStory((Event("two_lost"),), failover="auto"),
+    "new volume": DataStory((Event("deploy", "uploads", is_hasty=True), Event("power_cut")), failover="auto"),
+    "drained data": DataStory(
+        (Event("drain", is_hasty=True), Event("remove", role="previous")), is_recommended=False
+    ),
+}
+
+
+@pytest.mark.parametrize("name", STORIES)
+def test_scripted_story_keeps_all_promises(name):
+    verdict = judge.judge(STORIES[name])
+    assert not verdict.broken, str(verdict)
+
+
+@pytest.mark.parametrize("seed", split_seeds(range(3, 3 + SEEDS), "sim-long", IN_CI))
+def test_random_story_keeps_all_promises(seed):
+    if report := judge.check_seed(seed):
+        pytest.fail(report, pytrace=False)
+
+
+@pytest.mark.slow
+def test_failover_to_truncated_snapshots_is_detected(monkeypatch):
+    store = SimStorage._store_snapshot
+    monkeypatch.setattr(SimStorage, "_store_snapshot", lambda self, step, rows: store(self, step, rows[:1]))
+    verdict = judge.judge(DataStory((Event("prune"), Event("shutdown")), failover="auto"))
+    assert verdict.broken.keys() >= {promises.CLEAN, promises.LOSS}
+
+
+@pytest.mark.slow
+def test_deletion_of_replaced_data_is_detected(monkeypatch):
+    write = SimStorage.write
+
+    def keep_nothing(self, name, rows, **options):
+        write(self, name, [] if ".kept-" in name else rows, **options)
+
+    monkeypatch.setattr(SimStorage, "write", keep_nothing)
+    assert promises.KEPT in judge.judge(DataStory((Event("restore"),), has_backups=True)).broken

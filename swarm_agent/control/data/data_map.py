@@ -250,17 +250,19 @@ def connect(first: str, list_tied: Callable[[str], Iterable[str]]) -> Iterator[s
 @remember
 def list_group(view: View, name: str, tie: Tie = "label") -> list[str]:
     """Return the volumes whose writers all run on one node. This one comes first, and then the nearest."""
-    found: list[str] = []
+    seen = {name: None}
     labelled: set[str] = set()
 
     def list_tied(member: str) -> Iterator[str]:
         others = _list_bound(view, member) if tie == "readers" else list_siblings(view, member)
-        found.extend((member, *others))
         if tie != "writers" and member not in labelled and (joined := list_labelled(view, member)):
             labelled.update(joined)
-            places = {n: next(iter(locate(view, n, PlaceEvidence.STORED)), "") for n in (*found, *joined)}
+            names = (*seen, *others, *joined)
+            places = {n: next(iter(locate(view, n, PlaceEvidence.STORED)), "") for n in names}
             home = next(filter(None, places.values()), "")
             others += [other for other in joined if places[other] in ("", home)]
+        others = [other for other in others if other not in seen]
+        seen.update(dict.fromkeys(others))
         return (other for other in others if not _find_split(view, other))
 
     return list(connect(name, list_tied))

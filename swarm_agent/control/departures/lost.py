@@ -5,8 +5,7 @@ The first rule that applies to a volume of the node decides. No volume of anothe
 1. No task has changed the project's files in it: they are made again (``restore.project_files``).
 2. Its group has a standby that is not lost too, and no newer backups: it fails over. A failover that fails is
    retried, and never gives way to an older backup.
-3. Its group cannot fail over, but a standby has a newer snapshot of it than its backup, as of all volumes of
-   that backup: the snapshot is restored there.
+3. It has a backup, but a standby has newer snapshots of all volumes of that backup: they are restored there.
 4. Another node may have a newer copy than the last backup: the user has to choose.
 5. It has a backup: it is restored where its tasks' other data is, with the lost volumes of the same backup.
 6. It is an obstacle, as is a host path that a task writes to.
@@ -198,6 +197,12 @@ class _LostNode(LeavingDraft):
 
     def _add_snapshot(self, name: str) -> None:
         view, members = self._view, self._list_backed_up(name)
+        for node_id in sorted(filter(self._is_spared, other_copies.list_nodes(view, name, "standby"))):
+            if lost_node(view.nodes.get(node_id)):
+                host = managed.get_hostname(view, node_id)
+                self._notes.append(
+                    f"{host} has a snapshot of volume {name}, but is down: start it to use that"
+                )
         if not members or managed.list_promotable(view, members[0]):
             return
         bound = {node.id for node in data_map.list_holders(view, data_map.list_group(view, name, "readers"))}
@@ -334,9 +339,8 @@ class _LostNode(LeavingDraft):
     def _offer_empty(self, name: str) -> str:
         view = self._view
         group = data_map.list_group(view, name, "readers")
-        nodes = data_map.list_holders(view, group[1:]) + self._scope.planner().list_candidates(
-            name, "", group
-        )
+        nodes = data_map.list_holders(view, group[1:])
+        nodes += self._scope.planner().list_candidates(name, "", group)
         host = nodes[0].description.hostname if nodes else "NODE"
         stored = list(view.volume_claims.by("volume", name))
         own = [claim for claim in stored if claim.current.node_id == self._node.id]

@@ -133,6 +133,24 @@ def test_snapshot_of_an_incomplete_set_replaces_an_older_backup(world, snapshot,
     assert [(one.source, one.target) for one in begun.values()] == [("n1", "n3")] * 2
 
 
+def test_snapshot_of_an_incomplete_set_is_named_while_its_node_is_down(world):
+    world.declare("db", "a b", STANDBYS | BACKUP)
+    world.record("a", "n1", {"n3": NEW}, **BACKED_UP)
+    world.record("b", "n1", {}, **BACKED_UP)
+    assert not world.plan(LOST).notes
+    world.lose("n3")
+    assert world.plan(LOST).notes == ("n3 has a snapshot of volume a, but is down: start it to use that",)
+    assert not world.plan(LOST, "n3").notes
+
+
+@pytest.mark.parametrize(("mount", "count"), [("a", 1), ("a:ro", 0)])
+def test_writer_without_a_lease_is_noted(world, mount, count):
+    world.declare("db", "a", BACKUP)
+    world.place("other", mount, "n1")
+    world.record("a", "n1", **BACKED_UP)
+    assert sum("only cut off" in note for note in world.plan(LOST).notes) == count
+
+
 def test_snapshot_of_a_part_of_one_backup_needs_a_choice(world):
     world.place("db", "a b", "n1", STANDBYS | STOP_BACKUP)
     world.record("a", "n1", {"n3": NEW}, **BACKED_UP)

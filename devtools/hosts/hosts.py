@@ -31,6 +31,10 @@ NO_KINDS: Mapping[int, image.Kind] = MappingProxyType({})
 
 # Tests of volumes and disk faults need loop devices and FUSE.
 _TEST_DEVICES = ("--device-cgroup-rule=a *:* rwm", "--device=/dev/fuse")
+_TEST_COMMAND = (
+    "/usr/local/sbin/host-init",
+    "systemd.setenv=DOCKER_OPTS=--default-ulimit=nofile={}:{}".format(*limits.OPEN_FILES),
+)
 # Mounted files would belong to this machine's user, and sshd rejects such a list of keys.
 _INSTALL_FILES = """mkdir -p /root/.ssh; cd /root/.ssh
 grep -qsxF "$1" authorized_keys || echo "$1" >>authorized_keys
@@ -172,6 +176,7 @@ class HostSet:
                 "--tmpfs=/var/cache/zip-bytecode",
                 *options,
             ],
+            _TEST_COMMAND if self.isolated else (),
         )
 
     def _install_files(self, number: int) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import os
+import resource
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 PROC = Path("/proc")
+# The soft and hard limit of containers on Engine 29, as far as this machine can grant them.
+OPEN_FILES = (1024, min(524288, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 
 
 class Limit(NamedTuple):

@@ -16,7 +16,7 @@ import docker
 import pytest
 from docker.types import EndpointSpec, Healthcheck, Mount, Resources, RestartPolicy, ServiceMode, UpdateConfig
 
-from tests.cluster.network.lab import running, until
+from tests.cluster.network.lab import OPEN_FILES, running, until
 from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, swarm_lab
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
@@ -206,7 +206,7 @@ UPDATED = (
     Flag(("--mount-rm", "/t"), "HostConfig.Mounts", None),
     Flag(("--cap-add", "SYS_TIME"), "HostConfig.CapAdd", ["CAP_SYS_TIME"]),
     Flag(("--ulimit-add", "nofile=1000"), "HostConfig.Ulimits", [{"Name": "nofile", "Soft": 1000, "Hard": 1000}]),
-    Flag(("--ulimit-rm", "nofile"), "HostConfig.Ulimits", []),
+    Flag(("--ulimit-rm", "nofile"), "HostConfig.Ulimits", [OPEN_FILES]),
     Flag(("--host-add", "a:192.0.2.1"), "HostConfig.ExtraHosts", ["a:192.0.2.1"]),
     Flag(("--dns-add", "192.0.2.53"), "HostConfig.Dns", ["192.0.2.53"]),
     Flag(("--dns-rm", "192.0.2.53"), "HostConfig.Dns", None),

@@ -28,7 +28,7 @@ class ParityHost(SwarmHost):
         self.router, self.ours = router, ours
         self.engine_release = "28"
         self.containerd_store = False  # as in the recordings
-        self.engine_options = {"labels": [f"rack=r{number}"]}
+        self.engine_options = {"labels": [f"rack=r{number}"], "default-ulimits": {}}
         self.engine_environment = {"DOCKER_SERVICE_PREFER_OFFLINE_IMAGE": "1"}
         self.endpoint = self.socket if ours else self.engine_socket
         self.state = folder / "state" / "net"

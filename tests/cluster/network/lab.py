@@ -28,7 +28,7 @@ from typing import Any
 
 import msgspec
 
-from devtools.hosts import releases
+from devtools.hosts import limits, releases
 from swarm_agent.network.dns import resolvconf
 from swarm_agent.network.kernel.wireguard import public_key
 from swarm_agent.network.model.contract import (
@@ -44,6 +44,7 @@ from swarm_agent.objects.underlay import WIREGUARD_PORT, Underlay
 from tests.cluster.network.daemon_side import engine_request
 from tests.lib.subnets import a_subnet
 
+OPEN_FILES = {"Name": "nofile", "Soft": limits.OPEN_FILES[0], "Hard": limits.OPEN_FILES[1]}
 HERE = Path(__file__).parent
 ROOT = HERE.parents[2]
 CLIENT = "10.93.0.100"
@@ -272,7 +273,8 @@ class Host:
         config = self.folder / "daemon.json"
         resources = {"node-generic-resources": ["gpu=one", "gpu=two", "disk=3"]}
         store = {"features": {"containerd-snapshotter": True}} if self.containerd_store else {}
-        config.write_text(json.dumps(resources | store | self.engine_options))
+        ulimits = {"default-ulimits": {"nofile": OPEN_FILES}}
+        config.write_text(json.dumps(resources | store | ulimits | self.engine_options))
         self.engine = self.spawn(
             "dockerd", "--config-file", str(config), "--data-root", str(self.folder / "docker"),
             "--exec-root", "/run/docker", "--pidfile", "/run/docker.pid", "-H", f"unix://{self.engine_socket}",

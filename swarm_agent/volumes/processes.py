@@ -7,6 +7,7 @@ import contextlib
 import fcntl
 import os
 import shutil
+import signal
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from pathlib import Path
@@ -31,6 +32,8 @@ class ProgramFailed(VolumeError):
     """A program ended with an unexpected exit code."""
 
     def __init__(self, program: str, exit_code: int, errors: Sequence[str]) -> None:
+        if exit_code == -signal.SIGKILL:
+            errors = [*errors, "it was killed; journalctl -k shows whether the host ran out of memory"]
         super().__init__(f"{program} failed with exit code {exit_code}: {'; '.join(errors)}")
         self.exit_code = exit_code
 

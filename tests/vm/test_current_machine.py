@@ -126,8 +126,8 @@ def test_agent_survives_oom_kill_of_restic(server):
 
     output = server.ssh(SERVER, script)
 
-    assert "oom_kill 1" in server.ssh(SERVER, "cat /sys/fs/cgroup/*/swarm-agent.service/memory.events")
+    assert "swarm-agent.service,task=restic" in server.ssh(SERVER, "dmesg --read-clear")
     assert "restic" in output
-    assert output.endswith("exit code 1")
+    assert output.endswith("exit code 2")
     assert server.ssh(SERVER, read_unit) == before
     server.ssh(SERVER, "swarmctl volume backup data")

@@ -66,3 +66,8 @@ def test_programs_end_with_a_killed_agent(prefix, script):
         agent.kill()
     assert select.select([pidfd], [], [], 60)[0]
     os.close(pidfd)
+
+
+def test_error_of_a_killed_program_names_the_kill():
+    with pytest.raises(VolumeError, match="it was killed"):
+        asyncio.run(run(["sh", "-c", "kill -KILL $$"]))

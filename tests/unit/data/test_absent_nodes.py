@@ -202,3 +202,10 @@ def test_full_pool_refuses_only_a_pooled_volume(world, is_pooled, target):
     full = (NodeCondition(type=VOLUME_POOL, message="full"),)
     world.describe("n2", conditions=full)
     assert list_transfers(world.plan(ABSENT)) == [f"move a {target}"]
+
+
+def test_task_that_has_arrived_is_not_booked_again(world):
+    world.place("db", "a", "n4", memory=3)
+    world.record("a", "n4", operations=operate("move", "n4", "start", source="n1"))
+    world.place("web", "b", "n1", memory=3)
+    assert list_transfers(world.plan(ABSENT, "n2", "n3")) == ["move a n4", "move b n4"]

@@ -11,6 +11,7 @@ from tests.lib.data_world import (
     BACKUP,
     GLOBAL,
     IGNORE,
+    JOB,
     MOVES,
     REQUIRE,
     keep,
@@ -137,3 +138,10 @@ def test_node_waits_until_a_new_volume_is_claimed_and_reported(world):
 
 def test_long_list_of_names_is_shortened():
     assert data.join_names(list("abcdefghijklmnopqrstu")) == "a, b, c, d, e, f, g, h, i, j and 11 more"
+
+
+@pytest.mark.parametrize(("desired", "waits"), [(TaskState.READY, False), (TaskState.COMPLETE, True)])
+def test_new_volume_of_a_job_counts_once_it_may_start(world, desired, waits):
+    task = world.run(world.declare("job", "a", mode=JOB), "n1", state=TaskState.PREPARING)
+    world.write(replace(task, desired_state=desired))
+    assert bool(world.plan(ABSENT).waiting) == waits

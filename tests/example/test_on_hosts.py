@@ -1,5 +1,6 @@
 """A copy of examples/ansible, with the collection from a git URL, on the hosts that it creates."""
 
+import functools
 import ipaddress
 import json
 import re
@@ -147,3 +148,18 @@ def test_hosts_are_confined_and_removed_without_other_containers(team, own_netwo
     assert team.list_objects() == []
     assert volumes
     assert volumes.isdisjoint(team.docker("volume", "ls", "--quiet").split())
+
+
+def test_stopped_hosts_converge_and_accept_a_login(team, own_network, request):
+    for path in (team.shell.home / "shop" / name for name in ("site.yml", "preview.yml")):
+        request.addfinalizer(functools.partial(path.write_text, path.read_text()))
+        path.write_text("[{hosts: all, gather_facts: false, tasks: [ansible.builtin.raw: 'true']}]")
+    manager, worker = f"{NAME}-manager", f"{NAME}-worker"
+    team.run("molecule create")
+    team.docker("kill", manager, worker)
+    team.docker("start", worker)  # it takes the manager's address
+
+    team.run("molecule converge")
+
+    team.run(f'echo "uname -n >/login; exit" | script -qec "molecule login --host {manager}" /dev/null')
+    assert team.docker("exec", manager, "cat", "/login") == manager

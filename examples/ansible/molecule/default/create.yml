@@ -20,3 +20,6 @@
         network: "{{ test_hosts_network | default(omit) }}"
         build_options: "{{ test_hosts_build_options | default(omit) }}"
         run_options: "{{ test_hosts_run_options | default(omit) }}"
+
+    - name: Read the hosts' addresses, which a restart can change
+      ansible.builtin.meta: refresh_inventory

@@ -3,6 +3,9 @@ prerun: false
 dependency:
   name: galaxy
   enabled: false
+driver:
+  options:
+    login_cmd_template: docker exec --interactive --tty {instance} bash
 ansible:
   executor:
     args:

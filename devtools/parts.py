@@ -139,6 +139,14 @@ _WITHOUT_HOSTS = (
         + _daemon("reverse_proxy/certificates/ api/leader/ api/preparation/ cli/stacks/ recommended/")
         + _collection("plugins/module_utils/"),
     ),
+    Part(
+        "mutation",
+        "optional",
+        20,
+        command="devtools.mutation",
+        covers="devtools/mutation. tests/unit/data/ "
+        + _daemon("control/data/ control/departures/ control/restore/ control/volumes/"),
+    ),
     Part("browser-long", "long", 4, BROWSER, covers=_DASHBOARD),
     Part(
         "sanity",

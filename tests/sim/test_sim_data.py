@@ -14,6 +14,7 @@ IN_CI = 2
 STORIES = {
     "blackout": DataStory((Event("blackout"),), failover="auto"),
     "dead engine": DataStory((Event("dead_engine"),), failover="auto", is_stack=False),
+    "full pool": DataStory((Event("full_pool"),), failover="manual"),
     "older pool": DataStory((Event("older_pool"),), mounts=("wal",), failover="auto"),
     "owner and standby lost": DataStory((Event("two_lost"),), failover="auto"),
     "new volume": DataStory((Event("deploy", "uploads", is_hasty=True), Event("power_cut")), failover="auto"),

@@ -187,12 +187,14 @@ def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, 
     is_automatic = policy is not None and policy.failover == "auto"
     will_be_fenced = is_automatic and not rules.describe_unleased(view, volume)
     run, force = _format_fencing(view, [] if will_be_fenced else managed.list_unit(view, volume))
-    loss = duration_text(writes.forecast_loss(view, volume, standby, now))
+    limit = writes.forecast_loss(view, volume, standby, now)
+    loss, has_margin = duration_text(limit), limit != writes.estimate_loss(view, volume, standby, now)
+    lost = f"the writes since {_format_time(standby.snapshot)}" if has_margin else f"up to {loss} of writes"
     emptied = "".join(f" and all of {one.id}" for one in followers.list_emptied(view, volume))
     more = f" (more if {volume.hostname} was only cut off)" if force else ""
     text = (
-        f"to continue on {managed.get_hostname(view, standby.node_id)} and lose up to {loss} "
-        f"of writes{more}{emptied}, {run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
+        f"to continue on {managed.get_hostname(view, standby.node_id)} and lose {lost}{more}{emptied}, "
+        f"{run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
     )
     newer = _choose_copy(view, volume, [c for c in volume.copies if c.name and c.at > standby.snapshot])
     if newer and newer.reason == "diverged":  # a moved copy equals the snapshot of its move

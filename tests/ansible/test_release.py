@@ -74,6 +74,7 @@ def test_managers_with_other_lists_are_refused_before_any_contact(tmp_path):
         ("m2 swarm_defaults=recommended", "", "swarm_defaults applies to the whole swarm"),
         ("m2 swarm_managers_group=other", "[other]\nm2", "name the groups of several swarms"),
         ("m2", "cluster_inventory_cached=true", "the inventory comes from the cache"),
+        ("m2", "swarm_remove_unlisted_after=soon", "is not a duration"),
         ("m2", "swarm_service=[]", "unknown variable swarm_service"),
     ],
 )

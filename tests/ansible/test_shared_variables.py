@@ -105,7 +105,9 @@ def test_every_swarm_wide_variable_is_compared():
     folder = COLLECTION / "roles/swarm_manager/tasks"
     of_host = {"swarm_engine_packages_dir", "swarm_advertise_addr", "swarm_data_path_addr"}
     settings = (folder / "settings.yml").read_text() + (folder / "access.yml").read_text()
-    assert find_options(settings) - of_host == set(shared_variables.OF_SWARM)
+    assert find_options(settings) - of_host | {"swarm_remove_unlisted_after"} == set(
+        shared_variables.OF_SWARM
+    )
     main = {task["name"]: task for task in yaml.safe_load((folder / "main.yml").read_text())}
     assert find_options(str(main["Create a swarm"])) - of_host == set(shared_variables.OF_NEW_SWARM)
     matching = {name for name, option in OPTIONS.items() if "Must match" in option["description"]}

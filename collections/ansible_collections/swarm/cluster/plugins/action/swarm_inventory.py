@@ -16,6 +16,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
+from ansible_collections.swarm.cluster.plugins.module_utils import _units
 from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, workload_variables
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_check import VariableCheck
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import load_playbook_options, load_role_options
@@ -31,6 +32,7 @@ LOSSY = {
     "cluster_skip_missing",
     "swarm_force_init",
     "swarm_prune_workloads",
+    "swarm_remove_unlisted_after",
 }
 NEEDS_MANAGER = ("backup", "doctor", "rotate_ca", "rotate_tokens")
 
@@ -57,6 +59,11 @@ def check_variables(templar, hostvars, hosts, labelled=()):
         if isinstance(values.get("swarm_engine_version"), float):
             unquoted.setdefault("swarm_engine_version is read as %s: put it in quotes" % values["swarm_engine_version"], []).append(host)
         allowed = checked.validated_parameters.get(ALLOWED) or ()
+        if values.get("swarm_remove_unlisted_after") and "swarm_remove_unlisted_after" not in allowed:
+            try:
+                _units.nanoseconds(values["swarm_remove_unlisted_after"], "swarm_remove_unlisted_after")
+            except _units.Invalid as error:
+                invalid.setdefault(str(error), []).append(host)
         names[host] = [name for name in variables if name not in allowed]
     problems = variable_problems(names, set(options))
     if problems:

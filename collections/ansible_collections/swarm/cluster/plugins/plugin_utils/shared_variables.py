@@ -36,6 +36,7 @@ OF_SWARM = (
     "swarm_keep_images",
     "swarm_notification_heartbeat_url",
     "swarm_notification_urls",
+    "swarm_remove_unlisted_after",
     "swarm_stack_policies",
     "swarm_trusted_fronts",
     "swarm_trusted_fronts_proxy_protocol",

@@ -1,0 +1,110 @@
+"""The rules by which a group's standbys are chosen, replaced and updated."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.data import data_map
+from swarm_agent.control.transaction import Transaction
+from swarm_agent.control.volumes.planning import VolumePlanner
+from swarm_agent.control.volumes.replication import ReplicationPass, compute_due_time
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.conditions import VOLUME_POOL, NodeCondition
+from swarm_agent.objects.stored.volume_records import VolumeStandby
+from tests.lib.data_world import GROUP, STANDBYS, keep, operate
+
+
+def replicate(world, name="a"):
+    """Return a volume's record after one pass."""
+    tx = Transaction(world.store, world.controllers.memory, world.now, world.id)
+    planner = VolumePlanner(tx.view, tx.usage, tx.now, "op")
+    ReplicationPass(tx, "a", data_map.find_policy(tx.view, "a"), planner, lambda at: at <= tx.now).run()
+    return tx.view.volumes.get(name)
+
+
+def choose(world):
+    return [standby.node_id for standby in replicate(world).standbys]
+
+
+def protect(world, labels=GROUP, age_s=0, **fields):
+    """Create a volume on n1 whose standby is n2."""
+    world.place("db", "a", "n1", labels)
+    at = world.now - age_s * SECOND
+    standby = VolumeStandby(**{"node_id": "n2", "snapshot": at, "epoch": 1, "attempted_at": at} | fields)
+    world.record("a", "n1", {}, standbys=(standby,))
+
+
+@pytest.mark.parametrize(
+    ("labels", "availability", "count"),
+    [(GROUP, "active", 1), (GROUP, "pause", 2), (STANDBYS, "pause", 1), (STANDBYS, "drain", 2)],
+)
+def test_standby_that_takes_no_tasks_gets_a_successor(world, labels, availability, count):
+    protect(world, labels)
+    node = world.node("n2")
+    world.write(replace(node, spec=replace(node.spec, availability=availability)))
+    assert choose(world) == ["n2", "n3"][:count]
+
+
+@pytest.mark.parametrize(("age_s", "epoch", "count"), [(614, 1, 1), (615, 1, 2), (0, 0, 2)])
+def test_lost_standby_with_a_snapshot_is_awaited_for_ten_minutes(world, age_s, epoch, count):
+    protect(world, age_s=age_s, epoch=epoch)
+    world.lose("n2")
+    assert choose(world) == ["n2", "n3"][:count]
+
+
+@pytest.mark.parametrize(
+    ("labels", "failures", "age_s", "count"),
+    [
+        (STANDBYS, 3, 900, 1),
+        (STANDBYS, 4, 0, 2),
+        (GROUP, 1, 120, 1),
+        (GROUP, 2, 120, 2),
+        (GROUP, 3, 119, 1),
+        (GROUP, 4, 0, 2),
+    ],
+)
+def test_failing_standby_is_replaced_sooner_beyond_max_loss(world, labels, failures, age_s, count):
+    protect(world, labels, age_s, failures=failures)
+    assert choose(world) == ["n2", "n3"][:count]
+
+
+@pytest.mark.parametrize(("snapshot", "standbys", "left"), [(0, ["n2", "n3"], []), (6, ["n3"], ["n2"])])
+def test_unsuitable_standby_stays_until_its_successor_has_a_snapshot(world, snapshot, standbys, left):
+    world.place("db", "a", "n1", STANDBYS, where="!=n2")
+    world.record("a", "n1", {"n2": 5, "n3": snapshot})
+    assert choose(world) == standbys
+    assert [copy.node_id for copy in replicate(world).copies] == left
+
+
+def test_last_owner_is_preferred_unless_its_pool_is_nearly_full(world):
+    world.place("db", "a", "n1", GROUP)
+    world.record(
+        "a", "n1", {}, copies=(keep("n2", reason="diverged", at=3), keep("n3", at=1), keep("n4", at=2))
+    )
+    assert choose(world) == ["n4"]
+    world.describe("n4", conditions=(NodeCondition(type=VOLUME_POOL, message="full"),))
+    assert choose(world) == ["n3"]
+
+
+@pytest.mark.parametrize(("age_s", "epoch", "count"), [(14, 1, 0), (15, 1, 1), (0, 0, 1)])
+def test_replication_begins_after_the_interval_or_for_a_new_history(world, age_s, epoch, count):
+    protect(world, age_s=age_s, epoch=epoch)
+    assert len(replicate(world).operations) == count
+
+
+@pytest.mark.parametrize(("failures", "delay_s"), [(1, 15), (2, 30), (9, 120)])
+def test_delay_doubles_with_each_failure(failures, delay_s):
+    standby = VolumeStandby(node_id="n2", error="full", failures=failures, attempted_at=3, failed_at=7)
+    assert compute_due_time(standby, 60 * SECOND, current=True) == 7 + delay_s * SECOND
+
+
+def test_group_is_replicated_as_one_set_or_not_at_all(world):
+    world.place("db", "a b", "n1", GROUP)
+    for name in "ab":
+        world.record(name, "n1", {"n2": 5})
+    (operation,) = replicate(world, "b").operations
+    assert (operation.group, operation.target, operation.automatic) == (("a", "b"), "n2", True)
+    world.describe("n1", volumes=("a",))
+    assert replicate(world).operations == ()
+    world.report("b", "n1")
+    world.write(replace(world.store.volumes.get("b"), operations=operate("prune", "n1")))
+    assert replicate(world).operations == ()

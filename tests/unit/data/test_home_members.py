@@ -153,3 +153,9 @@ def test_chain_of_shared_volumes_is_limited(world, length, count):
 def test_single_writer_does_not_bind_a_reader_of_another_stack(world):
     world.declare("other", "a:ro")
     assert count_sharing(world, world.declare("own", "a", SHOP | BACKUP)) == 1
+
+
+def test_only_other_existing_services_are_avoided(world):
+    other = world.declare("other")
+    own = world.declare("own", "a", label("placement.affinity=service!=own,service!=gone,service!=other"))
+    assert homes.list_avoided(world.store, own) == [other.id]

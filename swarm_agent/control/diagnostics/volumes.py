@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from swarm_agent.control.diagnostics import labels, volume_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.restore import backup_first
@@ -14,6 +16,11 @@ from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount
 from swarm_agent.objects.stored.records import Node, Service, Task, VolumeCopy
 from swarm_agent.store import View
+
+_NO_WAY_BACK = (
+    "no node has the earlier data. If a removed host still has it, join that host again; "
+    "to keep this copy: swarmctl volume accept"
+)
 
 
 def find_moves(view: View, service: Service) -> Iterator[Finding]:
@@ -30,7 +37,8 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
         older = [] if back else _list_kept(view, claim.volume)
         hosts = ", ".join(node.description.hostname for node in older)
         back += [advice.name_node(view, node.id) for node in older]
-        yield finding(
+        scope = "" if alone else f" --service {claim.service} --slot {claim.slot}"
+        found = finding(
             "VOLUME_MOVED",
             claim.current.hostname,
             f"volume {claim.volume} of {slot}",
@@ -40,8 +48,9 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
             service=claim.service,
             name=claim.volume,
             previous=next(iter(back), "NODE"),
-            scope="" if alone else f" --service {claim.service} --slot {claim.slot}",
+            scope=scope,
         )
+        yield found if back else replace(found, do=f"{_NO_WAY_BACK} {claim.volume}{scope}")
 
 
 def _list_kept(view: View, name: str) -> list[Node]:

@@ -217,11 +217,12 @@ def _format_standbys(view: View, volume: ManagedVolume, standby: VolumeStandby, 
 def _format_restores(view: View, volume: ManagedVolume) -> str:
     remedies = _list_restores(view, volume)
     is_owner_lost = lost_node(view.nodes.get(volume.owner))
-    start_empty = (
-        f"swarmctl volume use {volume.id} {'NODE' if is_owner_lost else volume.hostname} --allow-empty"
-    )
-    if not remedies:
-        return describe_prerequisite(view, volume.id) or f"to continue without its data, run {start_empty}"
+    holders = data_map.list_holders(view, data_map.list_group(view, volume.id, "readers")[1:])
+    host = next((name_node(view, node.id) for node in holders), "NODE") if is_owner_lost else volume.hostname
+    start_empty = f"swarmctl volume use {volume.id} {host} --allow-empty"
+    if not remedies or (is_owner_lost and not _is_saved(view, volume)):
+        give_up = describe_prerequisite(view, volume.id) or f"to continue without its data, run {start_empty}"
+        return "; otherwise, ".join(filter(None, ("; ".join(remedies), give_up)))
     if is_owner_lost:
         return "; ".join(remedies)
     path = managed.find_host_path(view, volume.id)
@@ -229,11 +230,18 @@ def _format_restores(view: View, volume: ManagedVolume) -> str:
     return "; ".join((*remedies, f"to start empty, {last_resort}"))
 
 
+def _is_saved(view: View, volume: ManagedVolume) -> bool:
+    return bool(volume.last_backup or _list_offered(view, volume))
+
+
 def describe_prerequisite(view: View, name: str) -> str:
     """Return how to recover a lost volume that would start empty if this one were given up; "" if none."""
     for other in filter(None, map(view.volumes.get, data_map.list_siblings(view, name))):
-        is_saved = other.last_backup or _list_offered(view, other)
-        if is_saved and managed.is_lost(view, other) and (remedies := _list_restores(view, other)):
+        if (
+            _is_saved(view, other)
+            and managed.is_lost(view, other)
+            and (remedies := _list_restores(view, other))
+        ):
             return f"first recover {other.id}, which the same task uses: {remedies[0]}"
     return ""
 

@@ -12,6 +12,7 @@ _WORD = r"[\w-]+(?:\.[\w-]+)*"
 _OPTION = rf" --(?:(?:accept-loss|copy|node|service|slot|from|backup-of) {_WORD}|[a-z-]+)"
 _VERB = rf"volume (?:use|move) shop_\w+ {_WORD}|volume (?:failover|restore|accept) shop_\w+|stack \w+ shop\b"
 _REMEDY = re.compile(rf"(and then )?swarmctl ((?:{_VERB})(?:{_OPTION})*)")
+_IF_BACKED_UP = re.compile(r"if swarmctl volume backups lists one, [^;]*volume restore (\w+)[^;]*")
 ROUNDS = 5  # a site has at most three volumes and a path, and each may need a command
 REMOVAL_S = 150
 
@@ -41,7 +42,7 @@ class Operator:
 
     def follow(self, text: str) -> bool:
         """Run a message's first remedy. Return whether it has one."""
-        site, commands = self.site, parse_remedy(text)
+        site, commands = self.site, parse_remedy(_IF_BACKED_UP.sub(self._resolve_condition, text))
         if not commands:
             return False
         site.note(f"advice: {text}")
@@ -54,6 +55,9 @@ class Operator:
                 self.refused.append(f"{command}: {result.text}")
         site.sleep(6)
         return True
+
+    def _resolve_condition(self, remedy: re.Match[str]) -> str:
+        return remedy[0] if self.site.ledger.backups[remedy[1]] else ""
 
     def _choose_node(self) -> str:
         working = [host for host in self.site.list_working() if host != self.site.leaving]

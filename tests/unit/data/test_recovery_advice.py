@@ -1,7 +1,9 @@
 """The advice for a volume whose owner is down names commands that the leader accepts."""
 
 import pytest
+from msgspec.structs import replace
 
+from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.volumes import advice, selection
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec.defaults import SECOND
@@ -43,3 +45,24 @@ def test_restore_is_forced_past_a_standby_that_is_down(world):
 def test_loss_without_a_lease_is_stated_with_its_condition(world):
     volume = lose_owner(world, STANDBYS)
     assert "of writes (more if n1 was only cut off)" in advice.format_recovery(world.store, volume)
+
+
+@pytest.mark.parametrize("labels", [STANDBYS, STANDBYS | BACKUP])
+def test_volume_without_a_copy_starts_empty_beside_its_recovered_sibling(world, labels):
+    world.declare("db", "a b", labels)
+    world.lose("n1")
+    world.record("a", "n1", {"n2": SNAPSHOT}, lost_at=world.now)
+    new = world.record("b", "n1", {}, lost_at=world.now)
+    assert "first recover a" in advice.format_recovery(world.store, new)
+    world.write(replace(world.store.volumes.get("a"), owner="n2", standbys=(), lost_at=0))
+    world.report("a", "n2")
+    assert advice.format_recovery(world.store, new).endswith("swarmctl volume use b n2 --allow-empty")
+
+
+def test_way_back_is_offered_only_to_a_copy_that_exists(world):
+    service = world.declare("db", "a")
+    world.run(service, "n2")
+    world.claim(service, "a", "n2", previous=(world.copy("n1"),))
+    assert "volume use" not in next(volumes.find_moves(world.store, service)).do
+    world.report("a", "n1")
+    assert "swarmctl volume use a n1" in next(volumes.find_moves(world.store, service)).do

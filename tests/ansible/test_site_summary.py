@@ -73,6 +73,15 @@ def test_unchanged_run_has_at_most_110_lines(tmp_path, services):
     assert run.list_calls().count(("m1", "swarm_settings")) == 1
 
 
+@LONG
+def test_removed_unlisted_worker_is_a_change_and_no_warning(tmp_path):
+    nodes = [build_node("m1", "manager"), build_node("gone", State="down")]
+    write_members(tmp_path, nodes, swarm_departure={"removed": ["gone"]})
+    run = run_playbook(tmp_path, "[managers]\nm1 swarm_remove_unlisted_after=1h", "swarm.cluster.site")
+    assert (run.code, "Changed: remove gone from the swarm" in run.output) == (0, True)
+    assert "not in the inventory" not in run.output
+
+
 def test_release_ends_with_its_changes_within_50_lines(tmp_path):
     nodes = [build_node("m1", "manager"), build_node("w1", State="down")]
     result = {"changes": ["update secret token", "update service web: Image"], "nodes": nodes}

@@ -40,9 +40,9 @@ class Repository:
         self.folder, self.words = folder, ["--vault-password-file=password"]
         self.inventory = f"[workers]\n[managers]\n{HOST}"
         self.plays = [{"ansible.builtin.import_playbook": "swarm.cluster.site"}]
-        (folder / "password").write_text("open")
+        (folder / "password").write_text("sesame")
 
-    def write(self, name, content, password=b"open"):
+    def write(self, name, content, password=b"sesame"):
         data = json.dumps(content).encode()
         if name.endswith("vault"):
             data = VaultLib().encrypt(data, VaultSecret(password))
@@ -235,3 +235,14 @@ def test_release_with_facts_in_a_template_survives_dead_hosts(repository, manage
     run = repository.run("--tags=workloads")
     assert ("m1", "swarm_workloads") in run.list_calls()
     assert run.code == 0
+
+
+@LONG
+def test_unused_variables_stop_a_new_swarm_also_with_a_limit(repository):
+    repository.inventory = "[managers]\nblank-[1:2]"
+    repository.write("results.json", {"swarm_info": {"state": "absent"}})
+    repository.define("shop/group_vars/all.yml", {"swarm_encrypt_networks": True})
+    repository.define("group_vars/all.yml", {"swarm_agent_probe_ports": False})
+    run = repository.run("--limit=blank-1", "--tags=membership", line="")
+    assert (run.code, "no swarm was created" in run.output) == (2, True)
+    assert ("blank-1", "swarm_member") not in run.list_calls()

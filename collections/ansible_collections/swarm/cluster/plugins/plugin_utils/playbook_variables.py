@@ -99,9 +99,10 @@ def select_folders(loader: Any) -> Paths:
     """Raises AnsibleError if there is a choice, because a vars plugin does not know the current play."""
     first, *others = _list_alternatives(loader) or [()]
     if others:
+        advice = "run one of them at a time" if list_given_playbooks() else "set playbook_dir in ansible.cfg"
         raise AnsibleError(
             f"{PLUGIN} cannot choose between the variables in {first[-1]} and {others[0][-1]}, whose "
-            "playbooks both import swarm.cluster: run one of these playbooks at a time"
+            f"playbooks both import swarm.cluster: {advice}"
         )
     return first
 

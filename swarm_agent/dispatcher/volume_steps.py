@@ -339,6 +339,8 @@ class VolumeDispatcher:
             for volume in self._store.volumes.all():
                 if volume.standbys and new.id in (volume.owner, *(s.node_id for s in volume.standbys)):
                     self._wake(volume.owner)
+                    for copy in volume.copies if volume.lost_at else ():
+                        self._wake(copy.node_id)  # without this standby, it may have to be surveyed
 
     def apply_task(self, change: Change) -> None:
         """A task that has started may have to be inspected."""

@@ -4,6 +4,7 @@ A record can lack snapshots: it was restored from a backup or is newer than the 
 
 1. No step deletes snapshots on a node before that node is surveyed.
 2. While the owner is lost, every node with a pool is surveyed, because it may have the last copy.
+   If no standby can take over, former standbys are surveyed again, because the record lacks their snapshots.
 3. A snapshot that the record does not account for is kept as a diverged copy.
 4. The entry of a partial copy is removed if its node has nothing left to prune.
 """
@@ -56,8 +57,15 @@ def _find_unverified(volume: ManagedVolume, node_id: str) -> KeptCopy | None:
     return None if volume.operation else next(partial, None)
 
 
+def _find_last_resort(view: View, volume: ManagedVolume, node_id: str) -> KeptCopy | None:
+    """Return a node's leftovers if they may be the best copy, and were not surveyed during this loss."""
+    own = (c for c in volume.copies if (c.node_id, c.reason) == (node_id, "partial") and c.verified)
+    found = next((copy for copy in own if copy.at < volume.lost_at), None)
+    return found if found and not volume.operation and not managed.list_promotable(view, volume) else None
+
+
 def is_due(view: View, volume: ManagedVolume, node_id: str) -> bool:
-    if _find_unverified(volume, node_id):
+    if _find_unverified(volume, node_id) or _find_last_resort(view, volume, node_id):
         return _is_supported(view, node_id)
     if volume.lost_at:
         return _is_unsurveyed(view, volume, node_id)
@@ -87,6 +95,12 @@ def build_step(volume: ManagedVolume, node_id: str) -> VolumeStep:
 def apply_report(view: View, volume: ManagedVolume, node_id: str, report: VolumeReport) -> ManagedVolume:
     if not report.done or report.id != make_step_id(volume, node_id) or not is_due(view, volume, node_id):
         return volume
+    if leftovers := _find_last_resort(view, volume, node_id):
+        volume = replace(
+            volume,
+            copies=tuple(replace(c, at=volume.lost_at) if c == leftovers else c for c in volume.copies),
+            surveyed=tuple(other for other in volume.surveyed if other != node_id),
+        )
     known = {s.snapshot for s in volume.standbys if s.epoch == volume.epoch and s.node_id == node_id}
     is_current = bool(known)  # its other snapshots precede the confirmed one
     known |= {copy.snapshot for copy in volume.copies if copy.node_id == node_id}

@@ -4,10 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import volumes
-from swarm_agent.control.volumes import advice, selection
+from swarm_agent.control.volumes import advice, selection, surveys
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec.defaults import SECOND
-from tests.lib.data_world import BACKUP, STANDBYS
+from swarm_agent.objects.volume_steps import VolumeReport
+from tests.lib.data_world import BACKUP, STANDBYS, keep
 
 SNAPSHOT = 100 * SECOND
 
@@ -66,3 +67,14 @@ def test_way_back_is_offered_only_to_a_copy_that_exists(world):
     assert "volume use" not in next(volumes.find_moves(world.store, service)).do
     world.report("a", "n1")
     assert "swarmctl volume use a n1" in next(volumes.find_moves(world.store, service)).do
+
+
+def test_former_standby_is_offered_once_the_present_one_is_down(world):
+    leftovers = keep("n3", "", "partial", verified=True)
+    volume = replace(lose_owner(world, STANDBYS), copies=(leftovers,), surveyed=("n3",))
+    assert not surveys.is_due(world.store, volume, "n3")
+    world.lose("n2")
+    report = VolumeReport(id=surveys.make_step_id(volume, "n3"), done=True, snapshots=(7,))
+    volume = surveys.apply_report(world.store, volume, "n3", report)
+    assert "swarmctl volume restore a --copy 7" in advice.format_recovery(world.store, volume)
+    assert not surveys.is_due(world.store, volume, "n3")

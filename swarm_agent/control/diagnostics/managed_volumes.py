@@ -79,7 +79,8 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
             elif code == "VOLUME_UNAVAILABLE" and (due := advice.describe_due_failover(view, volume, now)):
                 found = replace(found, do=f"wait: {due}")
             elif code == "VOLUME_UNAVAILABLE" and (volume.broken_at or owners.is_rewound(view, volume)):
-                found = replace(found, do=f"repair {volume.hostname}, or run a command of this finding")
+                other = ", or run one of the commands in this finding" if "swarmctl" in text else ""
+                found = replace(found, do=f"repair {volume.hostname}{other}")
             elif code == "VOLUME_COPY_DIVERGED":
                 found = replace(found, do=_format_diverged(view, volume))
             elif code == "VOLUME_REPLICATION_DEGRADED":

@@ -108,7 +108,7 @@ def test_failure_of_a_task_is_no_outage(group):
     group.record(5)
     assert (group.ask(rules.find_outage), group.verdict, group.volume.broken_at) == (None, None, 0)
     assert group.ask(rules.is_owner_back)
-    assert not writes.is_replication_urgent(group.store, group.unit, group.volume.standbys[0])
+    assert not writes.is_replication_urgent(group.store, [group.volume], group.volume.standbys[0])
     assert not group.ask(writes.is_final, at(9))
     with pytest.raises(FailedPrecondition, match="is available on n1"):
         group.fail_over()

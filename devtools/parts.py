@@ -295,7 +295,7 @@ _FAULTS = (
     Part(
         "servers",
         "long",
-        25,
+        40,
         HOSTS,
         f"{_RESTIC}, tests.servers prepare",
         env=_PREINSTALLED,
@@ -303,7 +303,8 @@ _FAULTS = (
         covers="tests/servers/ "
         + _VOLUMES
         + _ROLES
-        + _daemon("control/departures/ control/scheduler/ dispatcher/fencing.py agent/tasks/lease.py"),
+        + _daemon("control/departures/ control/scheduler/ dispatcher/fencing.py agent/tasks/lease.py")
+        + _daemon("dispatcher/lease_horizon.py agent/pool_monitor.py node/shutdown.py"),
         measures=True,
     ),
     Part(

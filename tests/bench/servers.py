@@ -7,8 +7,9 @@ import sys
 from devtools.hosts.hosts import ROOT, TEST_PREFIX
 from tests.bench.sections import write_section
 from tests.servers import observers
-from tests.servers.events import PAUSE_S, ROWS, SNAPSHOT_AGE_S, Event, open_site, play_row
+from tests.servers.events import PAUSE_S, SNAPSHOT_AGE_S, Event, open_site
 from tests.servers.lab import GRACE_S, LOGS
+from tests.servers.rows import ROWS, play_row
 
 BEGIN = "<!-- from here on: written by ./run bench volumes --only servers -->"
 MAX_LOSS_S = 60
@@ -33,6 +34,7 @@ empty database, so moves and restores of real data take longer.
   A host that loses its network still gets orders.
 - The restore's outage begins with the host's death. It includes the installation of a new third host, which
   comes first, but not the test's run with `--check`.
+- An outage *from the quorum* begins when the managers have a leader again. The blackout lasts two minutes.
 - The *load* is the machine's load average in the event's last minute. **A load far above the number of
   cores lengthens an outage,** most of which is then the engine starting the containers.
 

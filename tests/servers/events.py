@@ -1,15 +1,11 @@
-"""Plays what can happen to the servers of a site in use, and records the outage and the loss of each event.
-
-Each function of ``ROWS`` first brings the lab into the state that it needs, so the rows run in any order.
-"""
+"""Plays what can happen to the servers of a site in use, and records each event's outage and loss."""
 
 import contextlib
-import json
 import os
 import re
 import time
 from collections import Counter
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from devtools.hosts.shell import Failure
@@ -52,6 +48,7 @@ class Rules:
     losable: tuple[str, ...] = ()  # stores
     safe_until: float = 0  # even those keep the earlier writes
     failed_owner: str = ""  # a failover takes all its volumes from one instant, after its last write
+    counts_from: float = 0  # the outage before this time is not measured
 
 
 class Site:
@@ -121,7 +118,7 @@ class Site:
         yield event
         event.edits, event.commands = lab.edits - effort[0], lab.commands - effort[1]
         self.wait_for_orders(rules.entries or lab.present)
-        self._measure_outage(event, rules, start)
+        self._measure_outage(event, rules, rules.counts_from or start)
         self._judge_writes(event, rules, start, earlier)
         self._judge_writers(event, rules, start)
         event.duration_s, event.load = time.time() - start, os.getloadavg()[0]
@@ -263,12 +260,17 @@ def _describe_role(site, number):
     return f"{'the leader' if is_leader else 'a follower'} {'with' if has_data else 'without'} the data"
 
 
-def _lose_owner(site, event, number, fault):
+def wait_for_unsent_writes(site, number):
+    """Wait until the owner has writes that its standby lacks, and return the rules for its loss."""
     lab = site.lab
     taken = site.wait_for_snapshots(max(time.time() - SNAPSHOT_AGE_S, site.customers.began + 1))
     site.wait("writes that no standby has", lambda: time.time() > taken + SNAPSHOT_AGE_S)
     others = [other for other in lab.present if other != number]
-    rules = Rules(others, verdicts.STORES, taken - 1, lab.hosts.name(number))
+    return Rules(others, verdicts.STORES, taken - 1, lab.hosts.name(number))
+
+
+def lose_owner(site, event, number, fault):
+    rules = wait_for_unsent_writes(site, number)
     with contextlib.ExitStack() as stack, site.record(event, rules):
         stack.enter_context(fault(number))
         site.wait("the failover", lambda: set().union(*site.watch.find_writers().values()) - {number})
@@ -287,7 +289,7 @@ def lose_each_server(site):
             waiting.remove(number)
             event = Event(f"with standbys: {_describe_role(site, number)} loses {what}", GRACE_S + 20)
             if number in owners:
-                _lose_owner(site, event, number, fault)
+                lose_owner(site, event, number, fault)
             else:
                 _lose_bystander(site, event, number, fault)
             returned = time.time()
@@ -397,31 +399,9 @@ def _check_return(site, number):
     return problems
 
 
-# In this order, the hosts are installed once, and the line is added once.
-ROWS = {
-    "spare": lose_servers_without_data,
-    "lost": lose_first_manager,
-    "failover": lose_each_server,
-    "reboot": reboot,
-    "replace": replace_all_servers,
-}
-
-
 @contextlib.contextmanager
 def open_site(keep=False):
     with ServerLab().open(keep) as lab:
         site = Site(lab)
         with site.watch.watching(), site.customers.ordering():
             yield site
-
-
-def play_row(site, name):
-    """Return a row's events, and save them with the hosts' logs."""
-    path = site.lab.logs / f"{name}.json"
-    path.unlink(missing_ok=True)
-    try:
-        events = list(ROWS[name](site))
-    finally:
-        site.lab.save_logs(name)
-    path.write_text(json.dumps(list(map(asdict, events)), indent=1))
-    return events

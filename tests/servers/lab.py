@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,12 +15,14 @@ from devtools.hosts.images import notes, projects, vendors
 from devtools.hosts.shell import Failure, say
 from devtools.hosts.swarm import play
 from tests.cluster import backup_programs
-from tests.faults.fault_lab import FaultLab, wait_until
+from tests.faults.fault_lab import SOCKET, FaultLab, wait_until
 from tests.servers.observers import repeating
 from tests.vendors.runners import REGISTRY
 
 LOGS = ROOT / ".cache/logs/servers" / TEST_PREFIX
 GRACE_S = 15
+MAX_LOSS_S = 120  # the default
+POOL = "/var/lib/swarm-volumes"
 BACKUP_PORT = 8000  # at the lab's own gateway. It is fixed, because kept hosts store it
 LOGIN = f"RESTIC_REST_USERNAME={backup_programs.USER}\nRESTIC_REST_PASSWORD={backup_programs.PASSWORD}\n"
 SECRETS = {"restic": "for-volumes", "login": LOGIN}
@@ -37,6 +40,15 @@ ExecStart=sh -c 'cd /dev; mknod loop-control c 10 237; for n in $$(seq 0 127); d
 WantedBy=local-fs.target
 UNIT
 systemctl enable --quiet --now loop-devices
+"""
+_ENGINE = "docker.socket docker containerd"
+_KILL_ENGINE = f"""
+engine="docker -H unix:///run/docker.sock"
+pids=$($engine inspect --format '{{{{.State.Pid}}}}' $($engine ps --quiet) | grep -vx 0)
+systemctl mask --quiet --runtime {_ENGINE}
+systemctl kill --signal KILL docker containerd
+kill -KILL $pids
+systemctl stop {_ENGINE}
 """
 _DROP = """nft 'add table ip partition
 add chain ip partition in {{ type filter hook prerouting priority -400; }}
@@ -126,6 +138,56 @@ class ServerLab:
         """The link goes first, or the kernel would reset the connections of the killed processes."""
         self.machines.run(number, "ip link set eth0 down")
         self.hosts.kill(number)
+
+    def shut_down(self, numbers):
+        for number in numbers:
+            self.machines.run(number, "systemctl --no-block poweroff")
+        names = set(map(self.hosts.name, numbers))
+        wait_until(lambda: names.isdisjoint(self.hosts.running()), "the hosts to turn off", 240)
+
+    def power_on(self, numbers):
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self.hosts.start, numbers))
+
+    @contextlib.contextmanager
+    def powering_on(self, numbers):
+        """Boot hosts during the block."""
+        with ThreadPoolExecutor(1) as pool:
+            booted = pool.submit(self.power_on, numbers)
+            yield
+            booted.result()
+
+    @contextlib.contextmanager
+    def without_engine(self, number):
+        self.machines.run(number, _KILL_ENGINE)
+        try:
+            yield
+        finally:
+            self.machines.run(number, f"systemctl unmask --runtime {_ENGINE}; systemctl start {_ENGINE}")
+
+    @contextlib.contextmanager
+    def without_pool(self, number):
+        """Its file stays, because mount would otherwise reuse another host's loop device of that name."""
+        self.machines.run(number, "sed -i s/,nofail,/,nofail,noauto,/ /etc/fstab; sync /etc/fstab")
+        self.power_off(number)
+        self.hosts.start(number)
+        try:
+            yield
+        finally:
+            self.machines.run(
+                number, f"sed -i s/,noauto,/,/ /etc/fstab; systemctl daemon-reload; mount {POOL}"
+            )
+
+    def copy_pool(self, number):
+        """As a provider's snapshot of the data disk."""
+        copy = f"cp --sparse=always {POOL}.img {POOL}.copy"
+        self.machines.run(number, f"fsfreeze -f {POOL}; trap 'fsfreeze -u {POOL}' EXIT; {copy}")
+
+    def boot_from_copy(self, number):
+        """Until the power is cut, the loop device keeps the replaced file."""
+        self.machines.run(number, f"mv {POOL}.copy {POOL}.img")
+        self.power_off(number)
+        self.hosts.start(number)
 
     @contextlib.contextmanager
     def without_power(self, number):
@@ -222,6 +284,11 @@ class ServerLab:
         output = self.hosts.ssh(self.present[0], f"swarmctl {command} 2>&1", timeout=600)
         self.log(f"swarmctl {command}", output)
         return output
+
+    def docker(self, number, command):
+        self.commands += 1
+        self.machines.run(number, f"docker -H unix://{SOCKET} {command}")
+        self.log(f"docker {command}")
 
     # The swarm's view
 

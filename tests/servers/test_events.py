@@ -4,7 +4,8 @@ import os
 
 import pytest
 
-from tests.servers.events import open_site, play_row
+from tests.servers.events import open_site
+from tests.servers.rows import play_row
 
 pytestmark = [pytest.mark.host, pytest.mark.engine]
 
@@ -48,6 +49,29 @@ def test_failover_follows_each_fault(site):
 def test_reboot_loses_nothing(site):
     (event,) = play(site, "reboot", 1)
     assert (list_effort([event]), event.lost) == ([(0, 1)], {})
+
+
+@pytest.mark.parametrize("row", ["shutdown", "quorum"])
+def test_owner_that_stops_cleanly_loses_nothing(site, row):
+    events = play(site, row, 2)
+    assert list_effort(events) == [(0, 0)] * 2
+    assert not any(event.lost for event in events)
+
+
+def test_broken_owner_is_replaced(site):
+    assert list_effort(play(site, "broken", 2)) == [(0, 0)] * 2
+
+
+def test_older_pool_waits_for_one_command(site):
+    assert list_effort(play(site, "older", 1)) == [(0, 1)]
+
+
+def test_standby_takes_over_after_a_blackout(site):
+    assert list_effort(play(site, "blackout", 1)) == [(0, 0)]
+
+
+def test_survivor_continues_without_the_majority(site):
+    assert list_effort(play(site, "majority", 1)) == [(1, 2)]
 
 
 def test_inventory_replaces_all_servers(site):

@@ -31,7 +31,7 @@ from swarm_agent.objects import backup_choice
 from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.objects.findings import INFO, WARNING
+from swarm_agent.objects.findings import INFO, WARNING, Severity
 from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.pool_records import FULL
@@ -258,7 +258,7 @@ def find_pool_problems(view: View, node: Node) -> Iterator[Finding]:
     text = f"its volume pool is {pool.fault}"
     if names := sorted({name for volume in owned for name in _list_failing(view, volume)}):
         text += f", so the tasks of {standby_needs.join_names(names)} crash or cannot start"
-    severity = None if owned or pool.fault == FULL else WARNING
+    severity: Severity | None = None if owned or pool.fault == FULL else WARNING
     yield finding("VOLUME_POOL_UNUSABLE", node.description.hostname, "volume pool", text, severity=severity)
 
 

@@ -240,7 +240,8 @@ def list_differences(params: dict[str, Any]) -> list[str]:
 
 def is_proxy_as_desired(files: list[dict[str, Any]], node: dict[str, Any]) -> bool:
     """Whether the role's ``proxy.yml`` would change nothing on a proxy host."""
-    defaults = {name: option.get("default") for name, option in _files.ARGUMENT["options"].items()}
+    options: Any = _files.ARGUMENT["options"]
+    defaults = {name: option.get("default") for name, option in options.items()}
     return (
         bool(files)
         and (node.get("Spec", {}).get("Labels") or {}).get("swarm-agent.proxy") == "true"

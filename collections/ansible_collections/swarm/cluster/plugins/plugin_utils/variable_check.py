@@ -83,7 +83,8 @@ class VariableCheck:
         return []
 
     def _list_settings(self, playbook: str, roles: set[str]) -> Settings:
-        hostvars, found = self._variables["hostvars"], []
+        hostvars = self._variables["hostvars"]
+        found: Settings = []
         for index, host in enumerate(node_states.select_hosts(self._templar, self._variables, self._hosts)):
             own = {"ansible_host": host, **hostvars.raw_get(host), **self._overrides, "hostvars": hostvars}
             names = variable_references.select_settings(

@@ -55,6 +55,8 @@ def test_restore_is_refused_before_the_task_stops():
         error = await world.run("restore")
         assert f"Docker volume {INSIDE.source} on {owner}" in error
         assert f"list the path in the label {EPHEMERAL}" in error
+        assert await world.run("restore", Force=True) == error
+        assert "--force" not in error
         assert (list_task_ids(world), world.record.copies) == (tasks, ())
 
         world.max_loss_s = 120

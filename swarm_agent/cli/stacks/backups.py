@@ -269,6 +269,6 @@ def register(verbs: Any) -> None:
             command.add_argument(
                 "--force",
                 action="store_true",
-                help="confirm that unreachable owners are off, and discard anonymous volumes inside volumes",
+                help="confirm that unreachable owners are off, and discard anonymous caches inside volumes",
             )
             replacement.add_consent(command)

@@ -15,7 +15,7 @@ Any restore warns:
 
 6. of such a newer copy;
 7. of a healthy volume, if it is forced or other data is lost, because then only that may be meant;
-8. of an anonymous volume inside a restored one, if it is forced. Otherwise ``outside_data`` refuses it;
+8. of an anonymous cache inside a restored volume, if it is forced. Otherwise ``outside_data`` refuses it;
 9. of a backup whose usual method was impossible.
 """
 
@@ -239,7 +239,8 @@ def list_warnings(view: View, names: Sequence[str], *, force: bool, is_copy: boo
         if present[name].state == "healthy" and (force or is_mixed):
             yield _note_healthy(name, present[name])
         volume = view.volumes.get(name)
-        for place in outside_data.list_endangered(view, volume) if volume and force else ():
+        endangered = outside_data.list_endangered(view, volume) if volume and force else []
+        for place in (one for one in endangered if outside_data.allows_force(view, one)):
             text = (
                 f"{name}: the restore discards what is in {place.path}, and keeps no copy of it: that is the "
                 f"anonymous volume {place.source} on {present[name].host}"

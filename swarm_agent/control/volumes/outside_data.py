@@ -5,13 +5,15 @@ The owner inspects each task once it runs, and again in the step ``check``. Then
 1. An operation that stops the task is refused if an anonymous volume inside the volume has data, because the
    next task would get a new one. A move or adoption is also refused for a mount point on the node.
    A restore may be urgent, so it ignores the paths that are disposable, ephemeral or excluded from backups.
-   From feature level 13, whose plans warn of the loss, a forced restore is not refused.
+   From feature level 13, whose plans warn of the loss, a forced restore also ignores the paths that are
+   named as caches. Any other may be the only copy of a database, and force is also passed for a lost node.
 2. A backup of files names the places with data that it leaves out. A dump does not depend on mounts.
 3. All other places are only reported: the task may keep nothing of value there.
 """
 
 from __future__ import annotations
 
+import re
 from hashlib import blake2b
 
 from msgspec.structs import replace
@@ -31,6 +33,7 @@ from swarm_agent.store import View
 
 MAX_PLACES = 16
 MANUAL = "docs/volumes.md#data-outside-a-volume"
+_CACHE = re.compile(r".*[/._-](caches?|te?mp)", re.IGNORECASE)
 
 
 def is_supported(view: View, volume: ManagedVolume) -> bool:
@@ -67,7 +70,8 @@ def apply_check(
     if report.outside is not None:
         volume = replace(volume, outside=report.outside)
     if operation.kind == "restore":
-        return volume, replace(operation, error=_find_restore_error(view, volume) if report.outside else "")
+        error = _find_restore_error(view, volume, force=operation.forced) if report.outside else ""
+        return volume, replace(operation, error=error)
     places = [place for place in list_places(view, volume) if place.has_data]
     if operation.backup is None or operation.backup.consistency != "snapshot":
         places = [place for place in places if place.kind != "host" or operation.backup is None]
@@ -96,19 +100,22 @@ def _is_wanted(service: Service, path: str) -> bool:
     return path in unkept and not backups.is_excluded(service, path, Mount(type="volume", target=path))
 
 
-def _find_restore_error(view: View, volume: ManagedVolume) -> str:
-    place = next((one for one in list_endangered(view, volume) if one.has_data), None)
+def _find_restore_error(view: View, volume: ManagedVolume, *, force: bool) -> str:
+    filled = (one for one in list_endangered(view, volume) if one.has_data)
+    place = next((one for one in filled if not (force and allows_force(view, one))), None)
     if place is None:
         return ""
-    force = "pass --force to discard it, or " if allows_force(view) else ""
+    remedy = "pass --force to discard it, or " if allows_force(view, place) else ""
     return (
         f"refused before the task was stopped, because {describe(volume, place)}. If that data is of no "
-        f"value, {force}list the path in the label {PREFIX}ephemeral-volumes"
+        f"value, {remedy}list the path in the label {PREFIX}ephemeral-volumes"
     )
 
 
-def allows_force(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_13
+def allows_force(view: View, place: OutsideData) -> bool:
+    """Return whether a forced restore may discard an anonymous volume."""
+    has_level = view.cluster is not None and view.cluster.feature_level >= features.LEVEL_13
+    return has_level and _CACHE.fullmatch(place.path) is not None
 
 
 def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:

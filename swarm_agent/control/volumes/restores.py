@@ -42,8 +42,7 @@ def align_steps(view: View, volumes: Sequence[ManagedVolume]) -> list[ManagedVol
 def _add_check(view: View, volumes: Sequence[ManagedVolume]) -> Sequence[ManagedVolume]:
     """Begin with an inspection of the tasks that may lose an anonymous volume. The other volumes wait."""
     inspected = {volume.id for volume in volumes if outside_data.list_endangered(view, volume)}
-    is_forced = outside_data.allows_force(view) and any(v.operation and v.operation.forced for v in volumes)
-    if not inspected or is_forced or not managed.has_level_12(view):
+    if not inspected or not managed.has_level_12(view):
         return volumes
     changed = []
     for volume, one in ((volume, volume.operation) for volume in volumes if volume.operation):

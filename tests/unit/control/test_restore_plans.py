@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.restore import plans
-from swarm_agent.control.volumes import lookups, restores
+from swarm_agent.control.volumes import lookups, outside_data, restores
 from swarm_agent.control.volumes.stores.coverage import DataStore
 from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.enums import NodeState
@@ -19,6 +19,7 @@ from swarm_agent.objects.stored.volume_records import (
     VolumeOperation,
     VolumeStandby,
 )
+from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.store import PendingView
 from tests.unit.control.test_volume_claims import Swarm, mount
 
@@ -261,20 +262,29 @@ def test_healthy_data_is_a_warning_if_a_loss_may_be_the_reason(shop):
 
 
 @pytest.mark.parametrize(
-    ("level", "force", "is_checked"), [(13, False, True), (13, True, False), (12, True, True)]
+    ("level", "force", "paths", "refused"),
+    [
+        (13, True, "/4/cache /4/page_cache /4/tmp", ""),
+        (13, False, "/4/cache", "/4/cache"),
+        (12, True, "/4/cache", "/4/cache"),
+        (13, True, "/4/cache /4/data", "/4/data"),
+        (13, True, "/4/cache/db", "/4/cache/db"),
+        (13, True, "/4/geocache", "/4/geocache"),
+    ],
 )
-def test_anonymous_volume_is_discarded_only_with_force_and_a_warning(
-    shop, monkeypatch, level, force, is_checked
-):
+def test_force_discards_only_caches_with_a_warning(shop, monkeypatch, level, force, paths, refused):
     monkeypatch.setattr(plans.managed, "find_container", lambda *_: "container")
     shop.view.put(replace(shop.view.cluster, feature_level=level))
     operation = VolumeOperation(id="r", kind="restore", target="n1", steps=("fetch",), forced=force)
-    shop.record(
-        outside=(OutsideData(path="/4/state", kind="anonymous", source="f" * 64),), operations=(operation,)
-    )
+    places = tuple(OutsideData(path=path, kind="anonymous", source="f" * 64) for path in paths.split())
+    shop.record(outside=places, operations=(operation,))
     (begun,) = restores.align_steps(shop.view, [shop.view.volumes.get("data")])
-    assert ("check" in begun.operation.steps) == is_checked
-    assert (("anonymous-volume", "data") in shop.list_warnings("data", force=force)) == force
+    report = VolumeReport(id="1", done=True, outside=places)
+    error = outside_data.apply_check(shop.view, begun, begun.operation, report)[1].error
+    assert f"because {refused} is" in error if refused else not error
+    assert ("--force" in error) == (not force)
+    warnings = shop.list_warnings("data", force=force)
+    assert warnings.count(("anonymous-volume", "data")) == len(places) - bool(refused)
 
 
 @pytest.mark.parametrize(

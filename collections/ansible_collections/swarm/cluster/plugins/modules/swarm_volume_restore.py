@@ -81,7 +81,8 @@ options:
   force:
     description:
       - Confirm that the volume's unreachable node is switched off.
-      - From feature level 13, also discard the data of anonymous volumes inside a replaced volume.
+      - From feature level 13, also discard the anonymous volumes inside a replaced volume whose paths
+        end in the word C(cache), C(caches), C(tmp) or C(temp).
     type: bool
     default: false
   wait_timeout:

@@ -360,6 +360,14 @@ def test_older_pool_never_fails_over_by_itself_and_is_no_current_standby_afterwa
     assert group.ask(advice.format_recovery).startswith("to continue with the newer data, bring n2 back")
 
 
+def test_older_pool_still_waits_for_the_user_while_its_host_is_off(group):
+    group.rewind(wal=at(-60))
+    group.lose(600)
+    assert "may be intended" in group.verdict.obstacle
+    assert "volume failover data --accept-loss 8s" in group.ask(advice.format_recovery)
+    assert group.fail_over().owner == "n2"
+
+
 def use_owner(group):
     claims = selection.select_claims(group.store, "data")
     group.write(*selection.use_copy(group.store, group.controllers.usage, claims, group.node("n1")))

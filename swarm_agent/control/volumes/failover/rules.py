@@ -94,7 +94,8 @@ def judge(view: View, volume: ManagedVolume) -> FailoverVerdict | None:
 
 
 def _find_obstacle(view: View, volume: ManagedVolume, policy: VolumePolicy, outage: OwnerOutage) -> str:
-    if outage.cause is OutageCause.DATA:
+    is_older = any(owners.is_rewound(view, one) for one in managed.list_unit(view, volume))
+    if outage.cause is OutageCause.DATA or is_older:  # the host may be off to get its newer disk back
         return f"{_MANUAL}, because that change may be intended"
     standbys = managed.list_promotable(view, volume)
     if not standbys:

@@ -18,6 +18,12 @@ STORIES = {
     "older pool": DataStory((Event("older_pool"),), mounts=("wal",), failover="auto"),
     "owner and standby lost": DataStory((Event("two_lost"),), failover="auto"),
     "new volume": DataStory((Event("deploy", "uploads", is_hasty=True), Event("power_cut")), failover="auto"),
+    "forecast before a first backup": DataStory(
+        (Event("deploy", "wal"), Event("power_cut", role="standby", ending="brief")),
+        has_backups=True,
+        is_stack=False,
+        failover="auto",
+    ),
     "drained data": DataStory(
         (Event("drain", is_hasty=True), Event("remove", role="previous")), is_recommended=False
     ),

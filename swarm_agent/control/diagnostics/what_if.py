@@ -240,17 +240,24 @@ def _list_grace_periods(store: Store, names: Iterable[str]) -> dict[str, float]:
 
 
 def _complete_volume_operations(model: ClusterModel) -> None:
-    """Every step on a reachable node succeeds."""
+    """Every step on a reachable node succeeds.
+
+    The model has no repositories, so a first backup, a repair or a new key stays due. Its repetition fails.
+    """
     store, replace = model.store, msgspec.structs.replace
-    index = -1
+    index, first_ids = -1, dict[tuple[str, str], str]()
     while index != store.index:
         index = store.index
         for volume in store.volumes.all():
             operation = volume.operation
-            if operation is None or operation.done:
+            if operation is None or operation.done or operation.error:
                 continue
             node = store.nodes.get(operations.get_executor(volume, operation))
             if node is None or not managed.is_ready(node):
+                continue
+            is_repeated = first_ids.setdefault((volume.id, operation.kind), operation.id) != operation.id
+            if is_repeated and operation.kind in ("backup", "rekey"):
+                model.write(operations.update(volume, replace(operation, error=operations.CANCELLED)))
                 continue
             if operation.steps[0] in ("activate", "adopt", "reattach"):
                 names = tuple(sorted({*node.description.volumes, volume.id}))

@@ -429,6 +429,15 @@ _MOLECULE = (
         + _PACKAGING
         + _collection("plugins/"),
     ),
+    Part(
+        "repository",
+        "long",
+        8,
+        HOSTS,
+        PREPARE,
+        timeout=2400,
+        covers="tests/repository/ " + _ROLES + _collection("plugins/"),
+    ),
     _molecule("bare", 18, setup=_BARE, covers="molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING),
     _molecule(
         "cuts",

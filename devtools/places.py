@@ -45,6 +45,7 @@ PLACES = {
     "tests/getting_started/test_on_hosts.py": "getting-started",
     "tests/install/": "platforms",
     "tests/operations/": "operations",
+    "tests/repository/": "repository",
     "tests/servers/": "servers",
     "tests/vendors/": "vendors",
     "tests/vm/": "vm",

@@ -107,6 +107,11 @@ async def find_database(
     method = combine_methods([one.method for one in found])
     if method.kind == "unsafe":
         raise VolumeError(f"{method.reason}, so {method.text}")
+    if refusal and method.recipe in WITH_SNAPSHOT and not await asyncio.to_thread(_has_saved, method, root):
+        raise VolumeError(
+            f"{PRODUCTS[method.recipe].title} cannot be dumped: {refusal}; a copy of the volume would lack "
+            "its data: start the server with --appendonly yes, or leave the volume out of the backups"
+        )
     refusal = refusal or report.refusal
     if refusal or method.kind != "recipe":
         for one in found:
@@ -122,6 +127,17 @@ async def find_database(
     database = await asyncio.to_thread(_describe_database, writer, method, step.volume, root)
     _check_not_excluded(policy, database.place)
     return database._replace(tags=tags)
+
+
+def _has_saved(method: BackupMethod, root: Path) -> bool:
+    """Whether Redis or Valkey has a snapshot or a log. With ``--save ""``, a snapshot is only a leftover."""
+    arguments = method.server.arguments if method.server else ()
+    is_off = "--save" in arguments and not servers.find_option(arguments, "--save")[:1].isdigit()
+    if is_off and not method.has_log:
+        return False
+    snapshot = servers.find_option(arguments, "--dbfilename")
+    found = (root / (method.place or "")).rglob("*")
+    return any(path.suffix in (".rdb", ".aof") or path.name == snapshot for path in found)
 
 
 async def _list_servers(

@@ -75,3 +75,25 @@ def test_other_failure_of_the_dump_fails_the_backup(node):
     (node.root / "image/redis-cli").write_text("#!/bin/sh\necho NOAUTH")
     with pytest.raises(VolumeError, match="cannot log in"):
         node.back_up()
+
+
+@pytest.mark.parametrize("has_old_snapshot", [False, True])
+def test_server_that_saves_nothing_has_no_fallback(node, has_old_snapshot):
+    (node.root / "image/sh").unlink()
+    if has_old_snapshot:
+        node.engine.container["Config"]["Cmd"] += ["--save", ""]
+    else:
+        (node.data / "dump.rdb").unlink()
+    with pytest.raises(VolumeError, match=r"Redis cannot be dumped.*would lack its data"):
+        node.back_up()
+
+
+def test_owner_dumps_the_mariadb_that_root_cannot_read(node):
+    node.engine.container["Config"]["Cmd"][:] = ["mariadbd", f"--datadir={node.data}"]
+    (node.data / "ibdata1").touch(0o600)
+    os.chown(node.data / "ibdata1", USER, USER)
+    for name, script in (("mariadb", "exit 1"), ("mariadb-backup", "/usr/bin/id -u")):
+        (node.root / "image" / name).write_text(f"#!/bin/sh\n{script}")
+        (node.root / "image" / name).chmod(0o755)
+    assert node.run("backup").backups[0].fallback == ""
+    assert int(node.restic("dump", "latest", "dump")) == USER

@@ -31,7 +31,7 @@ def find_stack() -> str:
     """
     stack = read_project().stack
     has_files = not stack and ("COMPOSE_FILE" in os.environ or any(map(os.path.exists, _COMPOSE_FILES)))
-    if not (has_files or _may_set_variable()):
+    if not (has_files or may_set_variable()):
         return stack
     from swarm_agent.cli.projects import stack_name  # noqa: PLC0415 - slow to import
 
@@ -40,7 +40,8 @@ def find_stack() -> str:
     return stack_name.find_project_name() or stack
 
 
-def _may_set_variable() -> bool:
+def may_set_variable() -> bool:
+    """Return whether COMPOSE_PROJECT_NAME is set, or occurs anywhere in .env."""
     with contextlib.suppress(Failed):
         return VARIABLE in os.environ or VARIABLE in read_small_file(".env")
     return False

@@ -15,8 +15,8 @@ from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import build_images
 from swarm_agent.cli.input_files import read_standard_input
 from swarm_agent.cli.projects import project_file
-from swarm_agent.cli.projects.short_names import find_stack
-from swarm_agent.cli.projects.stack_name import find_declared_name
+from swarm_agent.cli.projects.short_names import find_stack, may_set_variable
+from swarm_agent.cli.projects.stack_name import find_declared_name, find_project_name
 from swarm_agent.cli.stacks import file_choice, older_agents
 from swarm_agent.cli.stacks.notes import ProjectNote, print_or_hold
 from swarm_agent.cli.stacks.project_files import read_mounts
@@ -155,6 +155,9 @@ def _check_name(name: str, arguments: argparse.Namespace) -> None:
     if arguments.stack or not project_file.read_project().stack or (remembered := find_stack()) in ("", name):
         return
     text = f"the Compose project is called {name}, but the other commands use the stack {remembered}"
+    if may_set_variable() and find_project_name() == name:  # up to 0.10.0, a comment in .env allowed this
+        print(f"warning: {text}: change stack in {project_file.FILE} to {name}", file=sys.stderr)
+        return
     if not (arguments.compose_file or arguments.env_file):
         raise Failed(
             f"{text}, so nothing was changed.\n"

@@ -77,6 +77,17 @@ def test_two_names_for_the_stack_are_refused(run):  # noqa: F811
     run(story)
 
 
+def test_comment_in_the_env_file_allows_two_names_with_a_warning(run):  # noqa: F811
+    def story(swarmctl, store):
+        Path("compose.yaml").write_text(f"name: blog{COMPOSE}")
+        Path(".env").write_text("# COMPOSE_PROJECT_NAME=demo")
+        output = swarmctl("stack", "deploy", "-d", "--resolve-image=never")
+        assert "warning: the Compose project is called blog, but the other commands use" in output
+        assert {one.spec.name for one in store.services.all()} == {"blog_db", "blog_web"}
+
+    run(story)
+
+
 def test_stack_is_reached_through_its_second_manager(shop, tmp_path, monkeypatch, capsys):  # noqa: F811
     async def story(s):
         (tmp_path / "ssh").write_text(SSH.format(log=str(tmp_path / "log"), agent=s.home.path))

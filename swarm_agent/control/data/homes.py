@@ -21,6 +21,7 @@ from swarm_agent.control.volumes.stores import groups, sharing
 from swarm_agent.objects import features
 from swarm_agent.objects.kept_volumes import list_local_data, shares_local_data
 from swarm_agent.objects.labels.backup_scope import is_path_volume, is_system_path
+from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.project_files import DATA_INFIX
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.path_records import HostPath
@@ -181,9 +182,11 @@ def list_sharing(view: View, stack: str, own: Revision) -> list[Revision]:
                     yield revisions.setdefault(revision.service_id, revision).service_id
 
     ids = list(islice(data_map.connect(own.service_id, list_tied), MAX_MEMBERS + 1))
-    # The record of a volume that allows only one writer decides where its users run.
-    specs = (one.spec for users in joined.values() for one in users)
-    if len(ids) > MAX_MEMBERS or any(sharing.demands_one_writer(view, spec) for spec in specs):
+    # The record of a volume that allows only one writer decides where its users run. A job may have
+    # ended before there is one.
+    specs = [one.spec for users in joined.values() for one in users]
+    has_one_writer = any(sharing.demands_one_writer(view, spec) for spec in specs)
+    if len(ids) > MAX_MEMBERS or (has_one_writer and not any(map(defaults.is_job, specs))):
         return [own]
     return [revisions[service_id] for service_id in ids]
 

@@ -46,6 +46,20 @@ def test_scaling_to_zero_releases_volumes():
     play(story)
 
 
+def test_tasks_from_before_a_volume_do_not_stay():
+    async def story(c):
+        await c.create("web", 1)
+        await c.until_running("web", 1)
+        mounts = [{"Type": "volume", "Source": "data", "Target": "/data"}]
+        await c.update("web", lambda spec: spec["TaskTemplate"]["ContainerSpec"].update(Mounts=mounts))
+        await asyncio.sleep(60)
+        await c.scale("web", 0)
+        await asyncio.sleep(60)
+        assert await c.api("GET", "/tasks") == []
+
+    play(story)
+
+
 @pytest.mark.parametrize("force", [0, 1])
 def test_only_a_forced_update_drops_the_digest(force):
     pinned = f"web:1@sha256:{'b' * 64}"

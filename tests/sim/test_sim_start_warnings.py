@@ -87,3 +87,16 @@ def test_slow_release_succeeds_with_a_warning_if_it_is_down(project, order, warn
     project.write({"web": {"image": "slow:1", **web}}, **RECOMMENDED)
     output = project.succeed(f"{DEPLOY} --rollback-on-failure")
     assert output.err.count("service shop_web is down, and its new task is unhealthy") == warnings
+
+
+def test_service_without_replicas_is_not_reported_for_its_earlier_tasks(project):
+    engine = project.cluster["m1"].engine
+    engine.registry["crash:1"] = Program(runs_s=40, exit_code=1)
+    services = {"worker": {"image": "worker:1"}, "web": {"image": "crash:1"}}
+    project.up(services, **RECOMMENDED)
+    project.sleep(200)
+    project.succeed("scale worker=0 web=0")
+    project.sleep(10)
+    assert (list_exited(project.run("doctor").err), project.list_findings()) == ([], [])
+    project.up({name: {"image": "web:1", "scale": 0} for name in services}, **RECOMMENDED)
+    project.succeed("scale worker=1 web=1")

@@ -18,6 +18,7 @@ from swarm_agent.control.orchestrator.slot import decisive, newest
 from swarm_agent.control.orchestrator.update_outage import MAY_UPGRADE, advise_rollback, find_outage
 from swarm_agent.control.scheduler import upgrades
 from swarm_agent.control.tasks import group_by_slot
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.finishing import can_finish
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
@@ -31,7 +32,7 @@ RECENT_EXIT = 10 * MINUTE  # later deployments do not repeat the warning
 
 def list_warnings(view: View, service: Service, now: int) -> Iterator[str]:
     name = service.spec.name
-    tasks = [t for t in view.tasks.by("service", service.id) if t.revision_id == service.revision_id]
+    tasks = [t for t in _list_tasks(view, service) if t.revision_id == service.revision_id]
     if outage := find_outage(view, service, now):
         yield str(outage)
     elif upgrades.DEADLINE_LABEL not in service.spec.labels and any(_is_slow(task, now) for task in tasks):
@@ -43,6 +44,11 @@ def list_warnings(view: View, service: Service, now: int) -> Iterator[str]:
             f"service {name} has exited with 0 and is not restarted, although its previous release kept "
             f"running: see swarmctl logs {name}. If it is a server or a worker, write restart: always"
         )
+
+
+def _list_tasks(view: View, service: Service) -> list[Task]:
+    """Leave out the tasks of removed slots, which stay only for their logs."""
+    return [task for task in view.tasks.by("service", service.id) if task.desired_state != TaskState.REMOVE]
 
 
 def _is_slow(task: Task, now: int) -> bool:
@@ -57,7 +63,7 @@ def list_exited_workers(view: View, specs: Iterable[ServiceSpec]) -> Iterator[st
     """
     names = sorted(spec.name or "" for spec in specs if can_finish(spec.labels, spec.task_template))
     for service in (one for name in names for one in view.services.by("name", name.lower())):
-        slots = group_by_slot(view.tasks.by("service", service.id)).values()
+        slots = group_by_slot(_list_tasks(view, service)).values()
         if not service.stopped_at and any(_has_finished_late(view, service, slot) for slot in slots):
             yield (
                 f"service {service.spec.name} has exited with 0 and was not restarted, although it was "

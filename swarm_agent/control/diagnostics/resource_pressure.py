@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.samples import OOM_WINDOW_S, NodeSample, UsageSample
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import Limits
@@ -57,7 +58,7 @@ def check_service(
     killed: list[Task] = []
     throttled: list[tuple[int, Task]] = []
     for task in view.tasks.by("service", service.id):
-        if task.revision_id == service.revision_id:
+        if task.revision_id == service.revision_id and task.desired_state != TaskState.REMOVE:
             sample = get_sample(samples, task)
             if count := count_oom_kills(task, sample, now):
                 kills += count

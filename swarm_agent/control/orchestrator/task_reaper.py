@@ -79,8 +79,8 @@ def forget_removed(p: Transaction, task: Task) -> bool:
 def _outlasts_slot(p: Transaction, task: Task) -> bool:
     """Return whether a removed task stays for its log, because it had ended before a scaling to 0.
 
-    One with a volume or a writable path does not: its container would block ``docker volume rm``, and its node
-    could pass for the data's last one.
+    It does not if it or its service has a volume or a writable path: its container would block
+    ``docker volume rm``, and could pass for the last one that had the data.
     """
     service = p.view.services.get(task.service_id)
     if service is None or not defaults.is_replicated(service.spec) or defaults.replicas(service.spec):
@@ -88,7 +88,8 @@ def _outlasts_slot(p: Transaction, task: Task) -> bool:
     revision = p.view.revisions.get(task.revision_id)
     if revision is None or not task.node_id or not task.status.state.terminal:
         return False
-    mounts = defaults.container(revision.template).mounts or ()
+    templates = (revision.template, service.spec.task_template)
+    mounts = (one for template in templates for one in defaults.container(template).mounts or ())
     has_data = any(one.type == "volume" or not (one.read_only or one.type == "tmpfs") for one in mounts)
     return not has_data and task.status.timestamp < service.updated_at
 

@@ -130,3 +130,15 @@ def test_daemon_starts_without_dashboard_code():
     script = "import sys, swarm_agent.daemon; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", script], text=True).split()
     assert [name for name in modules if re.search("dashboard|jinja2", name)] == []
+
+
+def test_oom_exit_of_a_removed_slot_is_not_reported(tmp_path):
+    async def scenario(home):
+        await create(home, LIMITED)
+        store, now = home.backend.store, home.backend.now()
+        task, error = next(iter(store.tasks.all())), end_of({"ExitCode": 137, "OOMKilled": True}, 64 * MIB)
+        status = replace(task.status, state=TaskState.FAILED, err=error, finished_at=now)
+        home.backend.put(replace(task, status=status, desired_state=TaskState.REMOVE))
+        assert not any(check_services(store, {}, now))
+
+    play(tmp_path, scenario)

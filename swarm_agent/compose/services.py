@@ -298,8 +298,9 @@ def _pre_start(given: ComposeFields) -> dict[str, str]:
         given.warn(
             "pre_start",
             "has no effect in this form. With per_replica: true, it must be a single command with at most an image. "
-            "Otherwise, each step needs a command, SERVICE-pre-start must be a valid and unused name, and the "
-            f"service cannot have the label {PREFIX}depends-on. Or write a job, and wait for it in depends_on:",
+            "Otherwise, each step needs a command, SERVICE-pre-start must be a valid and unused name, the "
+            "stack cannot be restricted, and the service cannot have a template in a volume's name or "
+            f"the label {PREFIX}depends-on. Or write a job, and wait for it in depends_on:",
         )
         return {}
     labels = {f"{PREFIX}pre-start": msgspec.json.encode(command).decode()}

@@ -13,6 +13,7 @@ from swarm_agent.compose.nodes import YamlNode
 from swarm_agent.compose.short_forms import Folder, long_service
 from swarm_agent.compose.sources import Reading
 from swarm_agent.objects.labels.options import PREFIX
+from swarm_agent.objects.volumes import TEMPLATED
 
 _STEP_FIELDS = ("command", "environment", "image", "privileged", "user", "working_dir")
 _INHERITED = ("configs", "depends_on", "env_file", "image", "network_mode", "platform", "secrets", "volumes")
@@ -21,6 +22,8 @@ _MAX_NAME = 63
 
 def add_jobs(tree: YamlNode, reading: Reading, names: StackNames) -> YamlNode:
     """Return the tree with the jobs ``SERVICE-pre-start``, ``SERVICE-pre-start-2`` and so on."""
+    if names.stack in reading.sources.policies:  # its quota or its list of images could refuse the jobs
+        return tree
     services: dict[str, YamlNode] = {}
     for key, service in tree.get("services").mapping.items():
         steps = {
@@ -29,11 +32,28 @@ def add_jobs(tree: YamlNode, reading: Reading, names: StackNames) -> YamlNode:
         }
         are_free = all(one not in names.services and len(names.scoped(one)) <= _MAX_NAME for one in steps)
         can_wait = f"{PREFIX}depends-on" not in service.get("deploy").get("labels").mapping
-        if steps and are_free and can_wait and all(map(_runs_once, steps.values())):
+        is_possible = steps and are_free and can_wait and not _has_templated_mount(service, names)
+        if is_possible and all(map(_runs_once, steps.values())):
+            _warn_of_anonymous_volumes(key, service, reading)
             services |= _split_service(key, service, steps, reading)
         else:
             services[key] = service
     return tree.put(("services",), tree.get("services")._replace(value=services)) if services else tree
+
+
+def _has_templated_mount(service: YamlNode, names: StackNames) -> bool:
+    """A job has its own name and slot, so a template would give it another volume."""
+    declared = names.declared["volumes"]
+    sources = (mount.get("source").value for mount in service.get("volumes").mapping.values())
+    texts = (one for one in sources if isinstance(one, str))
+    return any(TEMPLATED in (declared[one].name if one in declared else one) for one in texts)
+
+
+def _warn_of_anonymous_volumes(key: str, service: YamlNode, reading: Reading) -> None:
+    for target, mount in service.get("volumes").mapping.items():
+        if mount.get("type").value in (None, "volume") and not mount.get("source").value:
+            text = f"the steps do not share the anonymous volume at {target} with their service"
+            reading.warn(mount.place, f"services.{key}.pre_start", text)
 
 
 def _runs_once(step: YamlNode) -> bool:

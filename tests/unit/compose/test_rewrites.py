@@ -103,3 +103,15 @@ def test_capital_in_a_new_name_gets_a_warning():
 def test_stack_with_its_own_data_is_not_advised_to_change_its_name():
     assert not read(name="Notes", volumes=frozenset({"notes_media", "Notes_media"})).cautions
     assert not read(name="Notes", deployed=list_deployed(read(name="Notes"))).cautions
+
+
+@pytest.mark.parametrize("more", [{"policies": frozenset({"shop"})}, {"volume": {"name": "m{{.Task.Slot}}"}}])
+def test_step_that_a_job_cannot_replace_gets_a_warning(more):
+    project = read(WEB | {"pre_start": [MIGRATE]}, **more)
+    assert list(list_deployed(project)) == ["shop_web"]
+    assert [one.path for one in project.warnings] == ["services.web.pre_start"]
+
+
+def test_step_gets_a_warning_about_an_anonymous_volume():
+    (warning,) = read(WEB | {"volumes": ["/data"], "pre_start": [MIGRATE]}).warnings
+    assert "do not share the anonymous volume at /data" in warning.text

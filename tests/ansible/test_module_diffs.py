@@ -149,3 +149,16 @@ def test_engine_requests_use_a_version_that_it_accepts(oldest, newest, used, tmp
         assert home.engine.calls[-1].target == f"/v{used}/volumes"
 
     play(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("exclusive", [False, True])
+def test_forced_update_keeps_the_digest(exclusive, tmp_path, capsys):
+    async def scenario(home):
+        modules, pinned = Modules(home, capsys), f"web:1@sha256:{'b' * 64}"
+        options = {"name": "x", "wait": False, "resolve_image": "never", "exclusive": exclusive}
+        await modules.run("swarm_service", image=pinned, **options)
+        await modules.run("swarm_service", image="web:1", force_update=True, **options)
+        template = (await read(home, "/services/x"))["TaskTemplate"]
+        assert (template["ForceUpdate"], template["ContainerSpec"]["Image"]) == (1, pinned)
+
+    play(tmp_path, scenario)

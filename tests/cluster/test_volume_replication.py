@@ -215,7 +215,7 @@ def test_task_waits_for_a_pool_that_is_not_mounted(lab, image):
         try:
             lab[owner].docker("kill", db.find_container(owner))
             tasks = ("service", "ps", "--no-trunc", db.service)
-            until(lambda: "no btrfs pool is mounted" in lab[1].swarm(*tasks), "the task's error", 60)
+            until(lambda: "whose pool is not mounted" in lab[1].swarm(*tasks), "the task's error", 60)
             assert db.find_host() is None
         finally:
             lab[owner].space.run("umount", pool)

@@ -1,4 +1,4 @@
-"""Each rule of ``control.volumes.failover``. No controller runs after the set-up; times are seconds."""
+"""Each rule of ``control.volumes.failover``. Controllers run only on request; times are seconds."""
 
 import pytest
 from msgspec.structs import replace
@@ -152,7 +152,7 @@ def test_lost_owner_is_replaced_after_the_grace_period_and_the_fence(group):
     assert not group.ask(rules.is_owner_back)
     assert [copy.reason for copy in group.fail_over().copies] == ["diverged"]
     group.set_node("n2", state=NodeState.DOWN)
-    assert group.verdict == FailoverVerdict("no reachable standby has a snapshot")
+    assert group.verdict == due_at(34, obstacle="no reachable standby has a snapshot")
 
 
 def test_manual_failover_has_an_outage_but_no_verdict():
@@ -169,7 +169,10 @@ def test_max_loss_applies_to_the_newest_standby(group, lost_at, obstacle):
     (newest,) = group.volume.standbys
     group.edit(standbys=(replace(newest, node_id="n3", snapshot=at(-60)), newest))
     group.lose(lost_at)
-    assert group.verdict.obstacle == obstacle
+    assert group.verdict == due_at(lost_at + 30, obstacle=obstacle)
+    group.now = at(lost_at + 30)
+    group.settle()
+    assert (group.volume.operation is None) == ("failover" in group.volume.results) == bool(obstacle)
 
 
 @pytest.mark.parametrize(("limit", "loss"), [(at(20), 32), (at(700), 612), (0, 612)])

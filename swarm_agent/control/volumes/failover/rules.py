@@ -4,9 +4,9 @@ The command needs an *outage*: the owner is down, lacks the data, has an older c
 With ``failover: auto``, the first rule that applies decides:
 
 1. Deleted data and an older copy wait for the user, who may have intended them.
-2. No reachable standby has a snapshot: the tasks wait.
-3. A writer may still run, on a reachable owner or without a lease. It is never stopped automatically.
-4. Every standby lacks more than ``max-loss``: the tasks wait.
+2. A writer may still run, on a reachable owner or without a lease. It is never stopped automatically.
+3. No reachable standby has a snapshot: the failover is refused when it is due, which is stored as its result.
+4. Every standby lacks more than ``max-loss``: likewise.
 5. After a clean shutdown, the failover begins at once if it loses nothing, ``on-drain`` is not ``wait``, the
    standby takes tasks, and the other managers have a quorum.
 6. Otherwise it begins once the owner has been down or broken for the grace period.
@@ -79,13 +79,14 @@ def judge(view: View, volume: ManagedVolume) -> FailoverVerdict | None:
     policy = data_map.find_policy(view, volume.id)
     if policy is None or policy.failover != "auto" or (outage := find_outage(view, volume)) is None:
         return None
-    if obstacle := _find_obstacle(view, volume, policy, outage):
+    if obstacle := _find_obstacle(view, volume, outage):
         return FailoverVerdict(obstacle)
     unit, due = managed.list_unit(view, volume), outage.since + policy.grace_period
     if outage.cause is OutageCause.BROKEN:
         due = max(due, writes.find_end(view, unit) + QUIET)
     is_down = outage.cause is OutageCause.DOWN
     return FailoverVerdict(
+        obstacle=_find_refusal(view, volume, policy, outage),
         due=0 if outage.cause is OutageCause.SHUTDOWN else due,
         grace_period=policy.grace_period,
         is_immediate=_skips_grace_period(view, volume, policy),
@@ -93,16 +94,19 @@ def judge(view: View, volume: ManagedVolume) -> FailoverVerdict | None:
     )
 
 
-def _find_obstacle(view: View, volume: ManagedVolume, policy: VolumePolicy, outage: OwnerOutage) -> str:
+def _find_obstacle(view: View, volume: ManagedVolume, outage: OwnerOutage) -> str:
     is_older = any(owners.is_rewound(view, one) for one in managed.list_unit(view, volume))
     if outage.cause is OutageCause.DATA or is_older:  # the host may be off to get its newer disk back
         return f"{_MANUAL}, because that change may be intended"
+    describe = describe_unleased if outage.cause is OutageCause.DOWN else _describe_running
+    writer = describe(view, volume)
+    return writer and f"{_MANUAL}: {writer}"
+
+
+def _find_refusal(view: View, volume: ManagedVolume, policy: VolumePolicy, outage: OwnerOutage) -> str:
     standbys = managed.list_promotable(view, volume)
     if not standbys:
         return "no reachable standby has a snapshot"
-    describe = describe_unleased if outage.cause is OutageCause.DOWN else _describe_running
-    if writer := describe(view, volume):
-        return f"{_MANUAL}: {writer}"
     if writes.estimate_loss(view, volume, standbys[0], outage.since) > policy.max_loss:
         return f"a failover would exceed max-loss ({duration_text(policy.max_loss)})"
     return ""

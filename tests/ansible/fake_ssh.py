@@ -4,6 +4,7 @@ Run as a program, it records each module and each probe in the file ``calls`` of
 The file ``results.json`` there may have the results of modules, by module or by "HOST MODULE".
 """
 
+import ast
 import json
 import os
 import re
@@ -66,6 +67,9 @@ def run_module(host, kind):
     text = sys.stdin.read()
     name = re.search(r"(?:plugins|ansible)\.modules\.(\w+)", text)[1]
     arguments = {key: f'"{key}": true' in text for key in ("new_swarm", "_ansible_check_mode")}
+    if name == "swarm_settings":
+        sent = json.loads(ast.literal_eval(re.search(r"""'{"ANSIBLE_MODULE_ARGS".*'""", text)[0]))
+        arguments = {key: value for key, value in sent["ANSIBLE_MODULE_ARGS"].items() if key[0] != "_"}
     record(host, name, arguments)
     if kind == "hung":
         os.kill(

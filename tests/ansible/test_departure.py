@@ -113,6 +113,7 @@ def test_unlisted_worker_with_data_stays(site, depart, tmp_path, service, data):
     site.sleep(90)
     result = depart("prune", "lost", down_for="1m")
     assert (result["removed"], f"w1 stays: it may have data in {data}" in str(result)) == ([], True)
+    assert result["kept"] == [site.node_id]
     assert site.cluster.store.nodes.get(site.node_id).departure is None
 
 

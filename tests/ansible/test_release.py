@@ -39,6 +39,13 @@ def test_unfit_managers_are_passed_over(tmp_path):
 
 
 @LONG
+@pytest.mark.parametrize(("second", "code", "last"), [("m2", 0, APPLY), ("blank", 2, INSPECT)])
+def test_release_searches_even_if_the_tag_always_is_skipped(tmp_path, second, code, last):
+    run = release(tmp_path, ["dead", second], "--skip-tags=always")
+    assert (run.code, run.list_calls()[-1]) == (code, (second, last))
+
+
+@LONG
 def test_declared_guest_takes_the_release(tmp_path):
     run = release(tmp_path, ["guest"], more="swarm_engine_guest=true")
     assert (run.code, run.list_calls()[-1]) == (0, ("guest", APPLY))
@@ -112,6 +119,11 @@ def test_tag_of_the_import_selects_the_whole_playbook(tmp_path):
         ("workloads", {"cluster_playbook": "scale"}, False),
         ("workloads", {"swarm_configs": trust_as_template("{{ derived_from_facts }}")}, False),
         ("workloads", {"swarm_configs": trust_as_template("{{ cluster_host | default([]) }}")}, False),
+        (
+            "workloads",
+            {"swarm_configs": trust_as_template("{{ cluster_host }}"), "ansible_skip_tags": ["always"]},
+            True,
+        ),
     ],
 )
 def test_only_own_tags_and_workloads_without_facts_skip_the_hosts(tags, variables, expected):

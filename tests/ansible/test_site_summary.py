@@ -44,6 +44,11 @@ def test_own_tags_survive_dead_and_unfit_hosts(tmp_path):
 
 
 @LONG
+def test_own_play_runs_even_if_the_tag_always_is_skipped(tmp_path):
+    assert run_own_play(tmp_path, "m1 m2", "--tags=apps", "--skip-tags=always") == (0, ["m1"])
+
+
+@LONG
 @pytest.mark.parametrize(
     ("imported", "tags"), [("site", "apps"), ("site", "apps,workloads"), ("find_manager", "all")]
 )
@@ -74,9 +79,9 @@ def test_unchanged_run_has_at_most_110_lines(tmp_path, services):
 
 
 @LONG
-def test_removed_unlisted_worker_is_a_change_and_no_warning(tmp_path):
-    nodes = [build_node("m1", "manager"), build_node("gone", State="down")]
-    write_members(tmp_path, nodes, swarm_departure={"removed": ["gone"]})
+def test_removal_is_not_advised_for_removed_workers_and_those_with_data(tmp_path):
+    nodes = [build_node("m1", "manager"), build_node("gone", State="down"), build_node("db", State="down")]
+    write_members(tmp_path, nodes, swarm_departure={"removed": ["gone"], "kept": ["db"]})
     run = run_playbook(tmp_path, "[managers]\nm1 swarm_remove_unlisted_after=1h", "swarm.cluster.site")
     assert (run.code, "Changed: remove gone from the swarm" in run.output) == (0, True)
     assert "not in the inventory" not in run.output

@@ -34,7 +34,8 @@
       ansible.builtin.meta: end_play
 
     - name: Search for a working manager
-      tags: [always]
+      # A release needs this even with --skip-tags always, which skips a task that has both tags.
+      tags: &release_tags ["{{ 'workloads' if 'always' in ansible_skip_tags else 'always' }}"]
       ansible.builtin.import_tasks: tasks/search.yml
       vars:
         cluster_searches: "{{ lookup('swarm.cluster.swarm_site', 'selects_no_hosts') }}"
@@ -83,11 +84,12 @@
       register: cluster_final_state
 
     - name: Select a manager for later plays
-      tags: [always]
+      # No tags may skip this, because Ansible would skip those plays and exit with 0.
+      tags: ["{{ ansible_run_tags | difference(ansible_skip_tags) if 'always' in ansible_skip_tags else 'always' }}"]
       ansible.builtin.import_tasks: tasks/working_manager.yml
 
     - name: Show the result
-      tags: [always]
+      tags: *release_tags
       ansible.builtin.debug:
         msg: "{{ lookup('swarm.cluster.swarm_site', 'summary') }}"
       run_once: true

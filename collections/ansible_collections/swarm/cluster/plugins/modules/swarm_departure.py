@@ -95,6 +95,12 @@ removed:
   returned: when O(step=remove), O(step=rescue), O(step=prune) or O(step=cancel)
   type: list
   elements: str
+kept:
+  description: The IDs of the nodes that are due, but stay because of their data or an obstacle.
+  returned: when O(step=prune), from feature level 12
+  type: list
+  elements: str
+  version_added: 0.11.0
 obstacles:
   description: The C(Node), C(Code) and C(Text) of each reason to refuse the removal.
   returned: when O(step=inspect)
@@ -131,6 +137,7 @@ class DepartureModule:
         self.client = _client.Client.of(module)
         self.absent: list[str] = self.params["absent"]
         self.lost: list[str] = self.params["lost"]
+        self.kept: list[str] = []
 
     def run(self) -> Json:
         if self.params["resume"]:
@@ -184,10 +191,11 @@ class DepartureModule:
         seconds = _units.nanoseconds(self.params["down_for"], "down_for") / 1e9
         nodes = [node for node in self.client.get("/nodes") if node["ID"] in self.lost]
         self.lost = [node["ID"] for node in nodes if self.is_prunable(node, seconds)]
-        return self.remove() if self.lost else {"changed": False, "removed": []}
+        result: Json = self.remove() if self.lost else {"changed": False, "removed": []}
+        return {**result, "kept": self.kept}
 
     def is_prunable(self, node: Json, seconds: float) -> bool:
-        """Warn about a node that is due but has to stay."""
+        """Warn about a node that is due but has to stay, and record it in ``kept``."""
         if _former_nodes.is_manager(node) or not _former_nodes.is_down(node):
             return False
         view = self.client.call("POST", PATH, {"plan": "1"}, {"Lost": [node["ID"]]})
@@ -203,6 +211,7 @@ class DepartureModule:
         if reasons:
             advice = "To remove it, list its host again with swarm_node_state set to lost"
             self.module.warn(f"The unlisted node {own['Hostname']} stays: {reasons[0]}. {advice}")
+            self.kept.append(node["ID"])
         return not reasons
 
     def report(self) -> Json:

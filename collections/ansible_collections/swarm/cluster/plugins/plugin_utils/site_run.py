@@ -95,7 +95,8 @@ class SiteRun:
 
     @property
     def selects_no_hosts(self) -> bool:
-        if self._may_search and "workloads" in self._tags:
+        has_preflight = "always" not in self._get("ansible_skip_tags", [])
+        if self._may_search and "workloads" in self._tags and has_preflight:
             return not workload_variables.needs_facts(self._templar, self._loader, self._variables)
         return self._may_search
 
@@ -197,9 +198,11 @@ class SiteRun:
 
     @property
     def staying_nodes(self) -> list[Json]:
-        leaving = {*self.leaving, *self.departure.pruned_nodes}
+        """An unlisted node that stays for its data has its own warning, with advice that recovers it."""
+        kept = self._get("cluster_unlisted", {}).get("kept", ())
+        handled = {*self.leaving, *self.departure.pruned_nodes, *kept}
         return [
-            node for node in self._nodes if leaving.isdisjoint((node["ID"], node["Description"]["Hostname"]))
+            node for node in self._nodes if handled.isdisjoint((node["ID"], node["Description"]["Hostname"]))
         ]
 
     # -- workloads

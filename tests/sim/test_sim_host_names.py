@@ -65,7 +65,7 @@ def test_name_survives_a_crash_before_the_feature_level_rises():
             assert (c.store.feature_level, read_name(c)) == (level, name)
             if level == 11:
                 await upgrade(c, "m1")  # the workers stay behind
-                await world.until("level 12", lambda: c.store.feature_level == 12)
+                await world.until("level 12", lambda: c.store.feature_level >= 12)
 
     simulate(story)
 

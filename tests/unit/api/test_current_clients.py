@@ -144,7 +144,7 @@ def with_template(template, **container):
         ({}, {"Ulimits": [{"Name": "core", "Hard": (1 << 64) - 1}]}, "Ulimits[0].Hard"),
         ({}, {"Mounts": [{"Type": "tmpfs", "Target": "/t", "TmpfsOptions": {"Mode": 1 << 32}}]}, "Mode"),
         ({}, {"Privileges": {"Seccomp": {"Profile": "{}"}}}, "Seccomp.Profile"),
-        ({}, {"Privileges": {"AppArmor": {"mode": False}}}, "AppArmor.mode"),
+        ({}, {"Privileges": {"AppArmor": {"mode": False}}}, "AppArmor.Mode"),
     ],
 )
 def test_value_that_go_cannot_decode_is_rejected(tmp_path, template, container, field):

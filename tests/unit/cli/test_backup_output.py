@@ -103,12 +103,12 @@ def test_restore_names_only_the_migrations_of_its_own_volumes(capsys):
     assert capsys.readouterr().err == "warning: db\n"
 
 
-def test_kept_copies_wrap_on_a_terminal_and_the_command_stays_whole(monkeypatch, capsys):
+def test_restore_does_not_end_with_the_command_that_deletes_its_kept_copy(monkeypatch, capsys):
     monkeypatch.setenv("COLUMNS", "50")
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     volumes = {"db": {"Kept": [{"Name": "db.kept-1", "Node": "host1"}]}}
     volume_backups.print_restored(Namespace(volumes=volumes, results={}), "db")
-    assert capsys.readouterr().out.splitlines()[1:] == ["swarmctl volume prune db --force"]
+    assert capsys.readouterr().out.splitlines()[1:] == ["nothing deletes it automatically"]
 
 
 def test_missing_volume_of_two_replicas_has_one_row():

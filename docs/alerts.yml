@@ -181,6 +181,7 @@ groups:
           or swarm:findings{code=~"VOLUME_BACKUP_DAMAGED|STATE_BACKUP_DAMAGED|IMAGE_UNAVAILABLE"} > 0
           or swarm:findings{code=~"VOLUME_BACKUP_UNLOADABLE"} > 0
           or swarm:findings{code=~"VOLUME_HAS_BACKUPS|VOLUME_BACKUPS_UNMOUNTED|DATABASE_SHARED|VOLUME_SECOND_SERVER"} > 0
+          or swarm:findings{code="VOLUME_POOL_UNUSABLE"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:

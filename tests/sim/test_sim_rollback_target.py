@@ -250,7 +250,7 @@ def test_bad_rotation_is_not_blamed_on_a_deployment_without_tasks():
         await start(c, with_secret("web:1"))
         await release(c, with_secret("app:1"))
         await scale(c, 0)
-        assert not list(c.store.tasks.all())
+        assert c.service("shop_web").revision_id not in {task.revision_id for task in c.store.tasks.all()}
         registry["app:1"] = registry["crashes:1"]
         await rotate(c)
         await scale(c, 1)

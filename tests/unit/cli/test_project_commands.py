@@ -95,7 +95,7 @@ def test_stack_is_reached_through_its_second_manager(shop, tmp_path, monkeypatch
         s.write("swarmctl.toml", 'stack = "shop"\nmanagers = ["nobody", "root@two.test"]')
         s.write("compose.yaml", COMPOSE)
         await s.deploy()
-        assert re.search(r"shop_db +healthy +1/1 +host\d\n", await s.run("ps"))
+        assert re.search(r"shop_db +healthy +1/1 +host\d +converged\n", await s.run("ps"))
         tasks = sorted(s.home.backend.store.tasks.all(), key=lambda task: task.service_name)
         s.home.backend.lines = [LogLine(task, 1, b"", b"", b"hello\n") for task in tasks]
         await asyncio.to_thread(cli.main, ["stack", "logs"])

@@ -53,6 +53,11 @@ def test_mistake_in_our_list_gets_no_advice_to_ignore_the_list(services):
     assert "swarm_allowed_variables" not in problem
 
 
+def test_mapping_as_data_gets_no_advice_to_ignore_the_list():
+    (problem,) = list_problems([{"swarm_secrets": [{"name": "login", "data": {"user": "app"}}]}])
+    assert "to_json" in problem
+
+
 def test_equal_lists_and_lists_that_need_facts_are_accepted():
     assert list_problems([{"swarm_services": WEB}] * 2, [{}]) == []
     assert list_problems([{"swarm_services": TAGGED}] * 2) == []

@@ -129,7 +129,8 @@ def list_problems(
 def _may_be_foreign(option: str, value: Any) -> bool:
     """A list with a valid entry, or whose entries have a slightly misspelt option, is meant for us."""
     entries, problems = parse_lists({option: value})
-    guesses = (re.search(r"option (\w+): did you mean (\w+)", text) for text in problems)
+    others = (text for text in problems if "data: must be text" not in text)  # that names its remedy
+    guesses = (re.search(r"option (\w+): did you mean (\w+)", text) for text in others)
     return not entries and not all(one and get_close_matches(one[1], [one[2]], 1, 0.75) for one in guesses)
 
 

@@ -57,6 +57,7 @@ from swarm_agent.objects.spec import contents, defaults, driver_options, stack_c
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.specs import (
     STACK_LABEL,
+    STEP_LABEL,
     ConfigSpec,
     NetworkCreate,
     SecretSpec,
@@ -289,8 +290,9 @@ class StackDraft:
         listed = {name.lower() for name in command.remove}
         if both := sorted(listed & wanted):
             raise InvalidSpec(f"service {both[0]} is in the stack's spec, so it cannot be removed", "Remove")
-        dropped = (name for name in self.before if name.lower() not in wanted)
-        return {name for name in dropped if command.prune or name.lower() in listed}
+        dropped = [name for name in self.before if name.lower() not in wanted]
+        steps = {n for n in dropped if self.before[n].spec.labels.get(STEP_LABEL, "").lower() in wanted}
+        return steps | {name for name in dropped if command.prune or name.lower() in listed}
 
     def _replace_others(self, ids: Iterable[str]) -> None:
         for service in filter(None, map(self._backend.store.services.get, ids)):

@@ -13,6 +13,7 @@ from swarm_agent.compose.nodes import YamlNode
 from swarm_agent.compose.short_forms import Folder, long_service
 from swarm_agent.compose.sources import Reading
 from swarm_agent.objects.labels.options import PREFIX
+from swarm_agent.objects.spec.specs import STEP_LABEL
 from swarm_agent.objects.volumes import TEMPLATED
 
 _STEP_FIELDS = ("command", "environment", "image", "privileged", "user", "working_dir")
@@ -35,7 +36,7 @@ def add_jobs(tree: YamlNode, reading: Reading, names: StackNames) -> YamlNode:
         is_possible = steps and are_free and can_wait and not _has_templated_mount(service, names)
         if is_possible and all(map(_runs_once, steps.values())):
             _warn_of_anonymous_volumes(key, service, reading)
-            services |= _split_service(key, service, steps, reading)
+            services |= _split_service(key, service, steps, reading, names)
         else:
             services[key] = service
     return tree.put(("services",), tree.get("services")._replace(value=services)) if services else tree
@@ -63,14 +64,15 @@ def _runs_once(step: YamlNode) -> bool:
 
 
 def _split_service(
-    key: str, service: YamlNode, steps: dict[str, YamlNode], reading: Reading
+    key: str, service: YamlNode, steps: dict[str, YamlNode], reading: Reading, names: StackNames
 ) -> dict[str, YamlNode]:
     jobs = {}
     waiting = plain = service.put(("pre_start",), YamlNode(None, service.place))
     counts = (service.get("scale").value, service.get("deploy").get("replicas").value)
     for name, step in () if 0 in counts or "0" in counts else steps.items():
         reading.input.charge_copy(step.place, sum(len(one.mapping) + 1 for one in service.mapping.values()))
-        jobs[name] = _build_job(waiting, long_service(step, Folder("", "", reading.input)))
+        job = _build_job(waiting, long_service(step, Folder("", "", reading.input)))
+        jobs[name] = job.put(("deploy", "labels", STEP_LABEL), YamlNode(names.scoped(key), step.place))
         completed = YamlNode("service_completed_successfully", step.place)
         waiting = plain.put(("depends_on", name, "condition"), completed)
     return {key: waiting, **jobs}

@@ -465,6 +465,8 @@ BOOKKEEPING = {
         "services whose versions of secrets and configs an Ansible module has chosen"),
     "swarm-agent-maintenance-pin": ServiceLabel("", _ANY_TEXT, _FIRST, _FREE, _PUBLIC,
         "services that are kept on their node during its maintenance"),
+    "swarm-agent-pre-start-of": ServiceLabel("", _ANY_TEXT, _FIRST, _FREE, _PUBLIC,
+        "the jobs of a Compose service's pre_start"),
     handover.MIGRATION: ServiceLabel("", _ANY_TEXT, _FIRST, _MIGRATION_ONLY, _PUBLIC,
         "services during a migration"),
 }  # fmt: skip

@@ -347,6 +347,8 @@ class ConfigSpec(Spec, frozen=True, kw_only=True):
 
 STACK_LABEL = "com.docker.stack.namespace"
 """On everything that belongs to a stack; its value is the stack's name."""
+STEP_LABEL = "swarm-agent-pre-start-of"
+"""On the job of a ``pre_start`` step: the name of its service. The job is removed with its step."""
 IMAGE_LABEL = "com.docker.stack.image"
 """On services: the image as the Compose file names it."""
 

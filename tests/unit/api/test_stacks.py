@@ -607,3 +607,16 @@ def test_deployment_resumes_an_update_that_its_job_has_paused(shop, monkeypatch)
         assert await deploy(2, 3) in ("updating", "completed")
 
     shop(story)
+
+
+def test_job_of_a_deleted_step_is_removed_without_pruning(shop: Run) -> None:
+    async def story(s: Shop) -> None:
+        web = {"image": "web:1", "pre_start": [{"command": "migrate"}]}
+        s.write("compose.yaml", json.dumps({"services": {"web": web, "api": web}}))
+        await s.deploy()
+        s.write("compose.yaml", json.dumps({"services": {"web": {"image": "web:1"}}}))
+        assert "service shop_web-pre-start removed" in await s.deploy()
+        names = {one.spec.name for one in s.home.backend.store.services.all()}
+        assert names == {"shop_web", "shop_api", "shop_api-pre-start"}
+
+    shop(story)

@@ -206,6 +206,7 @@ LEVELS: dict[int, Level] = {
     LEVEL_13: Level(
         (
             "failovers that depend on the state of the owner's data",
+            "kept snapshots that are newer than the managers' state",
             "the label placement.peers",
             "the fallbacks of backups in listings and results",
             "plans of restores, and lookups of a folder's backups under each of its names",

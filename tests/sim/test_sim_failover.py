@@ -1,6 +1,7 @@
 """Owners that are neither healthy nor dead: shut down, broken, back in time, or lost in a blackout."""
 
 import asyncio
+import copy
 import re
 
 import pytest
@@ -9,7 +10,7 @@ from swarm_agent.node import shutdown
 from swarm_agent.objects.errors import Unavailable
 from tests.lib.sim_cluster import simulation
 from tests.sim.test_sim_cluster import now
-from tests.sim.test_sim_volumes import GROUPED, PREFIX, GroupWorld
+from tests.sim.test_sim_volumes import GROUPED, PREFIX, REPLICATED, GroupWorld, World
 
 slow = pytest.mark.slow
 GRACE_S = 30
@@ -210,6 +211,83 @@ def test_older_pool_starts_below_level_13():
         assert not any(node.description.pool for node in world.cluster.store.nodes.all())
 
     play(story, level=12)
+
+
+def play_with_one_manager(story, names=("data",)):
+    """The manager owns the volumes, and a worker is their standby."""
+
+    async def main(cluster):
+        world = World(cluster)
+        await cluster.start(1, 1)
+        await world.until("the level rises", lambda: cluster.store.feature_level >= 13)
+        mounts = [{"Type": "volume", "Source": name, "Target": f"/{name}"} for name in names]
+        await cluster.create("db", 1, "slow:1", Labels=REPLICATED, Container={"Mounts": mounts})
+        await world.settle()
+        if world.owner != "m1":
+            assert not await world.run("move", Node="m1")
+        await asyncio.sleep(8)
+        await story(world, cluster["m1"], cluster["w1"])
+        world.check()
+
+    with simulation(1) as sim:
+        sim.run(main(sim.cluster))
+
+
+@pytest.mark.parametrize("names", [pytest.param(("data",), marks=slow), ("data", "wal")])
+def test_newer_snapshot_is_kept_when_the_only_manager_goes_back_in_time(names):
+    async def story(world, owner, standby):
+        await owner.power_cut()
+        disk = owner.raft_disk()
+        pool, log = owner.volumes.copy_disk(), copy.deepcopy((disk._files, disk._durable))
+        owner.start()
+        await asyncio.sleep(30)
+        await owner.power_cut()
+        number, rows = max(standby.volumes.snapshots["data"].items())
+        owner.volumes.restore_disk(pool)
+        disk._files, disk._durable = log
+        world.required = set(rows)
+        world.rewinds.update(names)
+        owner.start()
+        await asyncio.sleep(30)
+        assert world.record.standbys[0].snapshot > number
+        assert number in standby.volumes.snapshots["data"]
+
+        found = (await world.cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
+        assert f"swarmctl volume restore data --copy {number} --node w1" in str(found)
+        world.rewinds.update(names)
+        assert not await world.run("restore", Backup=f"copy:{number}", Node="w1")
+        assert standby.volumes.read("data")[: len(rows)] == rows
+        assert "VOLUME_COPY_DIVERGED" not in await world.list_findings()
+
+    play_with_one_manager(story, names)
+
+
+def test_unconfirmed_snapshot_is_not_kept_after_a_restart_of_the_manager():
+    async def story(world, owner, standby):
+        standby.volumes.late_errors["pull"] = "connection reset"
+        await world.until("a transfer fails", lambda: world.record.standbys[0].error)
+        unconfirmed = max(standby.volumes.snapshots["data"])
+        await owner.kill()
+        standby.volumes.late_errors.clear()
+        owner.start()
+        await asyncio.sleep(20)
+        assert min(standby.volumes.snapshots["data"]) > unconfirmed
+        assert not await world.list_findings()
+
+    play_with_one_manager(story)
+
+
+@slow
+def test_replication_fails_while_a_new_leader_cannot_survey_the_standby():
+    async def story(world, owner, standby):
+        standby.volumes.errors["survey"] = "the engine is unavailable"
+        await owner.kill()
+        owner.start()
+        await world.until("it fails", lambda: "survey on w1 timed out" in world.record.standbys[0].error)
+        standby.volumes.errors.clear()
+        await world.until("it succeeds", lambda: not world.record.standbys[0].error)
+
+    play_with_one_manager(story)
 
 
 def test_blackout_does_not_count_as_lost_writes():

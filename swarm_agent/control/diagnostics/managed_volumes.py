@@ -40,6 +40,13 @@ from swarm_agent.objects.stored.volume_records import DumpLoad, KeptCopy, Manage
 from swarm_agent.objects.volumes import has_copy, uses_volumes
 from swarm_agent.store import View
 
+_AHEAD = (
+    "the managers' state is older than this snapshot, as after a restore of a manager's disk. If the "
+    "volume lacks data, return to the snapshot, which keeps the present data as a copy: "
+    "swarmctl volume restore {name} --copy {copy} --node {holder}. Otherwise delete the kept copies there: "
+    "swarmctl volume prune {name} --node {holder} --force"
+)
+
 
 class ReplicationGap(NamedTuple):
     """What a volume's replication lacks."""
@@ -199,7 +206,9 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     if text := _find_stuck_installation(view, volume, now):
         yield "VOLUME_OPERATION_STUCK", text
     if diverged := _list_diverged(view, volume):
-        where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
+        where = ", ".join(
+            f"{c.name or f'snapshot {c.id}'} on {managed.get_hostname(view, c.node_id)}" for c in diverged
+        )
         yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
     if volume.lost_at:
         if data_map.is_pinned(view, volume):
@@ -268,7 +277,9 @@ def _list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     ]
     # a restore marks older copies too, but the promoted snapshot had their writes
     failover = volume.results.get("failover")
-    return [copy for copy in diverged if failover and copy.at >= (volume.diverged_since or failover.snapshot)]
+    given_up = [c for c in diverged if failover and c.at >= (volume.diverged_since or failover.snapshot)]
+    restored_at = max((end for _, end in volume.gaps), default=0)  # then the user has chosen the data
+    return given_up + [copy for copy in volume.copies if copy.is_ahead and copy.at > restored_at]
 
 
 def _format_diverged(view: View, volume: ManagedVolume) -> str:
@@ -277,7 +288,8 @@ def _format_diverged(view: View, volume: ManagedVolume) -> str:
         return "keep the copy, and first bring the volume back: see swarmctl doctor"
     copy = max(_list_diverged(view, volume), key=lambda one: one.at)
     holder = advice.name_node(view, copy.node_id)
-    steps = CODES["VOLUME_COPY_DIVERGED"].do.format(name=volume.id, copy=copy.id, holder=holder)
+    template = _AHEAD if copy.is_ahead else CODES["VOLUME_COPY_DIVERGED"].do
+    steps = template.format(name=volume.id, copy=copy.id, holder=holder)
     if not lost_node(view.nodes.get(copy.node_id)):
         return steps
     return f"the volume is now on {volume.hostname}. Only if {holder} returns: {steps}"

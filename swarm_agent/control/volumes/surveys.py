@@ -7,6 +7,8 @@ A record can lack snapshots: it was restored from a backup or is newer than the 
    If no standby can take over, former standbys are surveyed again, because the record lacks their snapshots.
 3. A snapshot that the record does not account for is kept as a diverged copy.
 4. The entry of a partial copy is removed if its node has nothing left to prune.
+5. A new leader's state may be from an older disk, so it surveys the nodes again (feature level 13). It keeps
+   only snapshots after the record's last number, because interrupted transfers leave earlier ones.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.control.volumes import managed, operations
+from swarm_agent.control.volumes.failover import owners
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
@@ -34,10 +37,28 @@ def _is_supported(view: View, node_id: str) -> bool:
     )
 
 
-def _is_unsurveyed(view: View, volume: ManagedVolume, node_id: str) -> bool:
+def _has_pool(view: View, node_id: str) -> bool:
     node = view.nodes.get(node_id)
-    has_pool = node is not None and "btrfs" in node.description.volume_tools
-    return has_pool and node_id not in volume.surveyed and _is_supported(view, node_id)
+    return node is not None and "btrfs" in node.description.volume_tools and _is_supported(view, node_id)
+
+
+def _is_unsurveyed(view: View, volume: ManagedVolume, node_id: str) -> bool:
+    return node_id not in volume.surveyed and _has_pool(view, node_id)
+
+
+def expire(view: View, volume: ManagedVolume) -> ManagedVolume:
+    """Return the record with which a new leader begins. A survey that is still due keeps its number."""
+    if not owners.is_tracked(view, volume):
+        return volume
+    due = {node_id: volume.last_snapshot for node_id in volume.surveyed if node_id != volume.owner}
+    due.update((node_id, n) for node_id, n in volume.surveyed_until.items() if node_id in volume.surveyed)
+    return replace(volume, surveyed_until=due)
+
+
+def _is_expired(view: View, volume: ManagedVolume, node_id: str, operation: VolumeOperation) -> bool:
+    """A transfer of the previous leader continues, because it deletes only snapshots before its own."""
+    until = volume.surveyed_until.get(node_id)
+    return until is not None and not 0 < operation.snapshot <= until and _has_pool(view, node_id)
 
 
 def list_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) -> list[str]:
@@ -49,7 +70,7 @@ def list_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) 
         node_ids = [volume.owner, operation.target]
     else:
         return []
-    return [node_id for node_id in node_ids if _is_unsurveyed(view, volume, node_id)]
+    return [n for n in node_ids if _is_unsurveyed(view, volume, n) or _is_expired(view, volume, n, operation)]
 
 
 def _find_unverified(volume: ManagedVolume, node_id: str) -> KeptCopy | None:
@@ -67,8 +88,8 @@ def _find_last_resort(view: View, volume: ManagedVolume, node_id: str) -> KeptCo
 def is_due(view: View, volume: ManagedVolume, node_id: str) -> bool:
     if _find_unverified(volume, node_id) or _find_last_resort(view, volume, node_id):
         return _is_supported(view, node_id)
-    if volume.lost_at:
-        return _is_unsurveyed(view, volume, node_id)
+    if volume.lost_at and _is_unsurveyed(view, volume, node_id):
+        return True
     return any(node_id in list_awaited(view, volume, operation) for operation in volume.operations)
 
 
@@ -113,6 +134,7 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
             surveyed=(*filter(view.nodes.get, volume.surveyed), node_id),
         )
         unknown = []
+    volume = _keep_later(volume, node_id, unknown)
     partial = _find_unverified(volume, node_id)
     if partial is None:
         return volume
@@ -120,6 +142,19 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
     remains = report.staged or (unknown and not replicates) or _has_unrecorded_copy(view, volume, node_id)
     others = tuple(copy for copy in volume.copies if copy != partial)
     return replace(volume, copies=(*others, replace(partial, verified=True)) if remains else others)
+
+
+def _keep_later(volume: ManagedVolume, node_id: str, unknown: list[int]) -> ManagedVolume:
+    """Complete a new leader's survey: keep the snapshots whose numbers this record has never assigned."""
+    due = dict(volume.surveyed_until)
+    if (until := due.pop(node_id, None)) is None:
+        return volume
+    later = (
+        KeptCopy(node_id=node_id, name="", reason="diverged", at=number, snapshot=number, is_ahead=True)
+        for number in unknown
+        if number > until
+    )
+    return replace(volume, copies=(*volume.copies, *later), surveyed_until=due)
 
 
 def _has_unrecorded_copy(view: View, volume: ManagedVolume, node_id: str) -> bool:

@@ -31,6 +31,7 @@ class KeptCopy(_Part, frozen=True, kw_only=True):
     at: int = 0
     snapshot: int = 0  # the copy is this snapshot of a standby, and has no name (feature level 6)
     verified: bool = False  # partial: its node has confirmed that data remains (feature level 7)
+    is_ahead: bool = False  # a snapshot from a time that the managers' state has lost (feature level 13)
 
     @property
     def id(self) -> str:
@@ -206,6 +207,8 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     history: str = ""
     repository: BackupRepository | None = None
     surveyed: tuple[str, ...] = ()  # Level 7. The nodes whose snapshots this record accounts for.
+    # Level 13. Those to survey again, each with the ``last_snapshot`` that a new leader found in the record.
+    surveyed_until: dict[str, int] = {}
     verification: VolumeOperation | None = (
         None  # Level 10. It only reads backups, so it runs beside the others.
     )

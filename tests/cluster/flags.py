@@ -183,7 +183,7 @@ POLICY: tuple[Flag, ...] = (
          stored("TaskTemplate.Placement.Preferences", [{"Spread": {"SpreadDescriptor": "node.labels.zone"}}]), _add("--placement-pref")),
     Flag("--replicas", ("1",), "store: saved; the number of running tasks", stored("Mode.Replicated.Replicas", 1)),
     Flag("--no-healthcheck", ("",), "container: the image's check is off", lambda s: (s.config["Healthcheck"]["Test"], ["NONE"])),
-    Flag("--no-resolve-image", ("",), "store: the image stays as it was written", stored("TaskTemplate.ContainerSpec.Image", "swarm-test-shell:1")),
+    Flag("--no-resolve-image", ("",), "store: no digest is added. An update to the same tag keeps the stored digest, except with `--force`", stored("TaskTemplate.ContainerSpec.Image", "swarm-test-shell:1")),
 )  # fmt: skip
 
 APART: dict[str, str] = {

@@ -192,8 +192,10 @@ def spellings(session):
             path = f"/{kind}/{response.get('ID') or response['Id']}"
             stored = manager.get(path)
             manager.require("DELETE", path)
-            # A network's IPAM is allocated in the background.
-            return stored.get("Spec") or {key: stored[key] for key in NETWORK if key != "IPAM"}
+            # Docker fills in a network's driver and IPAM in the background.
+            return stored.get("Spec") or {
+                key: stored[key] for key in NETWORK if key not in ("Driver", "IPAM")
+            }
 
         return send
 

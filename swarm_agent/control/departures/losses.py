@@ -16,7 +16,7 @@ from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.departure_records import LOST
 from swarm_agent.objects.stored.loss_records import LostNode, VolumeLoss
 from swarm_agent.objects.stored.records import Cluster, Node
-from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.store import View
 
 MAX_NODES = 8
@@ -32,9 +32,18 @@ def estimate(view: View, node: Node, volume: ManagedVolume, operation: VolumeOpe
             return replace(loss, method="empty")
         return replace(loss, saved_at=operation.snapshot, until=operation.snapshot + operation.loss)
     if operation.copy:
-        return replace(loss, saved_at=operation.copy.snapshot or operation.copy.at)
+        return replace(loss, saved_at=_find_saved_at(volume, operation.copy))
     backup = operation.restored or volume.last_backup
     return replace(loss, backup=backup.id, saved_at=backup.at) if backup else loss
+
+
+def _find_saved_at(volume: ManagedVolume, copy: KeptCopy) -> int:
+    """Return the time of a copy's data, or 0. Only a move's source was current when it was set aside."""
+    is_source = (copy.name, copy.reason) == (volume.id, "moved")
+    move = volume.results.get("move")
+    if is_source and move and not move.error and move.started_at <= copy.at <= move.finished_at:
+        return copy.at
+    return copy.snapshot
 
 
 def list_recovered(view: View, node: Node) -> list[VolumeLoss]:

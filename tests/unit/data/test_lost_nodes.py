@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarm_agent.control.departures import losses
 from swarm_agent.control.restore import project_files
 from swarm_agent.control.volumes import advice, operations, planning
 from swarm_agent.control.volumes.steps import RETRY
@@ -271,3 +272,21 @@ def test_uploaded_image_is_named_if_only_lost_hosts_have_it(world):
     assert world.plan(LOST, "n2").notes == (
         f"only lost hosts have {UPLOAD_DOMAIN}/a: build or upload them again",
     )
+
+
+@pytest.mark.parametrize(
+    ("copy", "saved_at"),
+    [
+        pytest.param(keep("n2", at=SAVED), SAVED, id="source of the move"),
+        pytest.param(keep("n2", "", "diverged", at=NEW, snapshot=OLD), OLD, id="snapshot"),
+        pytest.param(keep("n2", reason="diverged", at=NEW), 0, id="set aside while its host was down"),
+        pytest.param(keep("n2", "a.kept-op", at=SAVED), 0, id="displaced by the move"),
+        pytest.param(keep("n2", at=NEW), 0, id="left by a failed operation"),
+    ],
+)
+def test_loss_is_stated_only_for_a_copy_of_known_age(world, copy, saved_at):
+    (move,) = operate("move", "n1", started_at=OLD, finished_at=SAVED)
+    volume = world.record("a", "n1", results={"move": move})
+    loss = losses.estimate(world.store, world.node("n1"), volume, *operate("restore", "n2", copy=copy))
+    assert loss.saved_at == saved_at
+    assert ("lacks up to" if saved_at else "age is unknown") in losses.describe_source(loss)

@@ -76,7 +76,7 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
     yield from _prepare_standby(store, node_id)
     for volume in store.volumes.all():
         if surveys.is_due(store, volume, node_id):
-            yield surveys.build_step(volume, node_id)
+            yield surveys.build_step(store, volume, node_id)
         if (reading := volume.verification) and reading.backup and reading.target == node_id:
             step = add_credentials(store, verification.build_step(volume, reading), reading.backup)
             step = _add_load(store, step, node_id) if reading.load else step

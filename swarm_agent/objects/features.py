@@ -207,6 +207,7 @@ LEVELS: dict[int, Level] = {
         (
             "failovers that depend on the state of the owner's data",
             "kept snapshots that are newer than the managers' state",
+            "the detection of a standby that has lost its snapshot",
             "the label placement.peers",
             "the fallbacks of backups in listings and results",
             "plans of restores, and lookups of a folder's backups under each of its names",

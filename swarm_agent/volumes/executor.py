@@ -201,7 +201,9 @@ class VolumeExecutor:
                 log.warning("cannot delete the staged data of volume %s: %s", step.volume, err)
             self._changed()
         snapshots, staged = await self._storage.survey(step.volume)
-        return VolumeReport(id=step.id, snapshots=tuple(snapshots), staged=staged)
+        is_missing = step.snapshot and await self._storage.lacks_snapshot(step.volume, step.snapshot)
+        missing = step.snapshot if is_missing else 0
+        return VolumeReport(id=step.id, snapshots=tuple(snapshots), missing_snapshot=missing, staged=staged)
 
     async def _measure(self, step: VolumeStep) -> VolumeReport:
         sizes = {}

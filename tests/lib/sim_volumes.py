@@ -165,7 +165,10 @@ class SimStorage:
                 if step.operation == "restore":
                     self.staged.pop(name, None)
                 found = tuple(self._list_foreign(name))
-                return VolumeReport(id=step.id, snapshots=found, staged=name in self.staged)
+                missing = 0 if step.snapshot in self.snapshots[name] else step.snapshot
+                return VolumeReport(
+                    id=step.id, snapshots=found, missing_snapshot=missing, staged=name in self.staged
+                )
             case "clone":
                 self.staged[name] = list(self._read_copy(step))
             case "activate":
@@ -346,6 +349,8 @@ class SimStorage:
             return
         if step.operation == "failover" and not step.snapshot:
             self.staged[name] = []
+        if step.snapshot and step.snapshot not in self.snapshots[name]:
+            raise SwarmError(f"the pool has no complete snapshot {step.snapshot} of volume {name}")
         rows = self.snapshots[name][step.snapshot] if step.snapshot else self.staged.pop(name)
         previous = self.read(name) if name in self.host.engine.volumes else self.pool.get(name)
         if previous is not None and step.existing == "fail":

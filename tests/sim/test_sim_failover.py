@@ -213,6 +213,29 @@ def test_older_pool_starts_below_level_13():
     play(story, level=12)
 
 
+def test_older_snapshot_is_advised_if_the_standby_has_lost_the_confirmed_one():
+    async def story(world, owner, standby, _third):
+        image, number = standby.volumes.copy_disk(), max(standby.volumes.snapshots["data"])
+        rows = standby.volumes.snapshots["data"][number]
+        await asyncio.sleep(12)
+        await owner.power_cut()
+        await standby.power_cut()
+        standby.volumes.restore_disk(image)
+        standby.start()
+        await world.until("a failover fails", lambda: "failover" in world.record.results)
+        await asyncio.sleep(10)
+        assert f"--copy {number}" in await world.read_advice()
+        world.rewinds.update(world.together)
+        for name in ("data", "uploads"):
+            body = {"Backup": f"copy:{number}", "Node": standby.name}
+            await world.cluster.api("POST", f"/swarm-agent/volumes/{name}/restore", body)
+            await asyncio.sleep(5)
+        await world.measure_outage()
+        assert standby.volumes.read("data")[: len(rows)] == rows
+
+    play(story)
+
+
 def play_with_one_manager(story, names=("data",)):
     """The manager owns the volumes, and a worker is their standby."""
 

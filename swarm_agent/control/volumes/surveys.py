@@ -9,6 +9,8 @@ A record can lack snapshots: it was restored from a backup or is newer than the 
 4. The entry of a partial copy is removed if its node has nothing left to prune.
 5. A new leader's state may be from an older disk, so it surveys the nodes again (feature level 13). It keeps
    only snapshots after the record's last number, because interrupted transfers leave earlier ones.
+6. A failed failover leaves a partial copy, so its target is surveyed. If that standby lacks its confirmed
+   snapshot, it stops counting as current, and its other snapshots are kept (feature level 13).
 """
 
 from __future__ import annotations
@@ -104,9 +106,21 @@ def make_step_id(volume: ManagedVolume, node_id: str) -> str:
     return f"survey-{volume.epoch}-{blake2b(state.encode(), digest_size=8).hexdigest()}"
 
 
-def build_step(volume: ManagedVolume, node_id: str) -> VolumeStep:
+def _find_needed_snapshot(view: View, volume: ManagedVolume, node_id: str) -> int:
+    """Return the snapshot that a failover to the node would use, or 0 if it is not to be checked.
+
+    If the owner has gone back in time, only the confirmed number keeps tasks from starting on its data.
+    """
+    is_out = bool(volume.lost_at or volume.broken_at)
+    if not is_out or not owners.is_tracked(view, volume) or owners.is_rewound(view, volume):
+        return 0
+    return next((s.snapshot for s in volume.standbys if (s.node_id, s.epoch) == (node_id, volume.epoch)), 0)
+
+
+def build_step(view: View, volume: ManagedVolume, node_id: str) -> VolumeStep:
     """It names a restore that has failed before its activation, so that the node deletes the download."""
-    step = VolumeStep(id=make_step_id(volume, node_id), action="survey", volume=volume.id)
+    needed = _find_needed_snapshot(view, volume, node_id)
+    step = VolumeStep(id=make_step_id(volume, node_id), action="survey", volume=volume.id, snapshot=needed)
     partial, restore = _find_unverified(volume, node_id), volume.results.get("restore")
     if partial and restore and restore.finished_at == partial.at and "activate" in restore.steps[1:]:
         return replace(step, operation="restore", operation_id=restore.id)
@@ -116,6 +130,10 @@ def build_step(volume: ManagedVolume, node_id: str) -> VolumeStep:
 def apply_report(view: View, volume: ManagedVolume, node_id: str, report: VolumeReport) -> ManagedVolume:
     if not report.done or report.id != make_step_id(volume, node_id) or not is_due(view, volume, node_id):
         return volume
+    if 0 < report.missing_snapshot == _find_needed_snapshot(view, volume, node_id):
+        standbys = (replace(s, snapshot=0, epoch=0) if s.node_id == node_id else s for s in volume.standbys)
+        surveyed = (other for other in volume.surveyed if other != node_id)
+        volume = replace(volume, standbys=tuple(standbys), surveyed=tuple(surveyed))
     if leftovers := _find_last_resort(view, volume, node_id):
         volume = replace(
             volume,

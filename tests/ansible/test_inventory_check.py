@@ -10,8 +10,8 @@ def test_variables_are_validated_first(tmp_path):
     variables = {
         "swarm_node_availability": "drained",
         "swarm_subnet_size": "{{ 'large' }}",
-        "swarm_advertise_addr": "{{ ansible_facts.later }}",
-        "swarm_node_labels": {"zone": "{{ ansible_facts.later }}"},
+        "swarm_advertise_addr": "{{ ansible_facts.cluster_host.later }}",
+        "swarm_node_labels": {"zone": "{{ ansible_facts.cluster_host.later }}"},
         "swarm_agent_front_door_port": 2400,
         "swarm_stack_name": "shop",
         "swarm_allowed_variables": ["swarm_stack_name"],

@@ -32,8 +32,8 @@ def inventory(tmp_path):
         variables = {
             "swarm_notification_urls": {"ops": f"json://hush@{host}.test"},
             "swarm_acme_eab_hmac_key": encrypt(host),
-            "swarm_acme_eab_key_id": f"{{{{ later_{host} }}}}",
-            "swarm_acme_email": "{{ later }}",
+            "swarm_acme_eab_key_id": f"{{{{ ansible_facts.later_{host} }}}}",
+            "swarm_acme_email": "{{ ansible_facts.later }}",
         }
         (tmp_path / f"host_vars/{host}.json").write_text(json.dumps(variables))
     shared = {

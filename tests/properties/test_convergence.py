@@ -198,7 +198,8 @@ def settled(c: ModelCluster, service: Service) -> None:
     for task in tasks:
         node = c.store.nodes.get(task.node_id)
         assert live(task) or task.status.state.terminal or node is None, f"{task.name} is left running"
-        assert task.desired_state != TaskState.REMOVE
+        is_scaled_to_zero = defaults.is_replicated(service.spec) and not defaults.replicas(service.spec)
+        assert task.desired_state != TaskState.REMOVE or (is_scaled_to_zero and task.status.state.terminal)
     for slot_key in {t.slot_key for t in tasks}:
         kept = [
             t

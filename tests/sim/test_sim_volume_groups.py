@@ -255,7 +255,7 @@ async def fail_over_by_hand_without_a_cache(world):
     await world.await_standby()
     await world.cluster[source].power_cut()
     await asyncio.sleep(25)
-    assert "of writes and all of cache, make sure that" in await world.explain()
+    assert "was only cut off) and all of cache, make sure that" in await world.explain()
     assert "--allow-empty" not in await world.explain()
     world.rewinds.add("cache")
     world.max_loss_s, world.services, world.together = 30, (), ()

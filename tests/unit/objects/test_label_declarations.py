@@ -12,7 +12,7 @@ from swarm_agent.objects.labels.declarations import BOOKKEEPING, OPTIONS, VERSIO
 from swarm_agent.objects.labels.label_types import LabelLevel, LabelSecrecy, ServiceLabel
 from swarm_agent.objects.labels.options import PREFIX, SECRET_LABELS, SOCKET, SOCKET_LABEL, find_label
 from swarm_agent.objects.spec import hidden_values
-from swarm_agent.objects.spec.specs import ServiceSpec, TaskTemplate
+from swarm_agent.objects.spec.specs import STEP_LABEL, ServiceSpec, TaskTemplate
 
 VERIFY = f"{PREFIX}volume.backup.verify"
 FAILOVER = f"{PREFIX}volume.failover"
@@ -49,7 +49,7 @@ def test_viewer_gets_a_valid_label_without_its_secret(name):
 def test_service_labels_of_the_modules_are_declared():
     utilities = Path(__file__).resolve().parents[3] / "plugins/module_utils"
     text = "".join(path.read_text() for path in utilities.glob("*.py"))
-    assert set(re.findall(r'LABEL = "(swarm-agent-[a-z-]+)"', text)) == BOOKKEEPING.keys()
+    assert set(re.findall(r'LABEL = "(swarm-agent-[a-z-]+)"', text)) | {STEP_LABEL} == BOOKKEEPING.keys()
 
 
 def test_declared_levels_exist():

@@ -64,8 +64,8 @@ def test_name_survives_a_crash_before_the_feature_level_rises():
             await world.until("a new task", lambda old=task.id: any(t.id != old for t in c.running("db")))
             assert (c.store.feature_level, read_name(c)) == (level, name)
             if level == 11:
-                await upgrade(c, "m1")  # the workers stay behind
-                await world.until("level 12", lambda: c.store.feature_level >= 12)
+                await upgrade(c, "m1", 12)  # the workers stay behind
+                await world.until("level 12", lambda: c.store.feature_level == 12)
 
     simulate(story)
 

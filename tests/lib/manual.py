@@ -10,7 +10,7 @@ from typing import NamedTuple
 from markdown_it import MarkdownIt
 
 ROOT = Path(__file__).resolve().parents[2]
-_REFERENCE = ("backup-rules", "default-rules", "feature-levels", "modules", "release-checks")
+_REFERENCE = ("*-rules", "api", "feature-levels", "modules")
 _PAGES = (
     "README.md",
     "docs/*.md",
@@ -58,10 +58,13 @@ def list_documents():
 
 
 def list_commands(program):
-    """Return the calls of a program in shell blocks."""
+    """Return the calls of a program in shell blocks, and after the prompts of console blocks."""
+    typed = [
+        Example(place, "\n".join(re.findall(r"(?m)^\$ (.*)", text))) for place, text in list_blocks("console")
+    ]
     return [
         Example(block.place, shlex.join(words))
-        for block in list_blocks(*_SHELLS)
+        for block in list_blocks(*_SHELLS) + typed
         for words in split_commands(block.text, program)
     ]
 

@@ -59,6 +59,7 @@ log_pages = DashboardModule("api.dashboard.log_pages")
 pages = DashboardModule("api.dashboard.dashboard_pages")
 route_page = DashboardModule("api.dashboard.route_page")
 serving = DashboardModule("api.dashboard.serving")
+stack_page = DashboardModule("api.dashboard.stack_page")
 volume_page = DashboardModule("api.dashboard.volume_page")
 
 # Modules with schemas only
@@ -472,7 +473,7 @@ ROUTES = add_dry_runs(
           "Dashboard: the logs of a service or a task", "text/html"),
     route(NODE, VIEWER, "GET /swarm-agent/dashboard/logs/{id}/lines", log_pages.log_lines,
           "Dashboard: follow logs as server-sent events", "text/event-stream"),
-    route(NODE, VIEWER, "GET /swarm-agent/dashboard/stacks", pages.all_stacks,
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/stacks", stack_page.show_stacks,
           "Dashboard: stacks, or one with its history", "text/html", query=("stack",)),
     route(NODE, VIEWER, "GET /swarm-agent/dashboard/volumes", volume_page.volumes,
           "Dashboard: volumes", "text/html"),

@@ -92,7 +92,11 @@ _ENVIRONMENT: Final = jinja2.Environment(
     auto_reload=False,
 )
 _ENVIRONMENT.globals.update(
-    url=build_url, hidden_labels=(DOCKER_NODE_ID,), slot=slot, build_chart=charts.build_chart
+    url=build_url,
+    hidden_labels=(DOCKER_NODE_ID,),
+    slot=slot,
+    build_chart=charts.build_chart,
+    find_stack=status.find_stack,
 )
 _ENVIRONMENT.filters.update(
     age=age,

@@ -50,7 +50,7 @@ def render_overview(facts: SwarmFacts, usage: PageUsage, events: Sequence[Recent
     return render(
         "overview",
         facts,
-        headline=_summarize(facts),
+        headline=summarize_health(facts),
         usage=usage,
         totals=totals,
         events=events,
@@ -181,7 +181,7 @@ def _count_healthy(facts: SwarmFacts) -> str:
     return f"{healthy} of {total} services are healthy" + (f", {updating} updating" if updating else "")
 
 
-def _summarize(facts: SwarmFacts) -> str:
+def summarize_health(facts: SwarmFacts) -> str:
     if facts.leaderless:
         return f"No leader for {facts.leaderless:.0f} s: tasks keep running, but changes are blocked"
     if problems := sum(one.severity != INFO for one in facts.troubles):

@@ -3,28 +3,54 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from swarm_agent.dashboard.layout import render
+from swarm_agent.dashboard.pages import summarize_health
+from swarm_agent.dashboard.status import find_stack, get_volume, is_healthy
 from swarm_agent.manager.overview import SwarmFacts
+from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import hidden_values
 
 
+class StackDataRow(NamedTuple):
+    """Data that the list of volumes may lack: a host path, or an anonymous or uncreated volume."""
+
+    name: str
+    kind: str
+    wants_backup: bool
+    services: set[str]
+    nodes: set[str]
+
+
 def render_stacks(facts: SwarmFacts, stacks: Sequence[Json]) -> bytes:
-    return render("stacks", facts, stacks=stacks)
+    troubled = {one.stack for one in facts.services if not is_healthy(one) and one.word != "updating"}
+    troubled.update(find_stack(one, facts) for one in facts.troubles if one.severity != INFO)
+    return render("stacks", facts, stacks=stacks, troubled=sum(one["Name"] in troubled for one in stacks))
 
 
-def render_stack(facts: SwarmFacts, stack: Json, *, is_recorded: bool, read_only: bool) -> bytes:
-    """``is_recorded``: whether the feature level allows authors, images and rollbacks from this page."""
-    return render(
-        "stack",
+def select_facts(facts: SwarmFacts, stack: str, volumes: Container[str]) -> SwarmFacts:
+    """Keep the stack's services, the findings about them or their volumes, and the causes of those."""
+    own = [one for one in facts.troubles if find_stack(one, facts) == stack or get_volume(one) in volumes]
+    causes = {one.caused_by for one in own if one.caused_by}
+    return replace(
         facts,
-        stack=stack,
-        is_recorded=is_recorded,
-        read_only=read_only,
+        services=tuple(one for one in facts.services if one.stack == stack),
+        troubles=tuple(one for one in facts.troubles if one in own or one.key in causes),
     )
+
+
+def summarize_stack(own: SwarmFacts, stack: Json) -> str:
+    """``own``: the result of ``select_facts``."""
+    if stack.get("Removed"):
+        return f"{stack['Name']} was removed"
+    health = summarize_health(own)
+    return f"{stack['Name']}: {health[0].lower()}{health[1:]}{', with drift' if stack['Drift'] else ''}"
 
 
 def describe_fields(change: Json) -> Iterator[str]:

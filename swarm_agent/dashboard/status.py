@@ -1,9 +1,10 @@
-"""The state that the dashboard shows for a node, service or task, and its colour."""
+"""The state that the dashboard shows for a node, service or task, its colour, and what a finding is about."""
 
 from __future__ import annotations
 
-from swarm_agent.manager.overview import NodeFact, ServiceFact
+from swarm_agent.manager.overview import NodeFact, ServiceFact, SwarmFacts
 from swarm_agent.manager.past import PastNode
+from swarm_agent.objects.findings import Finding
 
 _TONES = {
     "good": ("healthy", "running", "ready", "reachable", "complete", "completed", "valid", "succeeded"),
@@ -20,6 +21,7 @@ _TONES = {
         "warning",
         "never backed up",
         "expiring",
+        "unproven",
     ),
     "bad": (
         "down",
@@ -51,3 +53,15 @@ def get_node_state(node: NodeFact | PastNode) -> str:
 
 def is_healthy(service: ServiceFact) -> bool:
     return service.is_good and not service.crash_looping
+
+
+def find_stack(finding: Finding, facts: SwarmFacts) -> str:
+    """Return the name of the stack that a finding is about, or ""."""
+    if finding.code == "DEPLOYMENT_FAILED":
+        return finding.entry.partition(" of stack ")[2]
+    return finding.service and next((one.stack for one in facts.services if one.name == finding.service), "")
+
+
+def get_volume(finding: Finding) -> str:
+    """Return the name of the volume that a finding is about, or ""."""
+    return finding.entry.split()[1] if finding.entry.startswith("volume ") else ""

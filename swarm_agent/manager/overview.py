@@ -23,7 +23,7 @@ from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import TaskTemplate
+from swarm_agent.objects.spec.specs import STACK_LABEL, TaskTemplate
 from swarm_agent.objects.stored.records import Node, Reason, Service, Task
 from swarm_agent.store import Change, Store
 from swarm_agent.system.supervision import guard_request
@@ -103,6 +103,7 @@ class ServiceFact(Fact, frozen=True):
     reason: str = ""  # a ``StateReason``
     status: ServiceSummary = ServiceSummary()
     resting: int = 0  # of the ``wanted`` tasks, those that have succeeded and need not run
+    stack: str = ""
 
     @property
     def is_good(self) -> bool:
@@ -305,6 +306,7 @@ def service_fact(store: Store, service: Service, tasks: list[Task], now: int) ->
         state.reason.value,
         summarize_service(service, state, now),
         good - running,
+        spec.labels.get(STACK_LABEL, ""),
     )
 
 

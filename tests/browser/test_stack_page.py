@@ -6,6 +6,7 @@ from playwright.sync_api import expect
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from tests.browser.test_pages import Visitor, see
 from tests.browser.test_pictures import PICTURES, a_service
+from tests.unit.api.test_dashboard_stacks import add_data
 from tests.unit.api.test_stack_history import ROUTE
 
 
@@ -21,31 +22,43 @@ async def deploy_three_builds(home):
         home.backend.settle()
 
 
-def test_stack_is_rolled_back_from_its_history(tmp_path):
-    def inspect(page, name):
-        page.wait_for_load_state()  # after a click, the text can be there before the stylesheet
-        for width in (390, 1360):
-            page.set_viewport_size({"width": width, "height": 700})
-            if PICTURES:
-                page.screenshot(path=Path(PICTURES, f"{name}-{width}.png"), full_page=True)
-            assert page.evaluate("document.documentElement.scrollWidth") <= width
-            assert Axe().run(page).response["violations"] == []
+def inspect(page, name):
+    page.wait_for_load_state()  # after a click, the text can be there before the stylesheet
+    for width in (390, 1360):
+        page.set_viewport_size({"width": width, "height": 700})
+        if PICTURES:
+            page.screenshot(path=Path(PICTURES, f"{name}-{width}.png"), full_page=True)
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+        assert Axe().run(page).response["violations"] == []
 
+
+def test_stack_is_rolled_back_from_its_history(tmp_path):
     def look(browser, link, change):
         visitor = Visitor(browser.new_context(), link)
         page = visitor.page
         visitor.go("stacks")
-        page.locator("main").get_by_role("link", name="History").click()
-        expect(page.locator("h1")).to_have_text("shop is at deployment 3")
+        page.locator("main").get_by_role("link", name="Show stack").click()
+        expect(page.locator("h1")).to_have_text("shop: all services are healthy")
         page.get_by_role("button", name="Roll back to 1").click()
         expect(page.locator("#card-changes")).to_contain_text("service shop_mail")
         inspect(page, "stack-preview")
         page.get_by_role("button", name="Roll back shop to deployment 1").click()
         expect(page.locator("#d-4")).to_contain_text("rollback to deployment 1")
         inspect(page, "stack")
-        page.get_by_role("link", name="shop_web").click()
+        page.get_by_role("link", name="shop_web", exact=True).click()
         expect(page.locator("#urls a").first).to_have_attribute("href", "https://shop.example.com")
         inspect(page, "stack-service")
         assert not visitor.wrong
 
     see(tmp_path, look, deploy_three_builds)
+
+
+def test_problem_leads_to_the_data_of_its_stack(tmp_path):
+    def look(browser, link, change):
+        visitor = Visitor(browser.new_context(), link)
+        visitor.page.get_by_role("link", name="stack shop").first.click()
+        expect(visitor.page.locator("#v-shop_data")).to_contain_text("host-3: standby")
+        inspect(visitor.page, "stack-data")
+        assert not visitor.wrong
+
+    see(tmp_path, look, add_data)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from typing import Any
 
 import msgspec
@@ -17,18 +16,17 @@ from swarm_agent.api.dashboard.serving import (
     is_read_only,
     usage_of,
 )
-from swarm_agent.api.extensions import stacks, what_if
+from swarm_agent.api.extensions import what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics.explain import history
 from swarm_agent.control.diagnostics.service_state import classify_service, find_culprit
 from swarm_agent.control.orchestrator.restart import has_exited
-from swarm_agent.dashboard import details, operations, pages, stack_pages
+from swarm_agent.dashboard import details, operations, pages
 from swarm_agent.dashboard.events import summarize_events
 from swarm_agent.dashboard.layout import get_access, render
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.manager.overview import SwarmFacts
-from swarm_agent.objects import features
 from swarm_agent.objects.commands import Examine
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import strip_rpc_prefix
@@ -121,24 +119,6 @@ async def losses(backend: Reader, request: Request, facts: SwarmFacts) -> Respon
     answer = await what_if.outcomes(backend, request)
     outcomes = msgspec.json.decode(answer, type=list[what_if.Outcome])
     return headed(await asyncio.to_thread(render, "what_if", facts, outcomes=outcomes))
-
-
-@answered_with_a_page
-async def all_stacks(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
-    if name := request.query.get("stack"):
-        page = partial(
-            stack_pages.render_stack,
-            facts,
-            stacks.described(backend.store, name),
-            is_recorded=backend.store.feature_level >= features.LEVEL_10,
-            read_only=is_read_only(request),
-        )
-        return headed(await asyncio.to_thread(page))
-    found = []
-    for name in stacks.known(backend.store):
-        found.append(stacks.described(backend.store, name))
-        await asyncio.sleep(0)  # a large one takes long
-    return headed(await asyncio.to_thread(stack_pages.render_stacks, facts, found))
 
 
 @answered_with_a_page

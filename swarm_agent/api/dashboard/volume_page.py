@@ -15,8 +15,10 @@ from swarm_agent.api.extensions.volumes import load_volumes
 from swarm_agent.api.state_backup_views import show_state_backup
 from swarm_agent.api.volume_views import SwarmVolumeView, VolumeBackupView, VolumeCopyView
 from swarm_agent.dashboard.layout import age, filter_rows, render
+from swarm_agent.dashboard.status import get_volume
 from swarm_agent.http.server import Request, Response
 from swarm_agent.manager.overview import SwarmFacts
+from swarm_agent.objects.findings import Finding
 from swarm_agent.store import Store
 
 SIZES_FRESH_S = 300.0  # measuring walks every volume, and a live page reloads up to twice a second
@@ -45,6 +47,21 @@ _sizes: WeakKeyDictionary[Store, _Sizes] = WeakKeyDictionary()
 
 @answered_with_a_page
 async def volumes(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
+    rows = await load_rows(backend, facts)
+    query = request.query.get("q", "")
+    shown, notice = filter_rows(
+        rows,
+        query,
+        lambda r: (r.volume.name, r.state, *r.nodes, *r.services, *r.others),
+        lambda r: not r.problems,
+    )
+    values = {"rows": shown, "total": len(rows), "unhealthy": sum(bool(row.problems) for row in rows)}
+    values["state_backup"] = show_state_backup(backend.store, facts.at)
+    return headed(await asyncio.to_thread(render, "volumes", facts, notice=notice, query=query, **values))
+
+
+async def load_rows(backend: Reader, facts: SwarmFacts) -> list[VolumeRow]:
+    """Return a row for each volume. An unused kept copy appears only in the row of its original."""
     store, clock = backend.store, asyncio.get_running_loop().time()
     sizes = _sizes.setdefault(store, _Sizes())
     if measure := clock >= sizes.expires:
@@ -52,21 +69,17 @@ async def volumes(backend: Reader, request: Request, facts: SwarmFacts) -> Respo
     found = await load_volumes(backend, sizes=measure)
     if measure:
         sizes.by_copy = {(v.name, c.node_id): c.size for v in found for c in v.copies if c.size is not None}
-    problems: dict[str, list[str]] = {}
+    problems: dict[str, list[Finding]] = {}
     for finding in facts.troubles:
-        if finding.entry.startswith("volume "):
-            problems.setdefault(finding.entry.split()[1], []).append(finding.what)
-    rows = [_build_row(v, sizes, problems.get(v.name, []), facts) for v in found]
-    query = request.query.get("q", "")
-    shown, notice = filter_rows(
-        rows, query, lambda r: (r.volume.name, r.state, *r.nodes, *r.services), lambda r: not r.problems
-    )
-    values = {"rows": shown, "total": len(rows), "unhealthy": sum(bool(row.problems) for row in rows)}
-    values["state_backup"] = show_state_backup(store, facts.at)
-    return headed(await asyncio.to_thread(render, "volumes", facts, notice=notice, query=query, **values))
+        problems.setdefault(get_volume(finding), []).append(finding)
+    kept = {copy.name for volume in found for copy in volume.kept if copy.name != volume.name}
+    rows = (_build_row(volume, sizes, problems.get(volume.name, []), facts) for volume in found)
+    return [row for row in rows if row.services or row.problems or row.volume.name not in kept]
 
 
-def _build_row(volume: SwarmVolumeView, sizes: _Sizes, problems: list[str], facts: SwarmFacts) -> VolumeRow:
+def _build_row(
+    volume: SwarmVolumeView, sizes: _Sizes, problems: list[Finding], facts: SwarmFacts
+) -> VolumeRow:
     main = [copy for copy in volume.copies if copy.state == "current"]
     if not main and not volume.owner:
         main = volume.copies
@@ -77,9 +90,11 @@ def _build_row(volume: SwarmVolumeView, sizes: _Sizes, problems: list[str], fact
         state = "updating"
     elif all(copy.node_id in down for copy in main) or (volume.owner and not volume.owner_available):
         state = "unavailable"
-    elif problems or not services:
-        state = "degraded" if problems else "no service"
-    elif volume.last_backup:
+    elif any(one.code != "DATA_NOT_BACKED_UP" for one in problems):
+        state = "degraded"
+    elif not services:
+        state = "no service"
+    elif volume.last_backup and not problems:
         state = "healthy"
     else:
         state = "never backed up" if volume.backup else "no backup"
@@ -92,7 +107,7 @@ def _build_row(volume: SwarmVolumeView, sizes: _Sizes, problems: list[str], fact
         _describe_others(volume, main),
         _format_age(volume.last_backup, facts),
         _format_age(volume.backup_health.verified if volume.backup_health else None, facts),
-        problems,
+        [one.what for one in problems],
     )
 
 
@@ -105,6 +120,8 @@ def _describe_others(volume: SwarmVolumeView, main: list[VolumeCopyView]) -> lis
     for standby in volume.standbys:
         lag = "no snapshot yet" if standby.lag_seconds is None else f"{standby.lag_seconds:.0f} s behind"
         lines.append(f"{standby.node}: standby, {lag}")
-    lines += [f"{copy.node}: kept, {copy.reason}" for copy in volume.kept]
+    for kept in volume.kept:
+        name = f" as {kept.name}" if kept.name and kept.name != volume.name else ""
+        lines.append(f"{kept.node}: kept{name}, {kept.reason}")
     listed = {c.node_id for c in main} | {c.node_id for c in volume.kept if c.name == volume.name}
     return lines + [f"{copy.node}: {copy.state}" for copy in volume.copies if copy.node_id not in listed]

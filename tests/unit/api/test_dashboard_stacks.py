@@ -1,18 +1,23 @@
-"""A stack's page: its history, and rollbacks from it."""
+"""A stack's page: its health, its data, its history, and rollbacks."""
 
 import asyncio
 import re
 from urllib.parse import urlencode
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.cli.client import ApiConnection
 from swarm_agent.cli.dashboard import DO, KNOWN, PAGES
 from swarm_agent.control.deployments import history
 from swarm_agent.manager.audit import AuditLog
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeBackup, VolumeStandby
 from tests.unit.access.identity_bed import Clients
+from tests.unit.api import test_volume_backups as volumes
 from tests.unit.api.test_dashboard import HOSTILE
 from tests.unit.api.test_dashboard_actions import done, planned, send
+from tests.unit.api.test_dashboard_content import crash
 from tests.unit.api.test_stack_history import BUILDS, STACK, deploy_builds, restrict, set_level
 from tests.unit.api.test_stack_rollback import deploy, list_images, update
 from tests.unit.api.test_stacks import shop  # noqa: F401
@@ -204,7 +209,7 @@ def test_dropped_and_failed_deployments_are_marked(shop, monkeypatch):  # noqa: 
 def test_stack_of_the_docker_cli_has_no_history(shop):  # noqa: F811
     async def story(s):
         await create(s.home, {**SPEC, "Labels": {"com.docker.stack.namespace": "shop"}})
-        assert "<h1>shop has no history</h1>" in await read(s, PAGE)
+        assert "record deployments" in await read(s, PAGE)
         assert "stack gone not found" in await read(s, "stacks?stack=gone", 404)
 
     shop(story)
@@ -223,5 +228,78 @@ def test_stack_that_docker_removed_is_no_drift(shop):  # noqa: F811
         for page in (PAGE, "stacks"):
             text = await read(s, page)
             assert ("only its history is left" in text, "drift" in text) == (True, False)
+
+    shop(story)
+
+
+def test_crash_loop_counts_only_for_its_own_stack(shop):  # noqa: F811
+    async def story(s):
+        await deploy(s, {"web": {"image": "web:1"}})
+        await s.ctl("deploy", "bank", "-d")
+        s.home.backend.settle()
+        crash(s.home.backend, "shop_web", "task: non-zero exit (3)")
+        later = s.home.backend.now() + 40 * SECOND
+        s.home.backend.now = lambda: later
+        assert "<h1>2 stacks, 1 with problems</h1>" in await read(s, "stacks")
+        text, other = await read(s, PAGE), await read(s, "stacks?stack=bank")
+        assert re.search(r"<h1>shop: \d problems? needs? attention</h1>", text)
+        assert f'href="{PAGES}/logs/shop_web"' in text
+        assert "<h1>bank: all services are healthy</h1>" in other
+        assert ("non-zero exit (3)" in text, "non-zero exit (3)" in other) == (True, False)
+        assert f'<a href="{PAGES}/{PAGE}">stack shop</a>' in await read(s, "")
+
+    shop(story)
+
+
+def test_failed_deployment_links_to_its_stack(shop):  # noqa: F811
+    async def story(s):
+        await deploy(s, {"web": {"image": "web:1"}})
+        backend = s.home.backend
+        backend.put(history.end_latest(backend.store.stacks.get("shop"), "failed", backend.now(), "no port"))
+        assert f'<a href="{PAGES}/{PAGE}">stack shop</a>' in await read(s, "")
+        assert "<h1>shop: 1 problem needs attention</h1>" in await read(s, PAGE)
+
+    shop(story)
+
+
+async def add_data(home):
+    """Give the stack a volume with a standby, a backup and a kept copy, and two places without backups."""
+    await volumes.deploy(home, volumes.build_service())
+    mail = volumes.build_service(("spool",)) | {"Name": "shop_mail", "Labels": {volumes.STACK_LABEL: "shop"}}
+    mail["TaskTemplate"]["ContainerSpec"]["Image"] = "mailer:2"
+    mail["TaskTemplate"]["ContainerSpec"]["Mounts"].append(
+        {"Type": "bind", "Source": "/srv/mail", "Target": "/m"}
+    )
+    await create(home, mail)
+    owner = volumes.add_node(home, "host-2", "shop_data", "shop_data.old", "bank_data")
+    now = home.backend.now()
+    standby = VolumeStandby(node_id=volumes.add_node(home, "host-3"), snapshot=now - SECOND, epoch=1)
+    home.backend.put(
+        ManagedVolume(
+            id="shop_data",
+            owner=owner,
+            hostname="host-2",
+            standbys=(standby,),
+            last_backup=VolumeBackup(id="5cbcea09", at=now - 3 * volumes.HOUR),
+            copies=(KeptCopy(node_id=owner, at=now, name="shop_data.old", reason="moved"),),
+        )
+    )
+    first = home.backend.store.nodes.get(next(t.node_id for t in home.backend.store.tasks.all() if t.ready))
+    home.backend.put(replace(first, description=replace(first.description, volumes=("shop_spool",))))
+
+
+def test_stack_shows_its_data(shop):  # noqa: F811
+    async def story(s):
+        await add_data(s.home)
+        data = (await read(s, PAGE)).partition('id="card-data"')[2].partition("</section>")[0]
+        for expected in (">host-2<", "host-3: standby", "3 h ago", "shop_spool", "/srv/mail"):
+            assert expected in data
+        assert "bank_data" not in data
+        listed = await read(s, "volumes")
+        assert listed.count("shop_data.old") == 1
+        assert 'id="m-shop_spool"' in listed
+        assert (
+            re.search(r'id="v-shop_spool".*?class="badge \w+">([^<]+)', listed, re.DOTALL)[1] == "no backup"
+        )
 
     shop(story)

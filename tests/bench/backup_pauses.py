@@ -32,7 +32,6 @@ A client writes to a store every 20 ms while `swarmctl volume backup` takes [a c
 instant](backup-methods.md). The files are in the page cache.
 
 - The *pause* is the client's slowest request during a backup: the median and the range of {runs} backups.
-  The target is under {target} s for 100 MB, and for any size in a pool.
 - The *memory* is the sum of the highest RSS of the agent and of each Python program that it starts,
   without restic. It is sampled every 50 ms, so it varies with the short programs that a sample meets.
 - The *load* is the machine's load average after the last backup.
@@ -127,6 +126,6 @@ def measure(runs):
             for row in measure_layout(site, title, runs, missed):
                 rows.append(row)
                 print(row, end="", flush=True)
-    text = TEXT.format(cores=os.cpu_count(), nice=os.nice(0), runs=runs, target=TARGET_S, rows="".join(rows))
+    text = TEXT.format(cores=os.cpu_count(), nice=os.nice(0), runs=runs, rows="".join(rows))
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
     return missed

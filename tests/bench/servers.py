@@ -38,8 +38,8 @@ empty database, so moves and restores of real data take longer.
 - The *load* is the machine's load average in the event's last minute. **A load far above the number of
   cores lengthens an outage,** most of which is then the engine starting the containers.
 
-| event | edits, commands | outage | target | pauses | acknowledged writes lost | load |
-|---|---|---|---|---|---|---|
+| event | edits, commands | outage | pauses | acknowledged writes lost | load |
+|---|---|---|---|---|---|
 """
 
 
@@ -54,13 +54,11 @@ def find_miss(event):
 
 
 def format_row(event):
-    target = f"{event.target_s:.0f} s{', **missed**' if find_miss(event) else ''}" if event.target_s else ""
     stores = ", ".join(f"{store} {count}" for store, count in sorted(event.lost.items()))
     cells = (
         event.name,
         f"{event.edits}, {event.commands}",
         f"{event.outage_s:.1f} s",
-        target,
         event.pauses,
         f"{event.lost_s:.0f} s: {stores}" if stores else 0,
         f"{event.load:.0f}",

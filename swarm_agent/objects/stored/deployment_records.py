@@ -18,7 +18,7 @@ class ContentRef(Part, frozen=True, kw_only=True):
 PENDING: Final = "pending"
 SUCCEEDED: Final = "succeeded"
 FAILED: Final = "failed"
-UNPROVEN: Final = "unproven"  # it was replaced or changed before it was decided
+UNPROVEN: Final = "unproven"  # no task has shown that it works, or it was replaced before it was decided
 
 
 class ServiceResult(Part, frozen=True, kw_only=True):
@@ -34,6 +34,14 @@ class ServiceResult(Part, frozen=True, kw_only=True):
     reason: str = ""  # a ``StateReason``
     message: str = ""
     task_id: str = ""
+    # Feature level 13:
+    has_run_steadily: bool = False  # the evidence of a success; others have completed, or need none
+    replaces_worker: bool = False  # an earlier release kept running, so an exit with 0 is no evidence
+
+    @property
+    def lacks_evidence(self) -> bool:
+        """Whether it was judged without a failure, but nothing has run. ``message`` has the reason."""
+        return self.state == UNPROVEN and bool(self.message) and not self.cause
 
 
 class DeployedService(Part, frozen=True, kw_only=True):
@@ -56,6 +64,7 @@ class DeploymentAuthor(Part, frozen=True, kw_only=True):
 
     client: str  # as the audit log names it, which may include an address
     deployer: str = ""  # the name of the identity, if it has the role deployer
+    account: str = ""  # the login of a local client, such as "alice on host1"; feature level 13
 
 
 class Deployment(Part, frozen=True, kw_only=True):
@@ -83,6 +92,7 @@ class Deployment(Part, frozen=True, kw_only=True):
         0  # the good deployment that its automatic rollback restores, if undoing it is not enough
     )
     forgotten: tuple[str, ...] = ()  # the changes of services by later deployments that have left the history
+    summary: str = ""  # level 13: ``history.summarize``, once ``services`` and their results are dropped
 
     def list_states(self) -> list[DeployedService]:
         """Return every state that a rollback may restore from this entry."""

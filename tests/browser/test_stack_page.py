@@ -38,7 +38,7 @@ def test_stack_is_rolled_back_from_its_history(tmp_path):
         page = visitor.page
         visitor.go("stacks")
         page.locator("main").get_by_role("link", name="Show stack").click()
-        expect(page.locator("h1")).to_have_text("shop: all services are healthy")
+        expect(page.locator("h1")).to_have_text("shop: 1 problem needs attention")  # there is no proxy
         page.get_by_role("button", name="Roll back to 1").click()
         expect(page.locator("#card-changes")).to_contain_text("service shop_mail")
         inspect(page, "stack-preview")

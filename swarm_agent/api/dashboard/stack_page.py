@@ -15,7 +15,7 @@ from swarm_agent.dashboard import stack_pages
 from swarm_agent.dashboard.layout import render
 from swarm_agent.dashboard.stack_pages import StackDataRow
 from swarm_agent.http.server import Request, Response
-from swarm_agent.manager.overview import SwarmFacts
+from swarm_agent.manager.overview import SwarmFacts, host_name
 from swarm_agent.objects import features
 from swarm_agent.store import Store
 
@@ -55,11 +55,12 @@ def _list_data(store: Store, stack: str) -> dict[str, StackDataRow]:
     found: dict[str, StackDataRow] = {}
     for service in history.list_services(store, stack):
         placed = list(homes.locate_data(store, service))
-        for one in (
-            one for one in coverage.list_stores(store, service) if one.method or not one.is_read_only
-        ):
+        running = {host_name(store, t.node_id) for t in store.tasks.by("service", service.id) if t.ready}
+        for one in coverage.list_stores(store, service):
+            if one.is_read_only and not one.method:
+                continue
             key = one.volume or one.name
             row = found.setdefault(key, StackDataRow(one.name, one.kind, bool(one.method), set(), set()))
             row.services.add(service.spec.name or "")
-            row.nodes.update(place.copy.hostname for place in placed if place.name == key)
+            row.nodes.update({place.copy.hostname for place in placed if place.name == key} or running)
     return found

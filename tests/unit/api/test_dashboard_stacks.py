@@ -294,6 +294,7 @@ def test_stack_shows_its_data(shop):  # noqa: F811
         data = (await read(s, PAGE)).partition('id="card-data"')[2].partition("</section>")[0]
         for expected in (">host-2<", "host-3: standby", "3 h ago", "shop_spool", "/srv/mail"):
             assert expected in data
+        assert ">host1<" in data.partition("/srv/mail")[2]
         assert "bank_data" not in data
         listed = await read(s, "volumes")
         assert listed.count("shop_data.old") == 1

@@ -121,7 +121,7 @@ def test_page_leads_from_one_bare_server_to_a_site_that_survives_it(tmp_path):
         follow("Get notified")
         assert len(world.messages) == 1
         with expect_no_failed_request(world):
-            follow("Add two servers")
+            follow("Add two hosts")
         for number in (1, 2, 3):
             world.point_domain(number)
             assert (read_site(world), count_web_servers(world, number)) == (SITE, 1)
@@ -137,7 +137,7 @@ def test_page_leads_from_one_bare_server_to_a_site_that_survives_it(tmp_path):
         check_logins(world)
 
         world.messages.clear()
-        assert site in follow("Switch off the database's server")
+        assert site in follow("Switch off the database's host")
         check_limit(world, 3)
         wait_for("the notification", lambda: "server-1" in "".join(world.messages), timeout=180)
         assert world.hosts.name(1) not in world.hosts.running()

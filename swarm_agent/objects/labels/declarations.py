@@ -209,11 +209,12 @@ OPTIONS = {
     "update.progress-deadline": ServiceLabel("progress_deadline", _DURATION_OR_0, _FIRST, _FREE, _PUBLIC,
         "An updated task that is not running by then has failed. The old task's stop does not count. "
         "Without the label, a task also fails after two minutes of waiting for its route's port, "
-        "and an [upgrade of data](../releases.md#a-slow-upgrade-of-data) has 30 minutes."),
+        "and an [upgrade of data](release-rules.md#a-slow-upgrade-of-data) has 30 minutes."),
     "health.start-timeout": ServiceLabel("start_timeout", _DURATION_OR_0, _LEVEL_11, _FREE, _PUBLIC,
-        "A new task has at least this long to [become healthy](../defaults.md#slow-starts)."),
+        "A new task has at least this long to [become healthy](default-rules.md#slow-starts)."),
     "restart": ServiceLabel("restart", one_of("until-finished", "policy"), _LEVEL_12, _FREE, _PUBLIC,
-        "With `until-finished`, a task that [exits with 0 by itself](../defaults.md#services-that-run-once) "
+        "With `until-finished`, a task that "
+        "[exits with 0 by itself](default-rules.md#services-that-run-once) "
         "is not restarted, unless the service states a restart condition."),
     "restart.max-delay": ServiceLabel("restart_max_delay", _DURATION, _FIRST, _FREE, _PUBLIC,
         "Limits the restart delay, which doubles until a task runs for a minute. Without the label, setting "
@@ -224,7 +225,7 @@ OPTIONS = {
         LabelValue(_affinities, "`service==db, service!=~batch`"), _FIRST, LabelRule.SERVICES, _PUBLIC,
         "Places tasks with or apart from a service; `~` makes it a preference. Running tasks are not moved."),
     "placement.data": ServiceLabel("data_placement", one_of("together", "spread"), _LEVEL_12, _FREE, _PUBLIC,
-        "Decides whether new data starts [with the stack's other data](../defaults.md#data-on-one-node). "
+        "Decides whether new data starts [with the stack's other data](default-rules.md#data-on-one-node). "
         "With the recommended defaults, it does."),
     "placement.peers": ServiceLabel("peers", one_of("none", "alike"), LabelLevel(13), _FREE, _PUBLIC,
         "Declares whether services with its image and data path are [members of its cluster]"
@@ -245,13 +246,13 @@ OPTIONS = {
     "data-mounts": ServiceLabel("data_mounts", LabelValue(_text, "`shop_dir.uploads.Files`"),
         LabelLevel(12, "a mount that is declared as data"), _FREE, _PUBLIC,
         "Names the volumes that receive a project's files only once. A deployment sets it from "
-        "[`x-swarm-data`](../defaults.md#declare-a-mount-as-data)."),
+        "[`x-swarm-data`](../stacks.md#declare-a-mount-as-data)."),
     "project-files": ServiceLabel("project_files", one_of("writable", "read-only"), _LEVEL_11, _FREE, _PUBLIC,
-        "Decides whether a deployment makes [relative mounts](../defaults.md#writable-files) without `:ro` "
+        "Decides whether a deployment makes [relative mounts](default-rules.md#writable-files) without `:ro` "
         "writable."),
     "privileged": ServiceLabel("privileged", one_of("true", "false"), _LEVEL_11,
         LabelRefusal("a restricted stack gets no privileged containers"), _PUBLIC,
-        "Runs [privileged containers](../defaults.md#access-to-the-host). A change replaces the tasks."),
+        "Runs [privileged containers](default-rules.md#access-to-the-host). A change replaces the tasks."),
     "pid": ServiceLabel("pid", one_of("host", "private"), _LEVEL_11,
         LabelRefusal("a restricted stack cannot see the host's processes"), _PUBLIC,
         "With `host`, containers share the host's process ids. A change replaces the tasks."),
@@ -347,7 +348,7 @@ OPTIONS = {
     "balance": ServiceLabel("balance", one_of("round-robin", "source"), _FIRST, _FREE, _PUBLIC,
         "`source` sends each client address to the same task."),
     "names": ServiceLabel("names", one_of("compose", "swarm"), _LEVEL_11, _FREE, _PUBLIC,
-        "With `compose`, [names lead to starting tasks](../networking.md#names-as-under-compose) while none "
+        "With `compose`, [names lead to starting tasks](network-rules.md#names-as-under-compose) while none "
         "is ready, and a single replica connects from its service's address."),
     "publish.tasks": ServiceLabel("publish_tasks", one_of("all", "prefer-local", "local"),
         _FIRST, _FREE, _PUBLIC,
@@ -402,7 +403,7 @@ OPTIONS = {
         "A new task with a route [must respond](../https.md#check-a-new-task) with a status below 500."),
     "update.route-errors": ServiceLabel("route_errors", one_of("fail", "warn", "ignore"),
         _LEVEL_11, _FREE, _PUBLIC,
-        "Decides what follows [a release whose requests fail](../https.md#a-release-whose-requests-fail). "
+        "Decides what follows [a release whose requests fail](release-rules.md#requests-that-fail). "
         "Without the label, it fails with `--rollback-on-failure`, and otherwise gets a warning."),
     "autoscale.min": ServiceLabel("autoscale.minimum", LabelValue(autoscale_options.parse_count, "`2`"),
         _AUTOSCALING, _FREE, _PUBLIC,
@@ -428,7 +429,7 @@ OPTIONS = {
         LabelValue(_dependencies, "`db:healthy, init:completed, mq:started`"),
         _FIRST, LabelRule.SERVICES, _PUBLIC,
         "Starts tasks only when these conditions hold. `completed` applies to jobs, and otherwise [only to "
-        "new revisions](../services.md#wait-for-a-migration-job)."),
+        "new revisions](../releases.md#change-a-database-schema-first)."),
     "backup-first": ServiceLabel("backup_first", LabelValue(_parse_switch, "`true`, `false`"),
         _LEVEL_11, _FREE, _PUBLIC,
         "A migration starts only after [a backup](../backups.md#migrations) of the volumes it depends on."),
@@ -440,14 +441,14 @@ OPTIONS = {
     "pre-start.timeout": ServiceLabel("pre_start.timeout", _POSITIVE_DURATION, _FIRST, _FREE, _PUBLIC,
         "The init container fails then."),
     "defaults": ServiceLabel("defaults", one_of("recommended", "docker"), _LEVEL_11, _FREE, _PUBLIC,
-        "Records which [defaults](../defaults.md) `swarmctl stack` and the modules fill in."),
+        "Records which [defaults](default-rules.md) `swarmctl stack` and the modules fill in."),
     "logs": ServiceLabel("logs", one_of("rotate", "engine"), _LEVEL_11, _FREE, _PUBLIC,
-        "`rotate` [limits the logs](../defaults.md#logs) of new tasks, unless they are configured."),
+        "`rotate` [limits the logs](default-rules.md#logs) of new tasks, unless they are configured."),
     "ephemeral-volumes": ServiceLabel("ephemeral_volumes", LabelValue(_all_or_paths, "`all`, `/a, /b`"),
         _LEVEL_11, _FREE, _PUBLIC,
-        "These [volumes of the image](../defaults.md#volumes-of-images) are not kept."),
+        "These [volumes of the image](default-rules.md#volumes-of-images) are not kept."),
     "unread-image": ServiceLabel("unread_image", LabelValue(_text, "an image"), _LEVEL_11, _FREE, _PUBLIC,
-        "Set by a deployment that [could not read the image](../defaults.md#volumes-of-images)."),
+        "Set by a deployment that [could not read the image](default-rules.md#volumes-of-images)."),
     "secrets": ServiceLabel("secrets", one_of("pin", "track"), _FIRST, _FREE, _PUBLIC,
         "With `track`, a new version of a secret updates the service."),
     "configs": ServiceLabel("configs", one_of("pin", "track"), _FIRST, _FREE, _PUBLIC,

@@ -54,7 +54,7 @@ SWARM_LABELS = {
     EXEC: "`true` allows `swarmctl exec` in every task.",
     ENCRYPTED: "`true` [encrypts](../networking.md) all networks between hosts.",
     KEEP_IMAGES: "`true` has managers [keep a copy](../images.md#survive-a-registry-outage) of each deployed image.",
-    RECOMMENDED_DEFAULTS: "`true` gives new stacks and services the [recommended defaults](../defaults.md).",
+    RECOMMENDED_DEFAULTS: "`true` gives new stacks and services the [recommended defaults](../stacks.md#recommended-defaults).",
 }
 """Labels of the swarm, not of a service, with their descriptions; "true" or "false"."""
 SOCKET_LABEL = "swarm-agent-socket"

@@ -63,7 +63,7 @@
   ansible.builtin.debug:
     msg: >-
       The new swarm has Docker Swarm's defaults: a database may restart on an empty volume, and logs do not rotate.
-      Set swarm_defaults to recommended before you deploy anything; docs/defaults.md lists what that changes.
+      Set swarm_defaults to recommended before you deploy anything; docs/stacks.md lists what that changes.
   when:
     - swarm_manager_begun is changed
     - swarm_defaults is not defined

@@ -226,7 +226,7 @@ def _check_default_state(histories: Sequence[_History], inherited: _History, own
         cause = "this swarm's state may be that of a rehearsal, because another swarm wrote at the same time"
         raise AmbiguousBackup(
             f"{_refuse(cause, [*rivals, inherited])}, or restore the other swarm's state by its id "
-            "(docs/recovery.md)"
+            "(docs/reference/recovery-rules.md)"
         )
 
 

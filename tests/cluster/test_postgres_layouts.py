@@ -106,7 +106,8 @@ def stack(tmp_path_factory, tmp_path):
 
 
 def test_dump_is_restored_on_a_blank_host_in_each_layout(stack):
-    recipe = re.search(rf"{PREFIX}command: (.*pg_basebackup.*)", (ROOT / "docs/backups.md").read_text())[1]
+    manual = (ROOT / "docs/reference/backup-rules.md").read_text()
+    recipe = re.search(rf"{PREFIX}command: (.*pg_basebackup.*)", manual)[1]
     stack.declare("role", env={"POSTGRES_USER": "app"}, dump=recipe)
     stack.declare("nested", env=NESTED)
     stack.declare("versioned", f"versioned:{HOME}", "versioned", user="65534:65534")

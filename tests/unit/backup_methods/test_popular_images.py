@@ -11,7 +11,7 @@ from swarm_agent.objects.image_facts import ImageFacts
 from tests.unit.api.backend_double import play
 from tests.unit.api.test_cost_of_volumes import prepare
 
-MANUAL = Path(__file__).parents[3] / "docs/backup-methods.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/backup-rules.md"
 DUMP, INSTANT, FILES, STOP = "a dump of", "one instant", "while they are in use", "consistency: stop"
 OFFICIAL, HOME, MYSQL = "docker-entrypoint.sh", "/var/lib/postgresql", "/var/lib/mysql"
 DATA, BITNAMI = f"{HOME}/data", "/opt/bitnami/scripts"
@@ -123,9 +123,8 @@ def test_only_elasticsearch_needs_stop(tmp_path, capsys):
 
 
 def test_manual_lists_each_server_and_those_that_need_stop():
-    rows = re.findall(
-        r"^\| (.+?) \| (.+?) \|", MANUAL.read_text().partition("\n## Programs\n")[2], re.MULTILINE
-    )
+    section = MANUAL.read_text().partition("\n## Programs\n")[2].partition("\n## ")[0]
+    rows = re.findall(r"^\| (.+?) \| (.+?) \|", section, re.MULTILINE)
     for product in (one for one in PRODUCTS.values() if one.programs):
         methods = [method for programs, method in rows if product.title in programs]
         assert methods, product.title

@@ -11,10 +11,11 @@ from swarm_agent.config import AgentConfig
 from tests.lib import manual
 
 SOCKET = AgentConfig().socket
+PAGES = ("docs/recovery.md:", "docs/reference/recovery-rules.md:")
 
 
 def list_commands(program: str) -> list[str]:
-    found = {text for place, text in manual.list_commands(program) if place.startswith("docs/recovery.md:")}
+    found = {text for place, text in manual.list_commands(program) if place.startswith(PAGES)}
     assert found
     return sorted(found)
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from swarm_agent.api.answers import ApiAnswer, BackupResultView, Maybe
 from swarm_agent.api.views import time_text
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.deployments import history
 from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.diagnostics.managed_volumes import is_broken
@@ -504,8 +504,8 @@ def _list_copies(store: Store, live: LiveVolumes) -> defaultdict[str, list[Volum
     previous: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for claim in store.volume_claims.all():
         current[claim.volume, claim.current.node_id].add(claim.service)
-        for copy in claim.previous:
-            previous[claim.volume, copy.node_id].add(claim.service)
+        for node in other_copies.list_left(store, claim):
+            previous[claim.volume, node.id].add(claim.service)
     found: defaultdict[str, list[VolumeCopyView]] = defaultdict(list)
     paths = _list_path_copies(store, [key for key, users in current.items() if users])
     for node in sorted(store.nodes.all(), key=lambda n: (n.description.hostname, n.id)):

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, task_data
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import invalid_node, live
 from swarm_agent.control.volumes import claims, managed
@@ -123,8 +123,7 @@ def _has_writer(view: View, name: str) -> bool:
 def _find_node(view: View, source: Service, slot: Task) -> str:
     own = claims.derive_claims(view, slot) if claims.is_tracked(source) else []
     if not own and options_of(source).volume_affinity != "ignore":
-        shared = [c for name in claims.get_mounts(view, slot) for c in view.volume_claims.by("volume", name)]
-        own = shared if len({claim.current for claim in shared}) == 1 else []
+        own = task_data.list_agreed(view, slot)
     for claim in own:
         if claim.current.deleted:
             raise FailedPrecondition(

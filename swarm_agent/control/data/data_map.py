@@ -36,7 +36,7 @@ from swarm_agent.objects.labels import backup_scope
 from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import Mount
-from swarm_agent.objects.stored.records import Node, Service, Task
+from swarm_agent.objects.stored.records import Node, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import (
     classify_mount,
@@ -109,10 +109,10 @@ def _list_matching(view: View, service: Service, wanted: int | None) -> list[int
 
 
 def list_slots(view: View, service: Service) -> list[VolumeUser]:
-    return [_resolve_slot(service, slot) for slot in list_slot_numbers(view, service)]
+    return [resolve_slot(service, slot) for slot in list_slot_numbers(view, service)]
 
 
-def _resolve_slot(service: Service, slot: int) -> VolumeUser:
+def resolve_slot(service: Service, slot: int) -> VolumeUser:
     mounts = resolve_mounts(service.spec.task_template, claims.sketch_task(service, slot))
     local = {name: mount for name, mount in mounts.items() if not classify_mount(mount).shared}
     paths = resolve_path_mounts(service.spec.labels, service.spec.task_template)
@@ -121,7 +121,7 @@ def _resolve_slot(service: Service, slot: int) -> VolumeUser:
 
 @remember
 def list_users(view: View, name: str) -> list[VolumeUser]:
-    users = (_resolve_slot(service, slot) for service, slot in list_candidates(view, name))
+    users = (resolve_slot(service, slot) for service, slot in list_candidates(view, name))
     return [user for user in users if name in user.mounts]
 
 
@@ -174,6 +174,16 @@ def list_owners(view: View, name: str, evidence: PlaceEvidence) -> list[str]:
     """Return the ids from ``locate``, except that a record counts even before its volume has data."""
     volume = view.volumes.get(name)
     return [volume.owner] if volume else list(locate(view, name, evidence))
+
+
+def list_active_claims(view: View, name: str) -> list[VolumeClaim]:
+    """Return the claims of the slots that still write to a volume."""
+    return [claim for claim in view.volume_claims.by("volume", name) if claims.is_active(view, claim)]
+
+
+def list_claimed(view: View, name: str) -> set[str]:
+    """Return the ids of the nodes on which present or former writers last used a volume."""
+    return {claim.current.node_id for claim in view.volume_claims.by("volume", name)}
 
 
 def _list_unclaimed(view: View, name: str) -> list[Task]:

@@ -72,14 +72,10 @@ def rank_nodes(
         {u.service.id: u.service for u in data_map.list_group_users(view, names)}.values()
     )
     home = _choose_home(view, usage, services, [node for node in nodes if ranks[node.id] == best])
-    # Volumes that are deployed together have no tasks yet.
-    owned = (
-        Counter(v.operation.target if v.operation else v.owner for v in view.volumes.all())
-        if names
-        else Counter()
-    )
+    records = view.volumes.all() if names else ()  # volumes that are deployed together have no tasks yet
+    owned = Counter(min(data_map.locate_arrival(view, one.id), default=one.owner) for one in records)
     return sorted(
-        nodes, key=lambda n: (ranks[n.id], n.id != home, owned.get(n.id, 0), usage.nodes[n.id].active, n.id)
+        nodes, key=lambda n: (ranks[n.id], n.id != home, owned[n.id], usage.nodes[n.id].active, n.id)
     )
 
 

@@ -22,8 +22,9 @@ from typing import Literal, NamedTuple
 from swarm_agent.control.data import data_map
 from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import claims
+from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume
+from swarm_agent.objects.volumes import is_shared
 from swarm_agent.store import View
 
 CopyKind = Literal["standby", "kept", "partial", "left", "unchanged", "unrecorded"]
@@ -60,20 +61,50 @@ def _list_recorded(view: View, volume: ManagedVolume) -> Iterator[OtherCopy]:
 
 
 def _classify(view: View, copy: KeptCopy) -> CopyKind | None:
-    """Return what the claims show about a copy. Its host may have joined again under another id."""
-    own, host = (
-        list(view.volume_claims.by("volume", copy.name)),
-        claims.make_copy(view, copy.node_id).hostname,
-    )
-    left = (one for claim in own for one in claim.previous if not one.deleted)
-    if any(one.node_id == copy.node_id or one.hostname == host for one in left):
+    """Return what the claims show about a copy."""
+    own = list(view.volume_claims.by("volume", copy.name))
+    if any(node.id == copy.node_id for claim in own for node in list_left(view, claim)):
         return "left"
     return "unchanged" if any(one.node_id == copy.node_id for c in own for one in c.unchanged) else None
+
+
+def list_left(view: View, claim: VolumeClaim) -> Iterator[Node]:
+    """Yield the nodes on which a slot has left data. A host that has joined again precedes its old node."""
+    for copy in (one for one in claim.previous if not one.deleted):
+        node = view.nodes.get(copy.node_id)
+        if lost_node(node):
+            yield from (one for one in view.nodes.by("hostname", copy.hostname.lower()) if one is not node)
+        if node is not None:
+            yield node
+
+
+def map_former(volume: ManagedVolume | None) -> dict[str, KeptCopy]:
+    """Return the kept copies that still have the volume's name, by node id. The latest comes last."""
+    return {copy.node_id: copy for copy in volume.copies if copy.name == volume.id} if volume else {}
+
+
+def list_on_node(view: View, node: Node) -> list[str]:
+    """Return the local volumes of which a node has any data, current or not."""
+    used = (claim for claim in view.volume_claims.all() if not claim.current.deleted)
+    names = {*node.description.volumes, *(c.volume for c in used if c.current.node_id == node.id)}
+    for one in view.volumes.all():
+        if node.id in (one.owner, *(c.node_id for c in one.copies), *(s.node_id for s in one.standbys)):
+            names.add(one.id)
+    return sorted(name for name in names if not is_shared(node, name))
 
 
 def get_saved_at(copy: KeptCopy) -> int:
     """Return the time up to which a copy may have writes; 0 if that is unknown."""
     return copy.snapshot or copy.at
+
+
+def find_joined_at(view: View, name: str, node_id: str) -> int:
+    """Return when the host of an unrecorded copy joined; 0 if a task may have written to it since."""
+    node = view.nodes.get(node_id)
+    for claim in view.volume_claims.by("volume", name):
+        if claim.restored or any(one.node_id == node_id for one in (claim.current, *claim.previous)):
+            return 0
+    return node.created_at if node else 0
 
 
 def list_nodes(view: View, name: str, *kinds: CopyKind) -> set[str]:

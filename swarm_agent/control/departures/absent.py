@@ -214,8 +214,7 @@ class _AbsentNode(LeavingDraft):
         return True
 
     def _advise(self, volume: NeededVolume) -> str:
-        nodes = {claim.current.node_id for claim in self._view.volume_claims.by("volume", volume.name)}
-        if len(nodes) > 1:
+        if len(data_map.list_claimed(self._view, volume.name)) > 1:
             return (
                 "Its writers have separate copies: choose a staying one for this node's slots with "
                 f"swarmctl volume use {volume.name} NODE --service SERVICE --slot SLOT"

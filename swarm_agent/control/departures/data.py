@@ -16,18 +16,18 @@ from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from swarm_agent.control.data import data_map, homes, other_copies
+from swarm_agent.control.data import data_map, homes, other_copies, task_data
 from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.tasks import at_work, live, lost_node
-from swarm_agent.control.volumes import claims, location
+from swarm_agent.control.volumes import claims
 from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.labels import backup_scope
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
-from swarm_agent.objects.stored.records import Node, Service, VolumeClaim
+from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy, is_shared
 from swarm_agent.store import View
@@ -52,24 +52,23 @@ class NeededVolume(NamedTuple):
 
 def list_needed(view: View, node: Node) -> list[NeededVolume]:
     """Apply the rules above. A backed-up host path counts as a volume."""
-    names = {*node.description.volumes, *(v.id for v in view.volumes.all() if v.owner == node.id)}
-    names.update(claim.volume for claim in view.volume_claims.all() if claim.current.node_id == node.id)
-    found = (_judge(view, node, name) for name in sorted(names) if not is_shared(node, name))
+    found = (_judge(view, node, name) for name in other_copies.list_on_node(view, node))
     return [volume for volume in found if volume is not None]
 
 
 def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
-    volume, everybody = view.volumes.get(name), data_map.list_users(view, name)
+    everybody, claimed = data_map.list_users(view, name), task_data.map_claims(view, name)
     services = [user.service for user in everybody if _follows(user.service)]
-    own = _list_own_claims(view, node, name)
-    is_pinned = volume is not None and data_map.is_pinned(view, volume) and bool(volume.epoch)
+    own = [claim for claim in claimed.pop(node.id, ()) if not claim.current.deleted]
+    owner = data_map.locate(view, name, PlaceEvidence.RECORD)
+    is_pinned = bool(owner and data_map.find_binding(view, name))
     if own:
         services += filter(None, (claims.find_service(view, claim) for claim in own))
-    elif volume is not None:
+    elif view.volumes.get(name):
         services = [user.service for user in everybody] if is_pinned else services
-        if volume.owner != node.id or not volume.epoch or not (is_pinned or has_copy(node, name)):
+        if node.id not in owner or not (is_pinned or has_copy(node, name)):
             return None
-    elif _is_elsewhere(view, node, name):
+    elif claimed or not _has_last_copy(view, node, name):
         return None
     if not services:
         return None
@@ -83,22 +82,10 @@ def _follows(service: Service) -> bool:
     return not (defaults.is_global(service.spec) or is_ignoring or service.one_off is not None)
 
 
-def _list_own_claims(view: View, node: Node, name: str) -> list[VolumeClaim]:
-    declared = _list_declared(view, name)
-    current = [claim for claim in declared if claims.is_active(view, claim)] or declared
-    return [c for c in current if location.locate(view, c) == node.id and not c.current.deleted]
-
-
-def _is_elsewhere(view: View, node: Node, name: str) -> bool:
-    """Whether the data of a volume without a record is not this node's to hand over."""
-    if not has_copy(node, name) or any(c.current.node_id != node.id for c in _list_declared(view, name)):
-        return True
-    others = (other for other in view.nodes.all() if other.id != node.id and has_copy(other, name))
-    return any(other.departure is None or other.id < node.id for other in others)
-
-
-def _list_declared(view: View, name: str) -> list[VolumeClaim]:
-    return [claim for claim in view.volume_claims.by("volume", name) if claims.is_declared(view, claim)]
+def _has_last_copy(view: View, node: Node, name: str) -> bool:
+    """Return whether only leaving nodes report a volume, and this is the first of them."""
+    ids = list(data_map.locate(view, name, PlaceEvidence.REPORT))
+    return ids[:1] == [node.id] and all(other and other.departure for other in map(view.nodes.get, ids[1:]))
 
 
 def find_new_data(view: View, node: Node) -> str:
@@ -110,7 +97,7 @@ def find_new_data(view: View, node: Node) -> str:
         mounts = claims.get_mounts(view, task) if claims.is_tracked(service) else {}
         for name in claims.list_owned(view, task) if mounts else ():
             is_local = not is_shared(node, name, mounts[name]) and not backup_scope.is_path_volume(name)
-            is_known = view.volumes.get(name) or any(view.volume_claims.by("volume", name))
+            is_known = data_map.list_owners(view, name, PlaceEvidence.STORED)
             if is_local and not (is_known and has_copy(node, name)) and not task.failures:
                 return f"{task.service_name}.{task.slot}"
     return ""
@@ -176,10 +163,9 @@ def _list_remains(view: View, node: Node, known: Container[str]) -> Iterator[tup
 
 
 def _format_return(view: View, node: Node, name: str) -> str:
-    host, stored = node.description.hostname, list(view.volume_claims.by("volume", name))
-    claim = max(stored, key=lambda one: any(copy.hostname == host for copy in one.previous))
-    slot = f" --service {claim.service} --slot {claim.slot}" if stored[1:] else ""
-    command = f"swarmctl volume use {name} {host}{slot}"
+    stored = view.volume_claims.by("volume", name)
+    claim = max(stored, key=lambda one: node.id in (left.id for left in other_copies.list_left(view, one)))
+    command = f"swarmctl volume use {name} {node.description.hostname}{claims.format_scope(view, claim)}"
     return f"To return to that data, keep the node and make it active, and run {command}"
 
 

@@ -20,7 +20,7 @@ import contextlib
 
 from msgspec.structs import replace
 
-from swarm_agent.control.data import data_map, other_copies
+from swarm_agent.control.data import data_map, other_copies, task_data
 from swarm_agent.control.departures import data, losses
 from swarm_agent.control.departures.data import NeededVolume, join_names
 from swarm_agent.control.departures.model import (
@@ -332,7 +332,7 @@ class _LostNode(LeavingDraft):
             text += f": {advice.format_recovery(view, record)}"
             is_complete = standbys or "--allow-empty" in text or advice.describe_prerequisite(view, name)
             text += "" if is_complete else f"; {self._offer_empty(name)}"
-        elif any(view.volume_claims.by("volume", name)):
+        elif data_map.list_claimed(view, name):
             text += f": {self._offer_empty(name)}"
         self._refuse("no-copy", name, text, may_leave=not volume.is_awaited)
 
@@ -342,9 +342,8 @@ class _LostNode(LeavingDraft):
         nodes = data_map.list_holders(view, group[1:])
         nodes += self._scope.planner().list_candidates(name, "", group)
         host = nodes[0].description.hostname if nodes else "NODE"
-        stored = list(view.volume_claims.by("volume", name))
-        own = [claim for claim in stored if claim.current.node_id == self._node.id]
-        slot = f" --service {own[0].service} --slot {own[0].slot}" if own and own != stored else ""
+        own = task_data.map_claims(view, name).get(self._node.id)
+        slot = claims.format_scope(view, own[0]) if own and len(data_map.list_claimed(view, name)) > 1 else ""
         return f"to go on without its data, run swarmctl volume use {name} {host}{slot} --allow-empty"
 
     def _refuse(self, code: str, name: str, text: str, *, may_leave: bool) -> None:

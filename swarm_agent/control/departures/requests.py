@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.control.data import homes
+from swarm_agent.control.data import homes, other_copies
 from swarm_agent.control.departures import losses
 from swarm_agent.control.departures.model import DataTransfer
 from swarm_agent.control.departures.plan import DeparturePlan, find_reconnecting
@@ -19,7 +19,6 @@ from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.departure_records import ABSENT, LOST, AssumedNode, Departure
 from swarm_agent.objects.stored.loss_records import LostNode, VolumeLoss
 from swarm_agent.objects.stored.records import Node, NodeStatus
-from swarm_agent.objects.volumes import is_shared
 from swarm_agent.store import View
 
 
@@ -183,12 +182,8 @@ def show(
 
 
 def _list_data(view: View, node: Node) -> list[str]:
-    names = {name for name in node.description.volumes if not is_shared(node, name)}
-    for volume in view.volumes.all():
-        holders = [one.node_id for one in volume.standbys] + [one.node_id for one in volume.copies]
-        if node.id in (volume.owner, *holders):
-            names.add(volume.id)
-    return sorted(names.union(use.path for use in homes.list_path_uses(view, node.id)))
+    paths = {use.path for use in homes.list_path_uses(view, node.id)}
+    return sorted(paths.union(other_copies.list_on_node(view, node)))
 
 
 def _show_losses(view: View, plan: DeparturePlan) -> Iterator[LossView]:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import impairment, rehearsal
 from swarm_agent.control.admission import held_ingress
+from swarm_agent.control.data import task_data
 from swarm_agent.control.diagnostics import autoscaling, first_health, managed_volumes, volumes
 from swarm_agent.control.diagnostics.service_state import (
     ServiceState,
@@ -26,7 +27,7 @@ from swarm_agent.control.orchestrator.update import get_rollback_reason, is_unfi
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, preferences_of
 from swarm_agent.control.scheduler.rejections import ADDRESS, Explanation, explain, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
-from swarm_agent.control.scheduler.volume_affinity import choose_node, list_binding
+from swarm_agent.control.scheduler.volume_affinity import choose_node
 from swarm_agent.control.tasks import at_work, draining, live, lost_node, moved_from, runs_under_lease
 from swarm_agent.control.volumes import claims
 from swarm_agent.control.work_queue import Quarantine
@@ -303,7 +304,7 @@ def _list_conditions(
     for task in tasks:
         if at_work(task) and not task.node_id:
             if any(reason.code == "volume" for reason in task.reasons):
-                relevant |= _find_data_nodes(view, service, task)
+                relevant.update(task_data.locate_volumes(view, service, task).values())
             elif all(reason.code != ADDRESS for reason in task.reasons):
                 pending.add((task.revision_id, task.preset))
     for revision_id, preset in pending:
@@ -331,26 +332,17 @@ def _repair(node: Node) -> Node:
     return replace(node, description=replace(node.description, conditions=(), trouble="", manager_trouble=""))
 
 
-def _find_data_nodes(view: View, service: Service, task: Task) -> set[str]:
-    if owners := {volume.owner for volume in list_binding(view, service, task)}:
-        return owners
-    found = claims.derive_claims(view, task) or [
-        claim for name in claims.get_mounts(view, task) for claim in view.volume_claims.by("volume", name)
-    ]
-    return {claim.current.node_id for claim in found}
-
-
 def _describe_reboot(view: View, service: Service, task: Task, now: int) -> list[str]:
     """How long a task still waits for the rebooting host of its volume, if that wait is limited."""
     if task.node_id or all(reason.code != "volume" for reason in task.reasons):
         return []
-    if options_of(service).volume_affinity == "require" or list_binding(view, service, task):
+    if options_of(service).volume_affinity == "require" or task_data.list_binding(view, service, task):
         return []
     found = claims.derive_claims(view, task)
     if not found or any(claim.pending for claim in found):  # an operator's choice does not expire
         return []
     notes = []
-    for node in filter(None, map(view.nodes.get, sorted(_find_data_nodes(view, service, task)))):
+    for node in filter(None, map(view.nodes.get, sorted({claim.current.node_id for claim in found}))):
         if impairment.is_expected_back(node) and node.spec.labels.get(MAINTENANCE_LABEL) != "true":
             left = max(0, (node.status.since or now) + impairment.REBOOT - now)
             notes.append(

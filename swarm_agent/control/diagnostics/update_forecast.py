@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 
+from swarm_agent.control.data import data_map, task_data
 from swarm_agent.control.orchestrator import global_
 from swarm_agent.control.orchestrator.update_progress import PAUSED, Rules
 from swarm_agent.control.revisions import same_but_placement, up_to_date
@@ -196,17 +197,13 @@ class _Rollout:
             return self._usage.rows.get(key)
         if options(self.service.spec.labels).volume_affinity == "ignore":
             return None
-        for claim in self._view.volume_claims.by("slot", (self.service.spec.name, key)):
-            node = self._usage.rows.get(claim.current.node_id)
-            mounts = defaults.container(self._revision.template).mounts
-            if (
-                mounts
-                and node
-                and takes_tasks(node)
-                and not static_refusal(self._forecast.requirements, node)
-            ):
-                return node
-        return None
+        view, mounts = self._view, data_map.resolve_slot(self.service, key).mounts
+        own = (c for c in view.volume_claims.by("slot", (self.service.spec.name, key)) if c.volume in mounts)
+        nodes = filter(None, (self._usage.rows.get(task_data.locate_claim(view, claim)) for claim in own))
+        required = self._forecast.requirements
+        return next(
+            (node for node in nodes if takes_tasks(node) and not static_refusal(required, node)), None
+        )
 
     def _check(self, node: Node) -> str:
         code = self._forecast.check(node)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.control.data import other_copies
 from swarm_agent.control.diagnostics import labels, volume_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.restore import backup_first
@@ -14,7 +15,7 @@ from swarm_agent.objects import volumes
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount
-from swarm_agent.objects.stored.records import Node, Service, Task, VolumeCopy
+from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View
 
 _NO_WAY_BACK = (
@@ -28,16 +29,13 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
         if not claim.previous or not claims.is_active(view, claim):
             continue
         slot = f"{claim.service}.{claim.slot}"
-        alone = all(c.id == claim.id for c in view.volume_claims.by("volume", claim.volume))
-        kept = (c for c in claim.previous if not c.deleted)
-        nodes = (
-            node for copy in kept for node in _list_hosts(view, copy) if node.id != claim.current.node_id
-        )
-        back = [advice.name_node(view, n.id) for n in nodes if volumes.has_copy(n, claim.volume)]
-        older = [] if back else _list_kept(view, claim.volume)
+        nodes = (node for node in other_copies.list_left(view, claim) if node.id != claim.current.node_id)
+        left = [node for node in nodes if volumes.has_copy(node, claim.volume)]
+        former = map(view.nodes.get, reversed(other_copies.map_former(view.volumes.get(claim.volume))))
+        older = [] if left else [node for node in former if node and volumes.has_copy(node, claim.volume)]
         hosts = ", ".join(node.description.hostname for node in older)
-        back += [advice.name_node(view, node.id) for node in older]
-        scope = "" if alone else f" --service {claim.service} --slot {claim.slot}"
+        back = [advice.name_node(view, node.id) for node in left or older]
+        scope = claims.format_scope(view, claim)
         found = finding(
             "VOLUME_MOVED",
             claim.current.hostname,
@@ -51,19 +49,6 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
             scope=scope,
         )
         yield found if back else replace(found, do=f"{_NO_WAY_BACK} {claim.volume}{scope}")
-
-
-def _list_kept(view: View, name: str) -> list[Node]:
-    """The former owners that still have a copy, the latest first."""
-    volume = view.volumes.get(name)
-    nodes = (view.nodes.get(c.node_id) for c in reversed(volume.copies if volume else ()) if c.name == name)
-    return [node for node in nodes if node and volumes.has_copy(node, name)]
-
-
-def _list_hosts(view: View, copy: VolumeCopy) -> list[Node]:
-    """The copy's node or, once that is removed, the hosts that have joined under its name."""
-    node = view.nodes.get(copy.node_id)
-    return [node] if node else list(view.nodes.by("hostname", copy.hostname.lower()))
 
 
 def find_ignored_options(view: View, service: Service) -> Iterator[Finding]:

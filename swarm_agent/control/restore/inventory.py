@@ -22,9 +22,10 @@ from collections.abc import Iterator
 from typing import Literal, NamedTuple
 
 from swarm_agent.control.data import data_map
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.scheduler import host_paths
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import backups, claims, lookups, managed
+from swarm_agent.control.volumes import backups, lookups, managed
 from swarm_agent.objects.spec.project_files import DATA_INFIX
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import VolumeClaim
@@ -53,7 +54,7 @@ def list_data(view: View) -> list[DataItem]:
 
 def list_lost_claims(view: View, name: str) -> list[VolumeClaim]:
     """Return the claims of slots that wait for a copy on a lost node."""
-    found = (claim for claim in view.volume_claims.by("volume", name) if claims.is_active(view, claim))
+    found = data_map.list_active_claims(view, name)
     return [claim for claim in found if lost_node(view.nodes.get(claim.current.node_id))]
 
 
@@ -84,8 +85,8 @@ def _list_unused(view: View, name: str) -> Iterator[DataItem]:
 def _judge_volume(view: View, name: str) -> DataState | None:
     """Return None for a volume that no task has created yet."""
     volume, own = view.volumes.get(name), list(view.volume_claims.by("volume", name))
-    is_owned = volume is not None and volume.epoch and data_map.is_pinned(view, volume)
-    is_lost = lost_node(view.nodes.get(volume.owner)) if volume and is_owned else list_lost_claims(view, name)
+    evidence = PlaceEvidence.IN_USE if data_map.find_binding(view, name) else PlaceEvidence.CLAIM
+    is_lost = any(lost_node(view.nodes.get(node_id)) for node_id in data_map.locate(view, name, evidence))
     if is_lost or (volume and lookups.get_state(volume) in ("found", "unmounted")):
         return "restorable" if managed.find_backup(view, name) else "missing"
     result = volume and volume.results.get("restore")

@@ -33,7 +33,7 @@ RETRY = 2 * SECOND
 
 def is_unchanged(view: View, name: str, node: Node) -> bool:
     """Apply rules 1 to 3 to the copy on a node."""
-    own = _list_claims(view, name) if project_files.is_seeded(name) else []
+    own = data_map.list_active_claims(view, name) if project_files.is_seeded(name) else []
     if not own or any(claim.current.node_id != node.id or claim.awaits_host for claim in own):
         return False
     is_unused = all(claim.unchanged and claim.pending and not claim.confirmed for claim in own)
@@ -45,10 +45,6 @@ def is_unchanged(view: View, name: str, node: Node) -> bool:
     if policy is not None and (policy.standbys or (policy.on_drain == "move" and not lost_node(node))):
         return False
     return all(_carries_files(user, name) for user in data_map.list_users(view, name))
-
-
-def _list_claims(view: View, name: str) -> list[VolumeClaim]:
-    return [claim for claim in view.volume_claims.by("volume", name) if claims.is_active(view, claim)]
 
 
 def _carries_files(user: data_map.VolumeUser, name: str) -> bool:
@@ -65,7 +61,7 @@ def reconcile(tx: Transaction, name: str) -> bool:
 
 def _leave(tx: Transaction, name: str) -> bool:
     store = tx.view.base
-    source = next((store.nodes.get(claim.current.node_id) for claim in _list_claims(store, name)), None)
+    source = next(map(store.nodes.get, data_map.locate(store, name, PlaceEvidence.CLAIM)), None)
     if source is None or not invalid_node(source) or not is_unchanged(store, name, source):
         return False
 
@@ -84,7 +80,9 @@ def _leave(tx: Transaction, name: str) -> bool:
         tx.wake(Key(KeyKind.VOLUME, name), tx.now + RETRY)
         return False
     for one in names:
-        for row in selection.switch_claims(store, _list_claims(store, one), target, allow_empty=True):
+        for row in selection.switch_claims(
+            store, data_map.list_active_claims(store, one), target, allow_empty=True
+        ):
             tx.put(_note_left(store, row, source) if isinstance(row, VolumeClaim) else row)
     return True
 

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from swarm_agent.control.allocator import room
+from swarm_agent.control.data import task_data
 from swarm_agent.control.scheduler.feasibility import (
     demand_of,
     local_volumes,
@@ -18,7 +19,6 @@ from swarm_agent.control.scheduler.feasibility import (
 from swarm_agent.control.scheduler.rejections import ADDRESS, texts
 from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage, reserved, takes_tasks
 from swarm_agent.control.tasks import at_work, live, moved_from
-from swarm_agent.control.volumes import managed
 from swarm_agent.objects import ports
 from swarm_agent.objects.spec import defaults, local_networks
 from swarm_agent.objects.stored.records import Node, Revision, Service, Task
@@ -143,10 +143,9 @@ def _count_free_addresses(
 def list_candidates(view: View, usage: ClusterUsage, task: Task) -> list[Node]:
     """Return the nodes that a pending task may go to: its own in global modes, that of its data, or all."""
     ids = {task.preset} if task.preset else set()
-    if not ids and any(reason.code == "volume" for reason in task.reasons):
-        claims = view.volume_claims.by("slot", (task.service_name, task.slot))
-        ids = {volume.owner for volume in managed.list_mounted(view, task) if volume.owner}
-        ids = ids or {claim.current.node_id for claim in claims}
+    service = view.services.get(task.service_id)
+    if service and not ids and any(reason.code == "volume" for reason in task.reasons):
+        ids = set(task_data.locate_volumes(view, service, task).values())
     return [usage.rows[id_] for id_ in sorted(ids) if id_ in usage.rows] if ids else list(usage.rows.values())
 
 

@@ -14,7 +14,8 @@ Once a node reports the volume, claims and the preference for that node take ove
 
 from __future__ import annotations
 
-from swarm_agent.control.data import homes, node_ranking
+from swarm_agent.control.data import data_map, homes, node_ranking
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -48,14 +49,15 @@ def choose_common_node(
         return None
     if len(group := homes.list_sharing(view, stack, own)) == 1 and not folders and not has_home:
         return None
-    holders = {id_ for one in group for name in local_volumes(one) for id_ in usage.volumes.get(name, ())}
+    existing = {name for one in group for name in local_volumes(one) if name in usage.volumes}
+    holders = {id_ for name in existing for id_ in data_map.locate(view, name, PlaceEvidence.REPORT)}
     if first := _find_placed(
         view, usage, [one for one in group if folders.intersection(homes.list_volume_names(view, one))]
     ):
         holders = set()
     if not first and (group[1:] or folders):
         first = _find_placed(view, usage, group)
-    nodes = (usage.rows[id_] for id_ in holders or ([first] if first else usage.up))
+    nodes = filter(None, map(usage.rows.get, holders or ([first] if first else usage.up)))
     feasible = [node for node in nodes if not refusal_of(usage, requirements, preferences, node)]
     if len(feasible) <= 1:
         return next(iter(feasible), None)

@@ -3,14 +3,13 @@
 A task first waits for its service's ``predecessors``. Then the first rule that applies decides:
 
 1. A new volume is replicated and has no owner yet, or its repository may have backups: the task waits.
-2. A volume is pinned (by labels, the pool or an operation), or is managed and has never been used. Its record
-   alone decides: the task runs on the owner, or waits. It waits for a hold, a lost or deleted copy, another
-   writer unless the volume may have several, and a volume of the task that is elsewhere.
+2. A volume's record decides which copy the task uses (``task_data``): the task runs on the owner, or waits.
+   It waits for a hold, a lost or deleted copy, another writer unless the volume may have several, and a
+   volume of the task that is elsewhere.
 3. A removed service still writes to the volume: a single replica waits, as does one with ``require``.
 4. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits with the affinity
    ``require``, after an operator's choice or a move, and while the obstacle is temporary.
-5. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
-   So do the replicas in a ``swarmctl`` stack that read a volume's only copy.
+5. The slot follows other services' claims (``task_data``).
 6. Services of a stack that share a new volume start on one node (``shared_volumes``), as do the writers of
    a new volume with backups.
 7. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
@@ -23,7 +22,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.control import impairment
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, task_data
+from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.scheduler import predecessors
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
@@ -37,17 +37,16 @@ from swarm_agent.control.scheduler.rejections import refusal_of, texts
 from swarm_agent.control.scheduler.shared_volumes import awaits_paths, choose_common_node, list_backed_up
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
-from swarm_agent.control.volumes import advice, claims, location, lookups, managed
+from swarm_agent.control.volumes import advice, claims, lookups, managed
 from swarm_agent.control.volumes.failover import owners
 from swarm_agent.control.volumes.stores import groups
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL, has_copy
-from swarm_agent.store import PendingView, View
+from swarm_agent.store import View
 
 
 class VolumePlacement(NamedTuple):
@@ -68,9 +67,9 @@ def choose_node(
         return _wait(usage, text)
     if name := find_uncreated(view, usage, task):
         return _wait(usage, f'volume "{name}" needs a suitable node with a btrfs pool')
-    if obstacle := lookups.find_obstacle(view, _get_committed(view), usage, service, task):
+    if obstacle := lookups.find_obstacle(view, task_data.get_committed(view), usage, service, task):
         return _wait(usage, obstacle.text, cause_code=obstacle.cause_code)
-    if volumes := list_binding(view, service, task):
+    if volumes := task_data.list_binding(view, service, task):
         return _choose_owner(view, usage, service, task, volumes, requirements, preferences)
     if claims.is_tracked(service):
         if text := _describe_removed_writer(view, service, task):
@@ -83,7 +82,7 @@ def choose_node(
 
 def confirm(view: View, usage: ClusterUsage, task: Task) -> tuple[Reason, ...]:
     """Return why the task of a global service has to wait for a volume on its node, if it does."""
-    service, store = view.services.get(task.service_id), _get_committed(view)
+    service, store = view.services.get(task.service_id), task_data.get_committed(view)
     if service is None or not claims.is_enabled(view):
         return ()
     if text := predecessors.describe_running(view, service):
@@ -94,7 +93,7 @@ def confirm(view: View, usage: ClusterUsage, task: Task) -> tuple[Reason, ...]:
     ]
     if writes and (obstacle := lookups.find_obstacle(view, store, usage, service, task)):
         return _wait(usage, obstacle.text, cause_code=obstacle.cause_code).wait
-    for volume in list_binding(view, service, task):
+    for volume in task_data.list_binding(view, service, task):
         is_bound = volume.id in writes and not defaults.is_job(service.spec)
         is_held = managed.is_held(volume) and managed.stops_global_task(view, volume, task)
         if (is_bound or is_held) and (found := _find_obstacle(view, service, task, volume)).text:
@@ -114,44 +113,14 @@ def _wait(
     )
 
 
-def _get_committed(view: View) -> View:
-    """A write of this pass may be rejected while the task's assignment is accepted."""
-    return view.base if isinstance(view, PendingView) else view
-
-
 def find_uncreated(view: View, usage: ClusterUsage, task: Task) -> str:
     """The name of the task's replicated volume if no node has been chosen for it; otherwise ""."""
     for name in claims.get_mounts(view, task) if groups.is_in_use(view) else ():
-        exists = name in usage.volumes or any(view.volume_claims.by("volume", name))
-        if not (exists or _get_committed(view).volumes.get(name)) and data_map.wants_standbys(view, name):
+        exists = name in usage.volumes or data_map.list_claimed(view, name)
+        is_placed = exists or task_data.get_committed(view).volumes.get(name)
+        if not is_placed and data_map.wants_standbys(view, name):
             return name
     return ""
-
-
-def list_binding(view: View, service: Service, task: Task) -> list[ManagedVolume]:
-    """The task's volumes whose records decide where it runs."""
-    store = _get_committed(view)
-    mounted = managed.list_mounted(store, task) if len(store.volumes) else []
-    mounted = [volume for volume in mounted if not data_map.is_unplaced(view, volume)]
-    return [
-        volume
-        for volume in mounted
-        if data_map.is_pinned(view, volume)
-        or _is_unused(view, service, volume)
-        or (service.one_off is not None and _has_moved_since(volume, task.created_at))
-    ]
-
-
-def _has_moved_since(volume: ManagedVolume, time: int) -> bool:
-    """A one-off task's node is chosen at its creation, and may have only an old copy by now."""
-    return any(copy.name == volume.id and copy.at >= time for copy in volume.copies)
-
-
-def _is_unused(view: View, service: Service, volume: ManagedVolume) -> bool:
-    """Whether only the record can keep a task off an old copy: no task has written to the volume yet."""
-    follows = claims.is_tracked(service) and claims.has_one_slot(service)
-    claimed = any(view.volume_claims.by("volume", volume.id))
-    return follows and not claimed and not managed.is_missing(view, volume)
 
 
 def _choose_owner(
@@ -165,7 +134,7 @@ def _choose_owner(
 ) -> VolumePlacement:
     obstacles = ((v, *found) for v in volumes if (found := _find_obstacle(view, service, task, v)).text)
     volume, obstacle, cause = next(obstacles, (volumes[0], "", ""))
-    if not obstacle and (split := _find_split(view, task, volumes)):
+    if not obstacle and (split := _find_split(view, service, task)):
         return _wait(usage, split)
     node, text = usage.rows.get(volume.owner), obstacle or managed.format_location(view, volume)
     if node is None or managed.is_held(volume):
@@ -190,7 +159,7 @@ def _describe_unavailable(view: View, service: Service, task: Task, volume: Mana
     if not volume.epoch:
         errors = (f": {result.error}" for result in volume.results.values() if result.error)
         return f'volume "{name}" has not been created{next(errors, " yet")}'
-    if node_id := location.find_successor(view, volume):
+    if node_id := task_data.find_successor(view, volume):
         return f'volume "{name}" is switching to the copy on {managed.get_hostname(view, node_id)}'
     missing = managed.is_missing(view, volume) and not managed.may_start_empty(view, volume)
     if missing or lost_node(view.nodes.get(volume.owner)) or owners.is_rewound(view, volume):
@@ -221,7 +190,7 @@ def _describe_removed_writer(view: View, service: Service, task: Task) -> str:
     if options_of(service).volume_affinity != "require" and not claims.has_one_slot(service):
         return ""
     for name in (name for name, mount in claims.get_mounts(view, task).items() if not mount.read_only):
-        nodes = {claim.current.node_id for claim in view.volume_claims.by("volume", name)}
+        nodes = data_map.list_claimed(view, name)
         for node_id in sorted(one for one in nodes if not lost_node(view.nodes.get(one))):
             for other in view.tasks.by("node", node_id):
                 if other.status.state.terminal or view.services.get(other.service_id) is not None:
@@ -245,9 +214,8 @@ def _writes(view: View, service: Service | None, task: Task, name: str) -> bool:
     return not is_job and not claims.get_mounts(view, task)[name].read_only
 
 
-def _find_split(view: View, task: Task, volumes: list[ManagedVolume]) -> str:
-    places = {c.volume: c.current.node_id for c in claims.derive_claims(view, task)}
-    places |= {volume.id: volume.owner for volume in volumes}
+def _find_split(view: View, service: Service, task: Task) -> str:
+    places = task_data.locate_volumes(view, service, task)
     if len(set(places.values())) == 1:
         return ""
     where = ", ".join(f'"{name}" on {managed.get_hostname(view, id_)}' for name, id_ in places.items())
@@ -263,7 +231,7 @@ def _choose_claimed(
     preferences: Preferences,
 ) -> VolumePlacement:
     own = claims.derive_claims(view, task)
-    candidates = own or _list_inherited(view, service, task)
+    candidates = own or task_data.list_inherited(view, service, task)
     if not candidates and awaits_paths(view, task, preferences):
         text = "the nodes are checking the host paths of a service that shares its volume"
         return VolumePlacement(wait=(Reason(code=HOST_PATH, nodes=len(usage.rows), text=text),))
@@ -295,14 +263,10 @@ def _choose_claimed(
 def _format_choices(view: View, usage: ClusterUsage, claim: VolumeClaim) -> str:
     """How a slot can continue after its copy has been deleted, or its node removed."""
     name, host = claim.volume, claim.current.hostname
-    stored = list(view.volume_claims.by("volume", name))
-    is_removed = claim.current.node_id not in usage.rows
-    is_one = len(stored) <= 1 or (is_removed and len({one.current.node_id for one in stored}) == 1)
-    scope = "" if is_one else f" --service {claim.service} --slot {claim.slot}"
-    used = {claim.current.node_id, *(one.current.node_id for one in stored)}
-    holders = sorted(
-        managed.get_hostname(view, id_) for id_ in usage.volumes.get(name, ()) if id_ not in used
-    )
+    used, is_removed = data_map.list_claimed(view, name), claim.current.node_id not in usage.rows
+    scope = "" if is_removed and len(used) == 1 else claims.format_scope(view, claim)
+    copies = data_map.locate(view, name, PlaceEvidence.REPORT)
+    holders = sorted(copies[id_] for id_ in copies.keys() - used - {claim.current.node_id})
     choices = [f"to get the data back, join {host} again"] if is_removed and not claim.current.deleted else []
     if holders:
         command = f"swarmctl volume use {name} {holders[0]}{scope}"
@@ -311,29 +275,6 @@ def _format_choices(view: View, usage: ClusterUsage, claim: VolumeClaim) -> str:
         command = f"swarmctl volume use {name} {'NODE' if is_removed else host}{scope} --allow-empty"
         choices.append(f"to start empty, run {command}")
     return "; ".join(choices)
-
-
-def _list_inherited(view: View, service: Service, task: Task) -> list[VolumeClaim]:
-    """The claims that a slot without its own follows: it may be a renamed service, or a backup job."""
-    if not (claims.has_one_slot(service) or _reads_only_copy(view, task)):
-        return []
-    found = [c for name in claims.get_mounts(view, task) for c in view.volume_claims.by("volume", name)]
-    found = [c for c in found if claims.is_active(view, c)] or found
-    if len({c.current for c in found}) != 1 or found[0].current.deleted:
-        return []
-    node = view.nodes.get(found[0].current.node_id)
-    constraints = defaults.constraints(service.spec.task_template)
-    return found if node is not None and node_matches(constraints, node) else []
-
-
-def _reads_only_copy(view: View, task: Task) -> bool:
-    """Return whether a task of a ``swarmctl`` stack only reads volumes, and no second node has them."""
-    if view.stacks.get(task.service_labels.get(STACK_LABEL, "")) is None:
-        return False
-    return all(
-        mount.read_only and sum(has_copy(node, name) for node in view.nodes.all()) <= 1
-        for name, mount in claims.get_mounts(view, task).items()
-    )
 
 
 def _is_temporary(view: View, task: Task, preferences: Preferences, node: Node, code: str) -> bool:
@@ -378,7 +319,7 @@ def list_warnings(view: View, task: Task, node: Node) -> dict[str, str]:
         return {}
     found = {}
     own = claims.derive_claims(view, task)
-    for claim in own or _list_inherited(view, service, task):
+    for claim in own or task_data.list_inherited(view, service, task):
         text = claims.format_warning([claim]) if own else ""
         if claim.current.node_id != node.id or claim.current.deleted:
             copy = "an older copy" if has_copy(node, claim.volume) else "an empty volume"

@@ -149,8 +149,7 @@ def format_reunion(view: View, places: Mapping[str, str]) -> str:
 
 def _has_namesake(view: View, name: str, node_id: str) -> bool:
     """Return whether the node has a volume of this name that a move would refuse to displace."""
-    volume = view.volumes.get(name)
-    is_kept = volume is not None and any((c.node_id, c.name) == (node_id, name) for c in volume.copies)
+    is_kept = node_id in other_copies.map_former(view.volumes.get(name))
     return has_copy(view.nodes.get(node_id), name) and not is_kept
 
 
@@ -266,13 +265,17 @@ def _format_lost_restore(view: View, volume: ManagedVolume) -> str:
     """Prefer the one command for the whole stack, unless it would be refused."""
     group, text = _list_group(view, volume), format_backup_restore(view, volume)
     # Whoever may see one of its users reads this text, so it names only a stack that has them all.
-    stacks = {user.service.spec.labels.get(STACK_LABEL, "") for user in data_map.list_users(view, volume.id)}
+    stacks = _list_stacks(view, volume.id)
     stack = stacks.pop() if len(stacks) == 1 else ""
     if not stack or any(_is_healthy(view, one) for one in group[1:]) or _has_newer_copy(view, stack, group):
         return text
     run, force = _format_restore_fencing(view, group)
     command = text.removeprefix(f"{run} ")
     return f"{run} swarmctl stack restore {stack} --lost{force} (or, for this volume: {command})"
+
+
+def _list_stacks(view: View, name: str) -> set[str]:
+    return {user.service.spec.labels.get(STACK_LABEL, "") for user in data_map.list_users(view, name)}
 
 
 def _has_newer_copy(view: View, stack: str, group: list[ManagedVolume]) -> bool:
@@ -283,7 +286,7 @@ def _has_newer_copy(view: View, stack: str, group: list[ManagedVolume]) -> bool:
         for one in view.volumes.all()
         if one.lost_at
         and (one.standbys or one.copies or one.id in held)
-        and any(claim.service.startswith(f"{stack}_") for claim in view.volume_claims.by("volume", one.id))
+        and stack in _list_stacks(view, one.id)
         and (one.standbys or any(_may_be_newer(view, one, copy) for copy in _list_reachable(view, one)))
     )
     if any(describe_newer_copy(view, one) for one in group):
@@ -291,17 +294,8 @@ def _has_newer_copy(view: View, stack: str, group: list[ManagedVolume]) -> bool:
     return any(managed.find_backup(view, one.id) and describe_newer_copy(view, one) for one in suspects)
 
 
-def _find_arrival(view: View, volume: ManagedVolume, copy: KeptCopy) -> int:
-    """Return when the host of an unrecorded copy joined; 0 if a task may have written to it since."""
-    node = view.nodes.get(copy.node_id)
-    for claim in view.volume_claims.by("volume", volume.id):
-        if claim.restored or any(one.node_id == copy.node_id for one in (claim.current, *claim.previous)):
-            return 0
-    return node.created_at if node else 0
-
-
 def _may_be_newer(view: View, volume: ManagedVolume, copy: KeptCopy) -> bool:
-    saved_at = other_copies.get_saved_at(copy) or _find_arrival(view, volume, copy)
+    saved_at = other_copies.get_saved_at(copy) or other_copies.find_joined_at(view, volume.id, copy.node_id)
     return not saved_at or volume.last_backup is None or saved_at > volume.last_backup.at
 
 

@@ -285,6 +285,12 @@ def find_rejoined(view: View, name: str, copy: VolumeCopy, since: int) -> Node |
     return None
 
 
+def format_scope(view: View, claim: VolumeClaim) -> str:
+    """Return the options that limit a command to a claim's slot; "" if the volume has no other."""
+    is_alone = len(list(view.volume_claims.by("volume", claim.volume))) <= 1
+    return "" if is_alone else f" --service {claim.service} --slot {claim.slot}"
+
+
 def format_warning(claims: Iterable[VolumeClaim]) -> str:
     """The warning for claims with an unresolved move; "" if there are none."""
     parts = []

@@ -7,11 +7,12 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from swarm_agent.control.controller import Controller, PerServiceController, Wanted
+from swarm_agent.control.data import task_data
 from swarm_agent.control.orchestrator.slot import is_current
 from swarm_agent.control.restore import project_files
 from swarm_agent.control.tasks import aim, at_work, draining, invalid_node, make, shifted
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
-from swarm_agent.control.volumes import claims, location, managed
+from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec.project_files import is_seeded
 from swarm_agent.objects.stored.records import Cluster, Node, Service, Task, VolumeClaim
@@ -91,7 +92,7 @@ class VolumeClaimController(PerServiceController):
                     p.put(claim)
                 # A drain prepares the next task first, and unchanged files need no earlier stop.
                 if claim.pending and not (claim.unchanged and _is_drained(p, tasks)):
-                    chosen = location.locate(p.view, claim)
+                    chosen = task_data.locate_claim(p.view, claim)
             if task.ready and claims.list_owned(p.view, task):
                 _set_warning(p, task, {one.volume: claims.format_warning([one]) for one in found})
         if chosen and service is not None:

@@ -117,7 +117,7 @@ def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
     if any(is_shared(node, name) for node in usage.rows.values()) or has_placed_writer(view, name):
         return False
     holders = [view.nodes.get(node_id) for node_id in usage.volumes.get(name, ())]
-    claimed = any(view.volume_claims.by("volume", name))
+    claimed = data_map.list_claimed(view, name)
     if not holders:  # an empty subvolume would overrule the claim
         return not (claimed and data_map.wants_standbys(view, name))
     return not claimed and len(holders) == 1 and is_supported(holders[0]) and not lost_node(holders[0])

@@ -34,7 +34,7 @@ def create(tx: Transaction, planner: VolumePlanner, name: str, owner: str = "") 
 def _choose_node(tx: Transaction, name: str) -> str:
     """The node for the lookup: preferably that of the group's other records, or one that can run the task."""
     view, names = tx.view, data_map.list_group(tx.view, name)
-    near = {other.owner for other in map(view.volumes.get, names[1:]) if other}
+    near = {id_ for other in names[1:] for id_ in data_map.list_owners(view, other, PlaceEvidence.RECORD)}
     fitting = near | {node.id for node in node_ranking.list_fitting(view, tx.usage, names, "restic")}
 
     def penalize(node: Node) -> tuple[int, ...]:
@@ -111,7 +111,7 @@ def _begin(tx: Transaction, volume: ManagedVolume, backup: BackupPolicy) -> Mana
 def _place(tx: Transaction, volume: ManagedVolume) -> bool:
     """Follow the task that has created the volume. Returns whether there is one."""
     view, name = tx.view, volume.id
-    used = (c.current for c in view.volume_claims.by("volume", name) if claims.is_active(view, c))
+    used = (claim.current for claim in data_map.list_active_claims(view, name))
     copy = next((c for c in used if not c.deleted and has_copy(view.nodes.get(c.node_id), name)), None)
     if copy is None and (place := data_map.locate(view, name, PlaceEvidence.TASK)):
         copy = claims.make_copy(view, min(place))

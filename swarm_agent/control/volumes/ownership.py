@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import leasing
 from swarm_agent.control.controller import Controller, Wanted
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, other_copies, task_data
 from swarm_agent.control.host_names.restores import list_restored
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.slot import is_current
@@ -20,7 +20,6 @@ from swarm_agent.control.volumes import (
     arrival,
     backups,
     claims,
-    location,
     managed,
     operations,
     replication,
@@ -173,7 +172,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
         return True
     store, changed = tx.view.base, volume
     if volume.operation is None and not data_map.is_unplaced(store, volume):
-        if node_id := location.find_successor(store, changed):
+        if node_id := task_data.find_successor(store, changed):
             changed = operations.switch_copy(store, changed, node_id, tx.now)
         changed = _add_displaced_copies(tx, _protect_used_copies(tx, changed))
     if volume.operation is None or operations.has_moved(volume.operation):
@@ -405,12 +404,9 @@ def _update_claims(
 
 def _protect_used_copies(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
     """A further replica may write to a kept copy, which the owner's data then no longer supersedes."""
-    view = tx.view.base
-    used = {
-        c.current.node_id for c in view.volume_claims.by("volume", volume.id) if claims.is_active(view, c)
-    }
-    for copy in volume.copies:
-        if copy.node_id in used and (copy.name, copy.reason) == (volume.id, "moved"):
+    used = {claim.current.node_id for claim in data_map.list_active_claims(tx.view.base, volume.id)}
+    for copy in other_copies.map_former(volume).values():
+        if copy.node_id in used and copy.reason == "moved":
             volume = operations.keep_copy(volume, copy.node_id, volume.id, "diverged", tx.now)
     return volume
 

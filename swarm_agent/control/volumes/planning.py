@@ -11,7 +11,7 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.control import rehearsal
-from swarm_agent.control.data import data_map, node_ranking
+from swarm_agent.control.data import data_map, node_ranking, other_copies
 from swarm_agent.control.data.data_map import PlaceEvidence
 from swarm_agent.control.scheduler.feasibility import state_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
@@ -19,7 +19,6 @@ from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
     arrival,
     backups,
-    location,
     lookups,
     managed,
     operations,
@@ -143,7 +142,7 @@ class VolumePlanner:
             self._check_target(member, target, _get_tool(member))
             existing = self._classify_existing(member, target)
             if existing == "fail" and has_copy(target, member.id):
-                raise FailedPrecondition(location.describe_namesake(self._view, member.id, target))
+                raise FailedPrecondition(refusals.describe_namesake(self._view, member.id, target))
             changed.append(self._begin(member, existing=existing, **fields))
         users = data_map.list_group_users(self._view, [member.id for member in group])
         if misfit := self._find_misfit(users, target):
@@ -482,8 +481,7 @@ class VolumePlanner:
         return [self._begin(volume, kind=kind, target=nodes[0].id, remaining=remaining, forced=force)]
 
     def _is_unclaimed_copy(self, name: str, node: Node) -> bool:
-        known = self._view.volumes.get(name) or any(self._view.volume_claims.by("volume", name))
-        return not known and has_copy(node, name)
+        return not data_map.list_owners(self._view, name, PlaceEvidence.STORED) and has_copy(node, name)
 
     def _choose_restore_target(self, name: str, volume: ManagedVolume | None = None) -> Node:
         """Return the node to which the task is bound, even if that is unsuitable, or else the best one."""
@@ -504,14 +502,9 @@ class VolumePlanner:
         return nodes[0]
 
     def _classify_existing(self, volume: ManagedVolume, target: Node) -> str:
-        copy = next((c for c in volume.copies if (c.node_id, c.name) == (target.id, volume.id)), None)
-        return (
-            "fail"
-            if copy is None
-            else "replace"
-            if volume.replicated and operations.is_superseded(copy)
-            else "keep"
-        )
+        if (copy := other_copies.map_former(volume).get(target.id)) is None:
+            return "fail"
+        return "replace" if volume.replicated and operations.is_superseded(copy) else "keep"
 
     def _find_misfit(self, users: list[data_map.VolumeUser], node: Node) -> str:
         return fit.find_misfit(self._view, self._usage, users, node)

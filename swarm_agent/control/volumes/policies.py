@@ -62,7 +62,7 @@ class VolumePolicyPass:
     def create(self) -> None:
         """Store the first record. Without a lookup, a plain volume gets it once its task has created it."""
         tx, name = self._tx, self._name
-        claimed = any(tx.view.volume_claims.by("volume", name))
+        claimed = data_map.list_claimed(tx.view, name)
         is_tracked = any(claims.is_tracked(user.service) for user in data_map.list_writers(tx.view, name))
         if not claimed and is_tracked and lookups.has_placed_writer(tx.view, name):
             return  # its claim decides, because a copy elsewhere may be a reader's empty one

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, task_data
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node
-from swarm_agent.control.volumes import backups, claims, location, lookups, managed, operations
+from swarm_agent.control.volumes import backups, claims, lookups, managed, operations
 from swarm_agent.control.volumes.failover import owners
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
@@ -76,7 +76,7 @@ def use_copy(
     selected = [claim for claim in selected if claims.is_active(store, claim)] or selected
     if accepted := _accept_older(store, selected[0].volume, node):
         return [*accepted, *selected]
-    places = {location.locate(store, claim) for claim in selected}
+    places = {task_data.locate_claim(store, claim) for claim in selected}
     is_lost = all(lost_node(store.nodes.get(place)) for place in places)  # so all its users need another
     # Replicas are meant to have copies of their own, unless the volume is to be backed up as one.
     has_replicas = len({c.service for c in selected}) < len(selected)
@@ -118,7 +118,7 @@ def _accept_older(store: Store, name: str, node: Node) -> list[ManagedVolume]:
 
 def _find_holder(store: Store, claim: VolumeClaim) -> Node | None:
     """The reachable node that has the claim's data."""
-    node, volume = store.nodes.get(location.locate(store, claim)), store.volumes.get(claim.volume)
+    node, volume = store.nodes.get(task_data.locate_claim(store, claim)), store.volumes.get(claim.volume)
     if lost_node(node) or (volume and lookups.is_waiting(volume)):
         return None
     is_missing = managed.is_missing(store, volume) if volume else claim.current.deleted

@@ -1,8 +1,8 @@
-"""Refuses the operations that a volume's writers, or its being a host path, rule out. Pure."""
+"""Refuses the operations that are ruled out by a volume's writers, other copies or host path. Pure."""
 
 from __future__ import annotations
 
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects import features
@@ -54,3 +54,19 @@ def check_path_known(view: View, name: str) -> None:
             f"{name} is a host path, and no service backs it up: deploy its stack with 0 replicas first, or "
             "restore it as another volume with --backup-of"
         )
+
+
+def describe_namesake(view: View, name: str, node: Node) -> str:
+    """Why a volume cannot move to a node that has one of its name, which may hold the task's earlier data."""
+    host = node.description.hostname
+    if node.id in other_copies.list_nodes(view, name, "left"):
+        return (
+            f"node {host} has earlier data of volume {name}, which the present copy lacks: "
+            f"to return to that data, run swarmctl volume use {name} {host}; otherwise choose another node"
+        )
+    has_moved = (volume := view.volumes.get(name)) is not None and volume.epoch > 1
+    doubt = ", or an earlier copy of which there is no record" if has_moved else ""
+    return (
+        f"node {host} already has an unrelated volume named {name}{doubt}: choose another node, or "
+        "check that nobody needs that volume's data, and delete it there with docker volume rm"
+    )

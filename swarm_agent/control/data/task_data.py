@@ -1,0 +1,115 @@
+"""The part of the map that is read by task: which copy of each volume the task has to use. Pure.
+
+The first rule that applies decides:
+
+1. The volume is pinned, or is managed and has never been used: the task uses its owner's copy.
+2. The task's slot has a claim: it uses that copy.
+3. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
+   So do the replicas in a ``swarmctl`` stack that read a volume's only copy.
+
+Besides operations and ``swarmctl volume use``, only these events change the owner, in this order:
+
+1. The owner's host has joined again under a new node id, with the volume.
+2. The only writer has started on another copy, which is possible while the volume is not pinned. Several
+   writers of such a volume, or of one with backups, count as one once they all use the same copy.
+3. A release before 0.5.0 has stored an operator's choice in the writer's claim, and not yet applied it.
+"""
+
+from __future__ import annotations
+
+from swarm_agent.control.data import data_map, other_copies
+from swarm_agent.control.data.data_map import PlaceEvidence
+from swarm_agent.control.volumes import claims, managed
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.records import Service, Task, VolumeClaim
+from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.objects.volumes import has_copy
+from swarm_agent.store import PendingView, View
+
+
+def locate_volumes(view: View, service: Service, task: Task) -> dict[str, str]:
+    """Apply the rules above. Return a node's id for each volume to which one applies."""
+    owners = {volume.id: volume.owner for volume in list_binding(view, service, task)}
+    found = claims.derive_claims(view, task) or ([] if owners else list_inherited(view, service, task))
+    return {claim.volume: claim.current.node_id for claim in found} | owners
+
+
+def get_committed(view: View) -> View:
+    """Return the view without the writes of this pass, which may be rejected while an assignment is not."""
+    return view.base if isinstance(view, PendingView) else view
+
+
+def list_binding(view: View, service: Service, task: Task) -> list[ManagedVolume]:
+    """Return the task's volumes whose records decide where it runs."""
+    store = get_committed(view)
+    mounted = managed.list_mounted(store, task) if len(store.volumes) else []
+    return [v for v in mounted if not data_map.is_unplaced(view, v) and _is_binding(view, service, task, v)]
+
+
+def _is_binding(view: View, service: Service, task: Task, volume: ManagedVolume) -> bool:
+    if data_map.is_pinned(view, volume):
+        return True
+    if service.one_off is not None:  # its node was chosen at its creation, and may have an old copy by now
+        return any(copy.at >= task.created_at for copy in other_copies.map_former(volume).values())
+    # Until a task has written to the volume, only the record can keep it off an old copy.
+    follows = claims.is_tracked(service) and claims.has_one_slot(service)
+    return follows and not data_map.list_claimed(view, volume.id) and not managed.is_missing(view, volume)
+
+
+def list_agreed(view: View, task: Task) -> list[VolumeClaim]:
+    """Return the claims of the present, or else the former, writers of a task's volumes, if they agree."""
+    found = [c for name in claims.get_mounts(view, task) for c in view.volume_claims.by("volume", name)]
+    found = [c for c in found if claims.is_active(view, c)] or found
+    return found if len({c.current for c in found}) == 1 else []
+
+
+def list_inherited(view: View, service: Service, task: Task) -> list[VolumeClaim]:
+    """Return the claims that a slot without its own follows. It may be a renamed service, or a backup job."""
+    found = list_agreed(view, task) if claims.has_one_slot(service) or _reads_only_copy(view, task) else []
+    node = view.nodes.get(found[0].current.node_id) if found and not found[0].current.deleted else None
+    return found if node and node_matches(defaults.constraints(service.spec.task_template), node) else []
+
+
+def _reads_only_copy(view: View, task: Task) -> bool:
+    """Return whether a task of a ``swarmctl`` stack only reads volumes, and no second node has them."""
+    return view.stacks.get(task.service_labels.get(STACK_LABEL, "")) is not None and all(
+        mount.read_only and len(data_map.locate(view, name, PlaceEvidence.REPORT)) <= 1
+        for name, mount in claims.get_mounts(view, task).items()
+    )
+
+
+def locate_claim(view: View, claim: VolumeClaim) -> str:
+    """Return the id of the node with a claim's data, even if the record has yet to get its new owner."""
+    volume = data_map.find_binding(view, claim.volume)
+    return (find_successor(view, volume) or volume.owner) if volume else claim.current.node_id
+
+
+def map_claims(view: View, name: str) -> dict[str, list[VolumeClaim]]:
+    """Return the claims of a volume's writers by node id. Slots that were scaled away count only alone."""
+    found: dict[str, list[VolumeClaim]] = {}
+    declared = (claim for claim in view.volume_claims.by("volume", name) if claims.is_declared(view, claim))
+    for claim in data_map.list_active_claims(view, name) or declared:
+        found.setdefault(locate_claim(view, claim), []).append(claim)
+    return found
+
+
+def find_successor(view: View, volume: ManagedVolume) -> str:
+    """The id of the node that one of the events above makes the owner; otherwise ""."""
+    last = managed.find_last_claim(view, volume)
+    since = last.used_at if last else volume.created_at
+    if node := claims.find_rejoined(view, volume.id, managed.get_owner_copy(view, volume), since):
+        return node.id
+    active = data_map.list_active_claims(view, volume.id)
+    is_agreed = len({claim.current.node_id for claim in active}) == 1
+    is_one = is_agreed and (managed.find_backup(view, volume.id) or not data_map.is_pinned(view, volume))
+    if len(active) != 1 and not is_one:
+        return ""
+    claim = claims.refresh(view, active[0]) or active[0]  # the stored one may lag behind a rejoined host
+    node_id = claim.current.node_id
+    if node_id == volume.owner:
+        emptied = claim.pending and not claim.confirmed and not has_copy(view.nodes.get(node_id), volume.id)
+        return node_id if volume.replicated and emptied else ""
+    running = any(task.ready and task.node_id == node_id for task in claims.list_tasks(view, claim))
+    return node_id if running or claim.pending or not data_map.is_pinned(view, volume) else ""

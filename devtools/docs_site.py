@@ -2,6 +2,7 @@
 
 The site has the README, ``docs``, and every file that their links lead to. All keep their paths, so the same
 links work in the repository and on the site. The README's tables of pages become the navigation.
+A page with the title "Moved" becomes a redirect.
 """
 
 from __future__ import annotations
@@ -19,12 +20,26 @@ from urllib.parse import unquote, urlsplit
 
 from markdown_it import MarkdownIt
 
-from devtools.links import list_links
+from devtools.links import is_moved, list_anchors, list_links
 from devtools.source_files import is_checkout, list_files
 
 ROOT = Path(__file__).resolve().parents[1]
 WORK = ROOT / ".cache" / "site"
 OUTPUT = ROOT / "dist" / "site"
+ASSETS = Path(__file__).with_name("site_assets")
+# The sidebar's sections are collapsed, so these pages stand above them.
+PINNED = {
+    "Overview": "README.md",
+    "Quick start": "docs/quick-start.md",
+    "Troubleshooting": "docs/troubleshooting.md",
+}
+NOT_SEARCHED = ("CHANGELOG.md", "CONTRIBUTING.md", "docs/design/*")
+REDIRECT = """<!doctype html>
+<meta charset="utf-8">
+<title>Moved</title>
+<script>location.replace({sections}[location.hash] ?? "{default}")</script>
+<p>This page has <a href="{default}">moved</a>.</p>
+"""
 SETTINGS = {
     "site_name": "swarm-agent",
     "docs_dir": "pages",
@@ -32,13 +47,16 @@ SETTINGS = {
     "use_directory_urls": False,  # so that relative links to other files stay valid
     "theme": {
         "font": False,  # readers' browsers then load nothing from other hosts
-        "features": ["content.code.copy", "navigation.footer", "navigation.sections", "search.highlight"],
+        "features": ["content.code.copy", "navigation.footer", "search.highlight"],
         "palette": [
             {"media": "(prefers-color-scheme: light)", "scheme": "default"},
             {"media": "(prefers-color-scheme: dark)", "scheme": "slate"},
         ],
     },
+    "extra_css": ["assets/manual.css"],
+    "extra_javascript": ["assets/manual.js"],
     "markdown_extensions": [
+        {"pymdownx.quotes": {"callouts": True}},
         "tables",
         "pymdownx.highlight",
         "pymdownx.superfences",
@@ -82,6 +100,23 @@ def indent_nested_lists(text: str) -> str:
     return "\n".join(lines)
 
 
+def render_page(page: Path, text: str) -> str:
+    """Translate a page into the generator's Markdown, with its callouts and its setting for the search."""
+    text = re.sub(r"(?m)^( *)> \*\*(Warning|Note):\*\* ", r"\1> [!\2]\n\1> ", indent_nested_lists(text))
+    return f"---\nsearch: {{exclude: true}}\n---\n{text}" if any(map(page.match, NOT_SEARCHED)) else text
+
+
+def render_redirect(page: Path) -> str:
+    """Return HTML that opens the first linked page with the requested section, or else the first link."""
+    links = list_links(page.read_text())
+    sections = {
+        f"#{anchor}": f"{path.removesuffix('.md')}.html#{anchor}"
+        for path in (urlsplit(link).path for link in reversed(links))
+        for anchor in sorted(list_anchors(page.parent / path))
+    }
+    return REDIRECT.format(sections=json.dumps(sections), default=links[0].replace(".md", ".html"))
+
+
 def collect_files(root: Path, tracked: set[Path]) -> Iterator[tuple[Path, bytes]]:
     """Yield the site's files. Raises FileNotFoundError for a link to anything that git does not track."""
     waiting = [(path, path) for path in tracked if path == Path("README.md") or path.parts[0] == "docs"]
@@ -94,9 +129,11 @@ def collect_files(root: Path, tracked: set[Path]) -> Iterator[tuple[Path, bytes]
             yield path, render_directory(root, path.parent, tracked).encode()
         elif path.suffix != ".md":
             yield path, (root / path).read_bytes()
+        elif is_moved((root / path).read_text()):
+            yield path.with_suffix(".html"), render_redirect(root / path).encode()
         else:
             text = link_to_pages(root, path, (root / path).read_text())
-            yield path, indent_nested_lists(text).encode()
+            yield path, render_page(path, text).encode()
             urls = [url for url in map(urlsplit, list_links(text)) if url.path and not url.scheme]
             targets = {Path(os.path.normpath(path.parent / unquote(url.path))) for url in urls} - seen
             seen |= targets
@@ -104,14 +141,17 @@ def collect_files(root: Path, tracked: set[Path]) -> Iterator[tuple[Path, bytes]
 
 
 def build_navigation(readme: str, tracked: set[Path]) -> list[Any]:
+    rules = sorted(str(path) for path in tracked if path.match("docs/reference/*-rules.md"))
+    notes = sorted(str(path) for path in tracked if path.match("docs/design/*.md"))
+    elsewhere = {*PINNED.values(), *rules, *notes}
     sections: dict[str, list[dict[str, str]]] = {}
     for title, rows in re.findall(r"(?m)^\| (\w+) \| \|\n((?:\|.*\n)+)", readme):
         links = re.findall(r"\[([^]]+)\]\(([^)#]+\.md)\)", rows)
-        sections[title] = [{name: path} for name, path in links if not path.startswith("docs/design/")]
-    notes = sorted(str(path) for path in tracked if path.match("docs/design/*.md"))
+        sections[title] = [{name: path} for name, path in links if path not in elsewhere]
     return [
-        {"Overview": "README.md"},
+        *({title: page} for title, page in PINNED.items()),
         *({title: pages} for title, pages in sections.items()),
+        {"Rules": rules},
         {"Design": notes},
     ]
 
@@ -125,6 +165,7 @@ def main() -> int:
             (WORK / "pages" / path).write_bytes(content)
     except FileNotFoundError as error:
         sys.exit(str(error))
+    shutil.copytree(ASSETS, WORK / "pages" / "assets")
     navigation = build_navigation((ROOT / "README.md").read_text(), tracked)
     (WORK / "mkdocs.yml").write_text(json.dumps({**SETTINGS, "nav": navigation}))
     command = [sys.executable, "-m", "zensical", "build", "--strict"]

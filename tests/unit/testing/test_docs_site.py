@@ -1,8 +1,9 @@
+import json
 from pathlib import Path
 
 import pytest
 
-from devtools import docs_site
+from devtools import docs_site, links
 
 
 def collect(root, files, untracked=()):
@@ -39,12 +40,44 @@ def test_nested_lists_are_indented_but_code_is_not():
     )
 
 
-def test_navigation_has_every_page_of_the_manual():
-    root = docs_site.ROOT
-    readme = (root / "README.md").read_text()
-    _overview, *sections = docs_site.build_navigation(readme, set())
-    listed = {path for one in sections for pages in one.values() for page in pages for path in page.values()}
+def test_moved_page_redirects_each_section_to_the_page_that_has_it(tmp_path):
     pages = {
-        str(page.relative_to(root)) for page in (*root.glob("docs/*.md"), *root.glob("docs/reference/*.md"))
+        "old.md": "# Moved\n\n[a](a.md#start) and [b](rules/b.md)",
+        "a.md": "# Start\n## Both",
+        "rules/b.md": "# Both\n## Limits",
     }
-    assert not pages - listed, "add a row to a table of the README"
+    site = collect(tmp_path, {str(Path("docs", name)): text for name, text in pages.items()})
+    assert [name for name in site if "old" in name] == ["docs/old.html"]
+    for expected in ('"#both": "a.html#both"', '"#limits": "rules/b.html#limits"', 'href="a.html#start"'):
+        assert expected in site["docs/old.html"]
+
+
+def test_link_to_moved_page_is_reported(tmp_path):
+    (tmp_path / "old.md").write_text("# Moved\n\n[new](new.md)")
+    (tmp_path / "new.md").write_text("[old](old.md)")
+    assert list(links.find_broken_links(tmp_path / "new.md")) == ["old.md, which has moved"]
+
+
+@pytest.mark.parametrize(
+    ("page", "excluded"),
+    [
+        ("CHANGELOG.md", True),
+        ("a/CHANGELOG.md", True),
+        ("docs/design/raft.md", True),
+        ("docs/hosts.md", False),
+    ],
+)
+def test_search_omits_changelogs_and_design_notes(page, excluded):
+    assert ("exclude: true" in docs_site.render_page(Path(page), "# Title\n")) == excluded
+
+
+def test_warning_becomes_a_callout():
+    assert docs_site.render_page(Path("a.md"), "> **Warning:** No.\n") == "> [!Warning]\n> No.\n"
+
+
+def test_navigation_has_every_page_of_the_manual_once():
+    root = docs_site.ROOT
+    files = (*root.glob("docs/*.md"), *root.glob("docs/reference/*.md"))
+    pages = {file.relative_to(root) for file in files if not links.is_moved(file.read_text())}
+    navigation = json.dumps(docs_site.build_navigation((root / "README.md").read_text(), pages))
+    assert not [page for page in pages if navigation.count(f'"{page}"') != 1], "see the README's tables"

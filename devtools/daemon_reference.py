@@ -54,7 +54,8 @@ def render_metrics() -> str:
 
 def render_routes() -> str:
     lead = "`GET /swarm-agent/openapi.json` has the schemas of these requests and their responses."
-    lead += " The role is the least that an [identity](../access.md) needs; other paths are for admins."
+    lead += " The role is the least that an [identity](../security.md#identities) needs;"
+    lead += " other paths are for admins."
     rows = ((f"`{call.method} {call.path}`", _name_role(call.access), call.what) for call in ROUTES)
     return _render_page("API routes", lead, ("request", "role", "description"), rows)
 

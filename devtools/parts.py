@@ -343,14 +343,12 @@ _RELEASES = (
     Part(
         "getting-started",
         "long",
-        22,
+        32,
         HOSTS,
         f"{UNPACK} pebble, tests.getting_started.world",
         timeout=3600,
-        covers="docs/getting-started.md docs/servers.md examples/notes/ tests/getting_started/ "
-        + _PACKAGING
-        + _ROLES
-        + _daemon("cli/ compose/"),
+        covers="docs/getting-started.md docs/quick-start.md docs/hosts.md "
+        "examples/notes/ tests/getting_started/ " + _PACKAGING + _ROLES + _daemon("cli/ compose/"),
     ),
     Part(
         "platforms",

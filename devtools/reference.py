@@ -304,11 +304,16 @@ def compose() -> str:
 
 
 def render_differences() -> str:
-    entries = tomllib.loads((ROOT / "tests/parity/accepted.toml").read_text())["difference"]
+    accepted = tomllib.loads((ROOT / "tests/parity/accepted.toml").read_text())
+    entries = accepted["difference"]
     out = [
         "# Differences from Docker Swarm\n",
         GENERATED,
-        "The tests run the same steps on Docker Swarm and on swarm-agent, each on two hosts with Engine 28.",
+        "A few features of Docker Swarm are [not supported](../limits.md#unsupported-features) at all.",
+        "\n## Overview\n\n| Area | In swarm-agent |\n|---|---|",
+        *(f"| {area} | {text} |" for area, text in accepted["overview"].items()),
+        "\nThe remaining tables come from the comparison tests.",
+        "These run the same steps on Docker Swarm and on swarm-agent, each on two hosts with Engine 28.",
         "They compare API responses, filters, events, exit codes and what containers see, and fail on any",
         "difference that is not listed here. Traffic through virtual IPs and the routing mesh, IPv6 and",
         "encrypted networks are not compared.",

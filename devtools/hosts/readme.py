@@ -111,7 +111,8 @@ def install(hosts: HostSet) -> None:
     (hosts.directory / "first-run.log").write_text(output)
     print(output)
     # Only now, so that the playbook has run with nothing but ansible-core.
-    (extras,) = re.findall(r"`(pip install [^`]*paramiko[^`]*)`", (ROOT / "docs" / "install.md").read_text())
+    rules = (ROOT / "docs/reference/ansible-rules.md").read_text()
+    (extras,) = re.findall(r"`(pip install [^`]*paramiko[^`]*)`", rules)
     print(terminal.run(extras))
 
 

@@ -1,4 +1,4 @@
-"""docs/access.md on real hosts: site.yml, sshd, the TLS port, and a revocation on another manager."""
+"""Identities on real hosts: site.yml, sshd, the TLS port, and a revocation on another manager."""
 
 import ipaddress
 import json

@@ -82,6 +82,6 @@ def test_engine_after_the_newest_tested_one_causes_a_warning(version, count):
 
 
 def test_documented_table_has_each_requirement():
-    section = (ROOT / "docs/install.md").read_text().split("### Programs")[1].split("\n##")[0]
+    section = (ROOT / "docs/reference/install-rules.md").read_text().split("### Programs")[1].split("\n##")[0]
     rows = re.findall(r"^\| (.+?) \| ([\d.]+) \|", section, re.MULTILINE)
     assert rows == [(one.title, one.oldest) for one in _programs.REQUIREMENTS.values()]

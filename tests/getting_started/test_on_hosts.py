@@ -12,7 +12,7 @@ from devtools.hosts.shell import wait_for
 from tests.getting_started.world import DOMAIN, create_world
 
 PAGE = ROOT / "docs/getting-started.md"
-SERVERS_PAGE = ROOT / "docs/servers.md"
+HOSTS_PAGE = ROOT / "docs/hosts.md"
 SITE = "My notes\n- buy milk (2 words)\n"
 URL = f"notes_web: https://{DOMAIN}\nfinished in "
 
@@ -74,7 +74,7 @@ def check_limit(world, number):
 def replace_dead_server(world, site):
     world.point_domain(2, 3)
     site = add_note(world, "pay rent", site)
-    output = "".join(map(world.run, extract_commands(SERVERS_PAGE, "Replace a dead server")))
+    output = "".join(map(world.run, extract_commands(HOSTS_PAGE, "Replace a dead host")))
     assert "server-1" not in world.terminal.run("cat hosts.ini"), "the playbook has failed"
     assert "remove the node server-1" in output
     docker = ["docker", "--host=unix:///run/swarm-agent/docker.sock"]

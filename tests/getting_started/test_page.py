@@ -1,19 +1,19 @@
-import re
-
 from devtools.hosts.controller import extract_commands
-from devtools.hosts.hosts import ROOT
-
-PAGE = (ROOT / "docs/getting-started.md").read_text()
+from tests.lib.manual import ROOT, list_steps
 
 
-def test_readme_shows_only_commands_that_the_page_tests():
-    readme = (ROOT / "README.md").read_text()
-    _demo, _test, install, deploy = re.findall(r"```sh\n.*?```", readme, re.DOTALL)
-    assert deploy in PAGE
-    assert install in PAGE
+def list_texts(page):
+    return [step.text for step in list_steps(page)]
+
+
+def test_readme_has_the_first_steps_of_the_quick_start_in_order():
+    demo_and_test, *steps = list_texts("README.md")
+    assert demo_and_test == "./run demo\n./run test\n"
+    assert steps == list_texts("docs/quick-start.md")[:5]
 
 
 def test_blocks_have_no_comments_which_zsh_would_pass_as_arguments():
-    blocks = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
-    blocks += extract_commands(ROOT / "docs/servers.md", "Replace a dead server")
+    steps = list_steps("docs/quick-start.md") + list_steps("docs/getting-started.md")
+    blocks = [step.text for step in steps if step.language == "sh"]
+    blocks += extract_commands(ROOT / "docs/hosts.md", "Replace a dead host")
     assert [block for block in blocks if " # " in block] == []

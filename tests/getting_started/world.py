@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from devtools.hosts import engine, image, mirror, registry, releases
 from devtools.hosts.controller import Terminal, snapshot_repository
 from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
-from devtools.hosts.images import notes
+from devtools.hosts.images import notes, tutorial
 from devtools.hosts.readme import REGISTRY
 from devtools.hosts.shell import Failure
 from tests.lib.pebble import Pebble, QuietServer, find_free_port
@@ -209,4 +209,5 @@ def create_world(folder):
 if __name__ == "__main__":
     mirror.fetch("bookworm")
     notes.build()
+    tutorial.build()
     releases.fetch_rclone()

@@ -27,6 +27,22 @@ class Example(NamedTuple):
     text: str
 
 
+class Step(NamedTuple):
+    heading: str
+    language: str
+    text: str
+
+
+def list_steps(page):
+    """Return the blocks that a reader of a page copies, in order. Blocks of output are left out."""
+    return [
+        Step(section.partition("\n")[0], language, text)
+        for section in (ROOT / page).read_text().split("\n## ")
+        for language, text in re.findall(r"(?ms)^```(\w*)\n(.*?)^```$", section)
+        if language != "text"
+    ]
+
+
 @functools.cache
 def _list_tokens():
     pages = [page for pattern in _PAGES for page in sorted(ROOT.glob(pattern))]

@@ -210,7 +210,9 @@ def test_ansible_builds_on_the_controller(lab, laptop, tmp_path):
 
 def test_push_over_tls(lab, laptop, tmp_path):
     (script,) = re.findall(
-        r"```sh\n(mkdir -p certificates.*?)```", (ROOT / "docs/security.md").read_text(), re.DOTALL
+        r"```sh\n(mkdir -p certificates.*?)```",
+        (ROOT / "docs/reference/security-rules.md").read_text(),
+        re.DOTALL,
     )
     host, folder = lab[2], tmp_path / "certificates"
     run("bash", "-ec", script.replace("192.0.2.11", host.address), cwd=tmp_path)

@@ -13,6 +13,7 @@ from typing import NamedTuple, TextIO, cast
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 _BAR_WIDTH = 18
+_PROSE_WIDTH = 24  # a narrower column of sentences would take too many lines
 _QUOTED = re.compile(r" +\| |.*  # ")
 # A command ends at punctuation, or at a word that continues the sentence.
 _PROGRAM = r"\(?(?:swarmctl|docker|ansible-playbook|systemctl|journalctl|ssh|sudo)(?= )"
@@ -130,24 +131,30 @@ def print_table(headers: Sequence[str], rows: Iterable[Sequence[object]], line: 
 
 
 def _draw_table(headers: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    """Columns that do not fit follow below each row, with their headers."""
+    from rich.cells import cell_len
     from rich.console import Console
-    from rich.table import Column, Table
     from rich.text import Text
 
     console, texts = Console(), [list(map(plain, one)) for one in zip_longest(headers, *rows, fillvalue="")]
-    widths, cells = fit_columns(texts, console.width), list(zip(*texts, strict=True))
-    columns = (Column(Text(cells[0][at]), overflow="fold", width=width) for at, width in widths.items())
-    table = Table(*columns, box=None, pad_edge=False)
-    for row in cells[1:]:
-        table.add_row(*(Text(row[at]) for at in widths))  # Text: users' brackets are no markup
-    console.print(table)
+    widths = fit_columns(texts, console.width)
+    for number, row in enumerate(zip(*texts, strict=True)):
+        cells = ([one.plain.rstrip() for one in Text(row[at]).wrap(console, n)] for at, n in widths.items())
+        for parts in zip_longest(*cells, fillvalue=""):
+            padded = (
+                part + " " * (n - cell_len(part)) for part, n in zip(parts, widths.values(), strict=True)
+            )
+            console.print(Text("  ".join(padded).rstrip(), "" if number else "bold"), soft_wrap=True)
+        for at, cell in enumerate(row):
+            if number and at not in widths and cell not in ("", "-"):
+                print(break_lines(f"  {texts[at][0].lower()}: {cell}", console.width, "  "))
 
 
 def fit_columns(columns: Sequence[Sequence[str]], width: int) -> dict[int, int]:
-    """Return the width of each column that is shown, by its index. A column begins with its header.
+    """Return the width of each column that fits, by its index. A column begins with its header.
 
-    Names must be copied, so cells break between words. If that is too wide, the empty columns are left out,
-    and then the longest words break.
+    Names must be copied, so cells break only between words. If that is too wide, the empty columns are left
+    out, and then the last ones.
     """
     from rich.cells import cell_len
 
@@ -155,12 +162,13 @@ def fit_columns(columns: Sequence[Sequence[str]], width: int) -> dict[int, int]:
         return width - sum(widths.values()) - 2 * (len(widths) - 1)
 
     full = [max(map(cell_len, column)) for column in columns]
-    widths = {at: max(map(cell_len, " ".join(one).split()), default=1) for at, one in enumerate(columns)}
-    for at in reversed(range(1, len(columns))):
-        if measure_spare() < 0 and set(columns[at][1:]) <= {"", "-"}:
+    widths = {
+        at: max(1, min(full[at] // 2, _PROSE_WIDTH), *map(cell_len, " ".join(one).split()))
+        for at, one in enumerate(columns)
+    }
+    for at in sorted(range(1, len(columns)), key=lambda at: (bool(set(columns[at][1:]) - {"", "-"}), -at)):
+        if measure_spare() < 0:
             del widths[at]
-    while measure_spare() < 0 and widths[widest := max(widths, key=widths.__getitem__)] > 1:
-        widths[widest] -= 1
     while measure_spare() > 0 and (short := [at for at in widths if widths[at] < full[at]]):
         widths[min(short, key=widths.__getitem__)] += 1
     return widths

@@ -69,3 +69,14 @@ def test_table_on_a_narrow_terminal_keeps_names_whole(monkeypatch, capsys):
     output = capsys.readouterr().out
     assert set(" ".join(row).split()) <= set(output.split())
     assert max(map(len, output.splitlines())) <= 80
+
+
+@pytest.mark.parametrize("width", [20, 60, 80, 100])
+def test_columns_that_do_not_fit_follow_their_row(monkeypatch, capsys, width):
+    monkeypatch.setenv("COLUMNS", str(width))
+    monkeypatch.setattr(terminal, "is_terminal", lambda: True)
+    row = ("Radicale_dir.config.Files", "server-1.example.com", "2026-01-31T12:00:00", f"https://{'a' * 40}")
+    terminal.print_table(("VOLUME", "NODE", "BACKUP", "URL"), [row])
+    output = capsys.readouterr().out
+    assert set(row) <= set(output.split())
+    assert output.splitlines()[-1] == f"  url: {row[-1]}"

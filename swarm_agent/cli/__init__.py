@@ -26,6 +26,7 @@ _MODULES = (
     "services",
     "one_off",
     "tasks",
+    "copying.command",
     "backups",
     "stacks",
     "images.commands",
@@ -53,6 +54,7 @@ _DAILY_MODULES = {
     "logs": "tasks",
     "exec": "tasks",
     "run": "one_off",
+    "cp": "copying.command",
 }
 
 

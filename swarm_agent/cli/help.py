@@ -16,10 +16,10 @@ GROUPS = {
     "Data": "volume secret config image registry backup fetch-backup restore",
     "HTTPS": "route certificate",
     "Monitor": "status versions top stats logs dashboard notify plot audit",
-    "Troubleshoot": "doctor why retry history drain exec whatif net log-level",
+    "Troubleshoot": "doctor why retry history drain exec cp whatif net log-level",
     "Settings": "node identity policy completion help",
 }
-DAILY = "init use deploy ps logs restart stop start scale exec run why doctor top dashboard stack volume"
+DAILY = "init use deploy ps logs restart stop start scale exec run cp why doctor top dashboard stack volume"
 # Where a name suggests more than the command does.
 POINTERS = {
     "backup": "This saves no volume. To back up a project's data, run: swarmctl stack backup",
@@ -74,6 +74,7 @@ EXAMPLES = {
     "history": ("web.2",),
     "drain": ("node2 --wait",),
     "exec": ("--allow", "web.1 -- ls /"),
+    "cp": ("web:/data/settings.yaml .", "./uploads/. web:/data/uploads", "db.2:/data - > data.tar"),
     "node remove": ("--dry-run node2", "node2 node3", "--lost node1"),
     "whatif lose": ("node2", "--each zone"),
     "whatif add": ("node2",),

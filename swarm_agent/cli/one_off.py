@@ -43,14 +43,15 @@ def run(path: str, arguments: argparse.Namespace) -> None:
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not arguments.no_tty
     service, body = _build_request(path, arguments)
     try:
-        with _exit_on_signals():
+        with exit_on_signals():
             code = _run_task(path, service, {**body, "Tty": has_terminal})
     except Failed as error:
-        raise Failed(str(error), EXIT_NO_RESULT) from error
+        error.code = EXIT_NO_RESULT
+        raise
     sys.exit(code)
 
 
-def _split_slot(path: str, wanted: str) -> tuple[str, int]:
+def split_slot(path: str, wanted: str) -> tuple[str, int]:
     """Return the service and the slot, or 0. A service's own name may end in a dot and a number."""
     service, dot, slot = wanted.rpartition(".")
     if not dot:
@@ -64,7 +65,7 @@ def _split_slot(path: str, wanted: str) -> tuple[str, int]:
 
 
 def _build_request(path: str, arguments: argparse.Namespace) -> tuple[str, Json]:
-    service, slot = _split_slot(path, arguments.service)
+    service, slot = split_slot(path, arguments.service)
     try:
         entrypoint = None if arguments.entrypoint is None else shlex.split(arguments.entrypoint)
     except ValueError as error:
@@ -80,6 +81,14 @@ def _build_request(path: str, arguments: argparse.Namespace) -> tuple[str, Json]
 
 
 def _run_task(path: str, service: str, body: Json) -> int:
+    with open_task(path, service, body) as (target, sock, response):
+        tasks.relay(path, target, sock, response, has_terminal=body["Tty"])
+        return wait_for_result(path, target)
+
+
+@contextlib.contextmanager
+def open_task(path: str, service: str, body: Json) -> Iterator[tasks.Streams]:
+    """Start a command in a one-off task, which is removed after the block."""
     created = call(path, "POST", f"/swarm-agent/services/{quote(service, safe='')}/runs", body)
     target = f"/swarm-agent/runs/{created['ID']}"
     with contextlib.ExitStack() as streams:
@@ -92,8 +101,7 @@ def _run_task(path: str, service: str, body: Json) -> int:
             streams.enter_context(response)
             _ask_leader(path, f"{target}/start")
             with _keep_alive(path, target, sock):
-                tasks.relay(path, target, sock, response, has_terminal=body["Tty"])
-            return _wait_for_result(path, target)
+                yield target, sock, response
         finally:
             _remove(path, created["ID"])
 
@@ -159,7 +167,7 @@ def _check_result(status: Json) -> None:
         raise Failed(f"the task ended without the command's result: {escape_controls(status['Error'])}")
 
 
-def _wait_for_result(path: str, target: str) -> int:
+def wait_for_result(path: str, target: str) -> int:
     """Only the task's state shows whether the command finished, or exited with 0 because it was stopped."""
     deadline = time.monotonic() + TIMEOUT_S
     while not (status := _ask_leader(path, f"{target}/renew"))["Ended"]:
@@ -181,7 +189,7 @@ def _remove(path: str, id_: str) -> None:
 
 
 @contextlib.contextmanager
-def _exit_on_signals() -> Iterator[None]:
+def exit_on_signals() -> Iterator[None]:
     """Unwind the stack, so that the task is removed. A signal that is ignored, as under nohup, stays so."""
     numbers = [one for one in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(one) == signal.SIG_DFL]
     for number in numbers:

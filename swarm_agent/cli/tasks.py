@@ -59,6 +59,7 @@ _STYLE = re.compile(r"(\x1b\[[0-9;]*m|\t|\r?\n)")  # what a log may do on a term
 _ENDED = ("complete", "shutdown", "failed", "rejected", "orphaned", "remove")
 _T = TypeVar("_T")
 Output = Iterator[tuple[int, bytes]]
+Streams = tuple[str, socket.socket, http.client.HTTPResponse]  # a command's API path, input and output
 
 
 # --- which task ------------------------------------------------------------------------------------------------------------
@@ -101,18 +102,23 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
     wanted = {
         "Cmd": words,
         "Tty": has_terminal,
-        "AttachStdin": True,
-        "AttachStdout": True,
-        "AttachStderr": True,
         "User": arguments.user,
         "WorkingDir": arguments.workdir,
         "Env": arguments.env,
     }
-    target = f"/swarm-agent/tasks/{running[0]['ID']}/exec"
-    command = f"{target}/{call(path, 'POST', target, {k: v for k, v in wanted.items() if v})['Id']}"
-    sock, answer = open_stream(path, f"{command}/start", {"Tty": has_terminal}, f"\n{OUTCOME_UNKNOWN}")
+    with open_exec(path, running[0]["ID"], wanted) as streams:
+        sys.exit(relay(path, *streams, has_terminal=has_terminal))
+
+
+@contextlib.contextmanager
+def open_exec(path: str, task_id: str, wanted: Json) -> Iterator[Streams]:
+    """Start a command in a running task. ``wanted``: as for Docker's exec."""
+    body = {**wanted, "AttachStdin": True, "AttachStdout": True, "AttachStderr": True}
+    target = f"/swarm-agent/tasks/{task_id}/exec"
+    command = f"{target}/{call(path, 'POST', target, {k: v for k, v in body.items() if v})['Id']}"
+    sock, answer = open_stream(path, f"{command}/start", {"Tty": wanted["Tty"]}, f"\n{OUTCOME_UNKNOWN}")
     with sock, answer:
-        sys.exit(relay(path, command, sock, answer, has_terminal=has_terminal))
+        yield command, sock, answer
 
 
 def relay(
@@ -124,7 +130,7 @@ def relay(
     def read() -> Output:
         try:
             with contextlib.suppress(ConnectionResetError):  # the command has not read all input
-                yield from _pieces(answer.fp, framed=not has_terminal)
+                yield from read_pieces(answer.fp, framed=not has_terminal)
         except LinkError as err:
             raise explain_failure(
                 path, err, "\nThe output is incomplete, and the command may still run."
@@ -317,7 +323,7 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
     def read(response: http.client.HTTPResponse, cursor: LogCursor) -> Output:
         framed = response.getheader("Content-Type") == MULTIPLEXED
         notes.read_header(response)
-        for stream, line in _pieces(response, framed=True) if framed else split_lines(response):
+        for stream, line in read_pieces(response, framed=True) if framed else split_lines(response):
             stamp, _, rest = line.partition(b" ") if is_stamped else (b"", b"", line)
             details, _, text = rest.partition(b" ")
             if not scope.includes(details):
@@ -496,7 +502,7 @@ class _Origins:
 
 
 # --- streams ---------------------------------------------------------------------------------------------------------------
-def _pieces(source: Any, *, framed: bool) -> Iterator[tuple[int, bytes]]:
+def read_pieces(source: Any, *, framed: bool) -> Iterator[tuple[int, bytes]]:
     """Stream (1: standard output, 2: standard error) and bytes, as they arrive. ``framed``: as the engine writes both into one connection."""
     rest = b""
     while data := source.read1(CHUNK):
@@ -540,6 +546,10 @@ def add_process_options(command: argparse.ArgumentParser) -> None:
         "-e", "--env", action="append", metavar="NAME=VALUE", help="set a variable; may be repeated"
     )
     command.add_argument("-T", "--no-tty", action="store_true", help="do not allocate a TTY")
+    command.add_argument("-i", "--interactive", action="store_true", help="pass on the input (the default)")
+    command.add_argument(
+        "-t", "--tty", action="store_true", help="allocate a TTY on a terminal (the default)"
+    )
 
 
 def register(commands: Any) -> None:

@@ -76,8 +76,26 @@ def _offer_services(message: str, arguments: argparse.Namespace, path: str) -> l
     given = [name for name in list_given_names(arguments) if name in message]
     if not given or not (stack := find_stack()):
         return []
-    services = call(path, "GET", f"/swarm-agent/stacks/{stack}", None, _TIMEOUT_S)["Services"]
-    known = sorted(service["Name"] for service in services)
-    if not known or all(name in known or name.rpartition(".")[0] in known for name in given):
+    known = _list_services(path, stack)
+    if all(name in known or name.rpartition(".")[0] in known for name in given):
         return []
-    return [f"the services of stack {stack} are {', '.join(one.removeprefix(f'{stack}_') for one in known)}"]
+    names = ", ".join(one.removeprefix(f"{stack}_") for one in known)
+    notes = [f"the services of stack {stack} are {names}" if known else f"stack {stack} is not deployed"]
+    if arguments.command in ("run", "cp"):
+        notes.insert(
+            0,
+            f"{arguments.command} needs a deployed service, which need not work yet: "
+            f"run swarmctl deploy --detach, then swarmctl stop SERVICE, and repeat this "
+            "command. The next deployment starts the service",
+        )
+    return notes
+
+
+def _list_services(path: str, stack: str) -> list[str]:
+    try:
+        services = call(path, "GET", f"/swarm-agent/stacks/{stack}", None, _TIMEOUT_S)["Services"]
+    except Failed as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return []
+    return sorted(service["Name"] for service in services)

@@ -57,7 +57,7 @@ def list_commands(typed, capsys):
     with pytest.raises(SystemExit, match="2"):
         PARSER.parse_args(typed.split())
     lines = capsys.readouterr().err.splitlines()
-    return [line.strip() for line in lines if re.match(r"  (swarmctl|docker|DOCKER_HOST)", line)]
+    return [line.strip() for line in lines if re.match(r"  (swarmctl|ssh|docker|DOCKER_HOST)", line)]
 
 
 def test_every_word_of_docker_leads_to_a_command(capsys):
@@ -67,13 +67,15 @@ def test_every_word_of_docker_leads_to_a_command(capsys):
         for command in commands:
             assert "--volumes" not in command
             if command.startswith("swarmctl") and command != "swarmctl --version":
-                words = shlex.split(re.split(" [<>] FILE", command)[0].replace("REVISION", "1"))
+                words = shlex.split(command.replace("REVISION", "1"))
                 assert PARSER.parse_args(words[1:]).run, command
 
 
 @pytest.mark.parametrize(
     ("typed", "command"),
     [
+        ("port-forward db 5432", "ssh -N -L 5432:127.0.0.1:5432 ssh://root@manager-1.example.com"),
+        ("tunnel", "swarmctl deploy"),
         ("up -d", "swarmctl deploy"),
         ("down", "swarmctl stack rm shop"),
         ("down -v", "swarmctl stack rm --volumes shop"),

@@ -124,18 +124,50 @@ def documentation(path: Path) -> dict[str, Any]:
     return {**found, "options": options}
 
 
+def list_modules() -> list[Path]:
+    return sorted((COLLECTION / "plugins/modules").glob("*.py"))
+
+
+def read_examples(path: Path) -> str:
+    return _constants(path)["EXAMPLES"]
+
+
+def _render_module(path: Path, found: Mapping[str, Any], connection: Options) -> Iterator[str]:
+    """Yield the paragraphs of a module's section, without its internal options and the shared ones."""
+    yield f"## {path.stem}\n"
+    yield markdown(found["description"]) + "\n"
+    yield f"```yaml\n{read_examples(path)}```\n"
+    own = {
+        name: option
+        for name, option in found["options"].items()
+        if option != connection.get(name) and not markdown(option["description"]).startswith("Internal.")
+    }
+    if own:
+        yield table(own)
+    if "swarm.cluster.connection" in found.get("extends_documentation_fragment", ()):
+        yield "This module takes the [connection options](#connection-options).\n"
+
+
 def modules() -> str:
+    public = {
+        path: found
+        for path in list_modules()
+        if not (found := documentation(path))["short_description"].startswith("(Internal)")
+    }
+    connection = documentation(FRAGMENTS / "connection.py")["options"]
     out = [
         "# Modules\n",
         GENERATED,
-        "`ansible-doc swarm.cluster.MODULE` also shows what a module returns.\n",
+        "`ansible-doc swarm.cluster.MODULE` also shows what a module returns.",
+        "Modules and options that only the collection itself uses are not listed here.\n",
+        "| module | purpose |\n|---|---|",
+        *(f"| [`{path.stem}`](#{path.stem}) | {one['short_description']} |" for path, one in public.items()),
+        "\n## Connection options\n",
+        "The modules that call the swarm's API share these options.\n",
+        table(connection),
     ]
-    for path in sorted((COLLECTION / "plugins/modules").glob("*.py")):
-        found = documentation(path)
-        examples = _constants(path)["EXAMPLES"].strip()
-        out += [f"## {path.stem}\n", markdown(found["description"]) + "\n", f"```yaml\n{examples}\n```\n"]
-        if found["options"]:
-            out.append(table(found["options"]))
+    for path, found in public.items():
+        out += _render_module(path, found, connection)
     return "\n".join(out)
 
 
@@ -278,7 +310,8 @@ def compose() -> str:
     out = [
         "# Fields of Compose files\n",
         GENERATED,
-        "What `swarmctl stack` reads; [stacks.md](../stacks.md) says how. A field without effect is a warning, one that is not listed an error.\n",
+        "`swarmctl` reads these fields when it deploys a [stack](../stacks.md).",
+        "A field that has no effect causes a warning, and a field that is not listed causes an error.\n",
         "## Keys of swarm-agent\n",
         "These are written at the top level of a file. `docker compose` ignores them.\n",
         "| key | effect |\n|---|---|\n"

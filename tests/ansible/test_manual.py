@@ -40,7 +40,11 @@ PREFIX = "swarm.cluster."
 PARSER = arguments_parser()
 ROLE_OPTIONS = swarm_inventory.load_role_options()
 PLAYBOOK_OPTIONS = swarm_inventory.load_playbook_options()
-DOCUMENTS = manual.list_documents()
+# The examples of modules come from their source, because the reference omits the internal modules.
+DOCUMENTS = [
+    *(one for one in manual.list_documents() if not one.place.startswith("docs/reference/modules.md:")),
+    *(manual.Example(path.name, reference.read_examples(path)) for path in reference.list_modules()),
+]
 # Variables of Ansible, of Vault, and of roles for Docker that the collection reads.
 FOREIGN_VARIABLES = ("ansible_", "vault_", "docker_")
 

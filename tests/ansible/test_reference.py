@@ -22,10 +22,26 @@ def test_options_of_fragments_and_within_options_are_listed() -> None:
 
 
 def test_each_module_has_an_example_that_calls_it() -> None:
-    sections = reference.modules().split("\n## ")[1:]
-    assert len(sections) == len(list(reference.COLLECTION.glob("plugins/modules/*.py")))
-    for section in sections:
-        assert f"swarm.cluster.{section.split()[0]}:" in section.partition("```yaml\n")[2]
+    for path in reference.list_modules():
+        assert f"swarm.cluster.{path.stem}:" in reference.read_examples(path)
+
+
+def test_module_page_omits_internals_and_lists_connection_options_once() -> None:
+    page = reference.modules()
+    sections = dict(section.split("\n", 1) for section in page.split("\n## ")[1:])
+    assert "swarm_unit" not in sections
+    assert "| `prepared` |" not in sections["swarm_stack"]
+    assert "| `prune` |" in sections["swarm_stack"]
+    assert page.count("| `context` |") == 1
+    assert "#connection-options" in sections["swarm_stack"]
+    assert "#connection-options" not in sections["swarm_test_hosts"]
+
+
+@pytest.mark.parametrize("name", ["swarm_service", "swarm_stack"])
+def test_see_also_names_existing_modules(name: str) -> None:
+    paths = {f"swarm.cluster.{path.stem}": path for path in reference.list_modules()}
+    entries = reference.documentation(paths[f"swarm.cluster.{name}"])["seealso"]
+    assert {entry["module"] for entry in entries} <= paths.keys()
 
 
 def test_markup() -> None:

@@ -91,6 +91,27 @@ options:
   max_replicas_per_node:
     description: Deprecated. Use O(placement.replicas_max_per_node).
     type: int
+seealso:
+  - module: swarm.cluster.swarm_service_info
+    description: Read the state of a service and its tasks.
+  - module: swarm.cluster.swarm_stack
+    description: Deploy several services from a Compose file.
+  - module: swarm.cluster.swarm_network
+    description: Create the networks that a service joins.
+  - module: swarm.cluster.swarm_secret
+    description: Create or rotate a secret.
+  - module: swarm.cluster.swarm_config
+    description: Create or change a config.
+  - module: swarm.cluster.swarm_registry_login
+    description: Let all nodes pull from a private registry.
+  - module: swarm.cluster.swarm_node
+    description: Set the node labels that placement uses.
+  - module: swarm.cluster.swarm_route_info
+    description: Wait until an HTTPS route is ready.
+  - module: swarm.cluster.swarm_job
+    description: Run a job now, and get its output.
+  - module: swarm.cluster.swarm_exec
+    description: Run a command in a task.
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -117,6 +138,102 @@ EXAMPLES = r"""
     secrets:
       - secret_name: db-password
 
+- name: Set arguments and variables, mount a config, and join a network
+  swarm.cluster.swarm_service:
+    name: worker
+    image: registry.example.org/worker:2.0
+    args: [--queue, mail]
+    env:
+      LOG_LEVEL: info
+    configs:
+      - config_name: worker-settings
+        filename: /etc/worker.toml
+    networks: [backend]
+
+- name: Run a database that waits for the node with its volume
+  swarm.cluster.swarm_service:
+    name: db
+    image: postgres:17
+    env:
+      POSTGRES_PASSWORD_FILE: /run/secrets/db-password
+    secrets:
+      - secret_name: db-password
+    mounts:
+      - type: volume
+        source: db-data
+        target: /var/lib/postgresql/data
+    networks: [backend]
+    labels:
+      swarm-agent.volume-affinity: require
+
+- name: Serve a site over HTTPS from the hosts in swarm_proxies
+  swarm.cluster.swarm_service:
+    name: shop
+    image: registry.example.org/shop:3.1
+    labels:
+      swarm-agent.http.hosts: shop.example.org
+      swarm-agent.http.port: "8000"
+
+- name: Publish a port only on localhost
+  swarm.cluster.swarm_service:
+    name: admin
+    image: registry.example.org/admin:1.0
+    publish:
+      - host_ip: 127.0.0.1
+        published_port: 8081
+        target_port: 8080
+
+- name: Spread replicas over the workers of all zones, and limit their resources
+  swarm.cluster.swarm_service:
+    name: search
+    image: registry.example.org/search:1.2
+    replicas: 4
+    placement:
+      constraints: [node.role == worker]
+      preferences:
+        - spread: node.labels.zone
+    reservations:
+      cpus: 0.5
+      memory: 256M
+    limits:
+      memory: 512M
+
+- name: Run one task on every node, with a directory of the host
+  swarm.cluster.swarm_service:
+    name: log-shipper
+    image: registry.example.org/log-shipper:1.0
+    mode: global
+    mounts:
+      - type: bind
+        source: /var/log
+        target: /host/log
+        readonly: true
+
+- name: Run a job every day at 03:00 UTC
+  swarm.cluster.swarm_service:
+    name: report
+    image: registry.example.org/report:1.0
+    mode: replicated-job
+    labels:
+      swarm-agent.schedule: "0 3 * * *"
+
+- name: Update the web server one healthy task at a time
+  swarm.cluster.swarm_service:
+    name: web
+    image: registry.example.org/web:1.5
+    healthcheck:
+      test: [CMD, curl, --fail, "http://localhost:8080/"]
+      interval: 5s
+    update_config:
+      parallelism: 1
+      monitor: 30s
+
+- name: Deploy a new image that was pushed under the same tag
+  swarm.cluster.swarm_service:
+    name: web
+    image: registry.example.org/web:1.5
+    resolve_image: always
+
 - name: Scale the web server, and leave its other options unchanged
   swarm.cluster.swarm_service:
     name: web
@@ -126,6 +243,11 @@ EXAMPLES = r"""
   swarm.cluster.swarm_service:
     name: web
     state: rolled_back
+
+- name: Restart it
+  swarm.cluster.swarm_service:
+    name: web
+    state: restarted
 
 - name: Remove it
   swarm.cluster.swarm_service:

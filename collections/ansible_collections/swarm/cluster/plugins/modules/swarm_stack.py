@@ -227,6 +227,21 @@ options:
     type: dict
 seealso:
   - module: swarm.cluster.swarm_stack_info
+    description: List stacks and their deployments.
+  - module: swarm.cluster.swarm_service
+    description: Manage a single service without a Compose file.
+  - module: swarm.cluster.swarm_secret
+    description: Create or rotate an external secret.
+  - module: swarm.cluster.swarm_registry_login
+    description: Let all nodes pull from a private registry.
+  - module: swarm.cluster.swarm_route_info
+    description: Wait until an HTTPS route is ready.
+  - module: swarm.cluster.swarm_exec
+    description: Run a command in a task.
+  - module: swarm.cluster.swarm_volume_backup
+    description: Back up volumes.
+  - module: swarm.cluster.swarm_volume_move
+    description: Move the data of a stack to another node.
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -258,6 +273,54 @@ EXAMPLES = r"""
           redis:
             image: redis:7
 
+- name: Deploy with an override file and an env file, and roll back on failure
+  swarm.cluster.swarm_stack:
+    name: shop
+    project_dir: ../shop
+    compose:
+      - compose.yaml
+      - compose.production.yaml
+    env_files: [.env]
+    rollback_on_failure: true
+
+- name: Preview the deployment of a template
+  swarm.cluster.swarm_stack:
+    name: shop
+    compose:
+      - "{{ lookup('ansible.builtin.template', 'compose.yaml.j2') }}"
+  check_mode: true
+  diff: true
+
+- name: Serve a site over HTTPS from a worker, with a volume and an existing secret
+  swarm.cluster.swarm_stack:
+    name: wiki
+    follow_external: true
+    compose:
+      - x-swarm-defaults: recommended
+        services:
+          web:
+            image: registry.example.org/wiki:2.3
+            volumes: ["pages:/data"]
+            secrets: [wiki-key]
+            deploy:
+              placement:
+                constraints: [node.role == worker]
+              labels:
+                swarm-agent.http.hosts: wiki.example.org
+                swarm-agent.http.port: "8000"
+        volumes:
+          pages: {}
+        secrets:
+          wiki-key:
+            external: true
+
+- name: Deploy the newest image of every tag, also for services with data
+  swarm.cluster.swarm_stack:
+    name: shop
+    compose:
+      - /srv/shop/compose.yaml
+    resolve_image: always
+
 - name: Return a stack to its third deployment
   swarm.cluster.swarm_stack:
     name: shop
@@ -270,7 +333,21 @@ EXAMPLES = r"""
     state: stopped
     services: [worker]
 
-- name: Remove a stack
+- name: Scale a service until the next deployment
+  swarm.cluster.swarm_stack:
+    name: shop
+    state: started
+    services: [web]
+    scale:
+      web: 5
+
+- name: Restart a service
+  swarm.cluster.swarm_stack:
+    name: shop
+    state: restarted
+    services: [web]
+
+- name: Remove a stack, and keep its volumes
   swarm.cluster.swarm_stack:
     name: cache
     state: absent

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import posixpath
+
 from devtools.daemon_reference import GENERATED
 from swarm_agent.control.diagnostics.findings import CODES
+from swarm_agent.objects.causes.manual_sections import get_section
 from swarm_agent.takeover.blockers import REMEDIES
 
 _FINDINGS = """\
@@ -11,7 +14,7 @@ _FINDINGS = """\
 
 `swarmctl doctor`, `why`, `top` and the dashboard show findings with their cause and fix. Those of severity
 critical and warning are also sent as notifications. Codes that end in `_CHANGED` report outside changes that
-the agent has repaired within the last hour.
+the agent has repaired within the last hour. Each meaning links to its section of the manual.
 
 | Code | Usual severity | Meaning |
 |---|---|---|"""
@@ -24,7 +27,14 @@ _BLOCKERS = """
 |---|---|"""
 
 
+def _link_section(code: str) -> str:
+    return posixpath.relpath(get_section(code), "docs/reference")
+
+
 def render_codes() -> str:
-    findings = (f"| `{name}` | {code.severity} | {code.summary} |" for name, code in CODES.items())
+    findings = (
+        f"| `{name}` | {code.severity} | [{code.summary}]({_link_section(name)}) |"
+        for name, code in CODES.items()
+    )
     blockers = (f"| `{name}` | {remedy[0].upper()}{remedy[1:]} |" for name, remedy in REMEDIES.items())
     return "\n".join(("# Codes\n", GENERATED, _FINDINGS, *findings, _BLOCKERS, *blockers, ""))

@@ -10,6 +10,7 @@ from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import Failed, Run, add_command, call
 from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
+from swarm_agent.objects.causes.manual_sections import get_section
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.spec.defaults import DAY
 
@@ -70,7 +71,10 @@ def _show(finding: dict[str, Any]) -> None:
 def format_finding(finding: dict[str, Any]) -> list[str]:
     """Agents before 0.5 send no severity."""
     severity = f"{finding['Severity']}: " if "Severity" in finding else ""
-    return [format_headline(finding), f"    {severity}{finding['Means']}", f"    -> {finding['Do']}"]
+    lines = [format_headline(finding), f"    {severity}{finding['Means']}", f"    -> {finding['Do']}"]
+    if is_terminal():  # scripts may rely on three lines for each finding
+        lines.append(f"    see {get_section(finding['Code'])}")
+    return lines
 
 
 def format_headline(finding: dict[str, Any]) -> str:

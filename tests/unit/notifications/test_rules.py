@@ -58,6 +58,7 @@ def test_lost_host_is_reported_once_after_45_seconds_and_resolved_after_30(line)
     (message,) = line.run(5, DOWN)
     assert (message.kind, message.title) == ("failure", "Critical: w1: the node is down")
     assert "Fix: on w1: systemctl status docker swarm-agent" in message.body
+    assert "\nManual: docs/troubleshooting.md#heartbeat-failure" in message.body
     assert message.body.endswith("\n\nSwarm, 2027-01-15 08:00:50 UTC")
     assert line.run(7200, DOWN) + line.run(30) == []
     (message,) = line.run(5)
@@ -221,5 +222,5 @@ def test_foreign_text_adds_no_line(line):
     (message,) = line.run(35, replace(SHORT, what="a\r\nBcc: b\x1b[2J\u2028c\u202e\ud800" + "d" * 10**6))
     assert message.title.startswith("Warning: a Bcc: b [2J c ddd")
     assert message.title.isprintable()
-    assert len(message.body.splitlines()) == 5
+    assert len(message.body.splitlines()) == 6
     assert len(message.body.encode()) < 1000

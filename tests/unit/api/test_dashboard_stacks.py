@@ -284,17 +284,19 @@ async def add_data(home):
             copies=(KeptCopy(node_id=owner, at=now, name="shop_data.old", reason="moved"),),
         )
     )
-    first = home.backend.store.nodes.get(next(t.node_id for t in home.backend.store.tasks.all() if t.ready))
-    home.backend.put(replace(first, description=replace(first.description, volumes=("shop_spool",))))
+    (task,) = (one for one in home.backend.store.tasks.all() if one.service_name == "shop_mail")
+    node = home.backend.store.nodes.get(task.node_id)
+    home.backend.put(replace(node, description=replace(node.description, volumes=("shop_spool",))))
+    return node.description.hostname
 
 
 def test_stack_shows_its_data(shop):  # noqa: F811
     async def story(s):
-        await add_data(s.home)
+        mail_host = await add_data(s.home)
         data = (await read(s, PAGE)).partition('id="card-data"')[2].partition("</section>")[0]
         for expected in (">host-2<", "host-3: standby", "3 h ago", "shop_spool", "/srv/mail"):
             assert expected in data
-        assert ">host1<" in data.partition("/srv/mail")[2]
+        assert f">{mail_host}<" in data.partition("/srv/mail")[2]
         assert "bank_data" not in data
         listed = await read(s, "volumes")
         assert listed.count("shop_data.old") == 1

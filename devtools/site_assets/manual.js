@@ -5,3 +5,11 @@ for (const table of document.querySelectorAll(".md-typeset table:not([class])"))
     if (titles[cell.cellIndex]) cell.dataset.title = titles[cell.cellIndex];
   }
 }
+
+// A long name may wrap between its words, so that it leaves room for the other columns.
+for (const code of document.querySelectorAll(".md-typeset td code:not(:has(*))")) {
+  if (code.textContent.length > 20) {
+    const words = code.textContent.split(/(?<=\w[_./])/);
+    code.replaceChildren(...words.flatMap((word) => [word, document.createElement("wbr")]));
+  }
+}

@@ -7,8 +7,8 @@ def list_texts(page):
 
 
 def test_readme_has_the_first_steps_of_the_quick_start_in_order():
-    demo_and_test, *steps = list_texts("README.md")
-    assert demo_and_test == "./run demo\n./run test\n"
+    demo, test, *steps = list_texts("README.md")
+    assert (demo, test) == ("./run demo\n", "./run test\n")
     assert steps == list_texts("docs/quick-start.md")[:5]
 
 

@@ -43,7 +43,7 @@ def list_replicas(world):
 
 @pytest.mark.part("getting-started")
 def test_readme_and_quick_start_work_when_copied(tmp_path):
-    _demo_and_test, *readme = list_steps("README.md")
+    _demo, _test, *readme = list_steps("README.md")
     remaining = list_steps("docs/quick-start.md")[len(readme) :]
 
     def copy(step):

@@ -301,6 +301,7 @@ class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
     images: list[str]
     omitted_images: int
     warning: str  # about a release whose requests fail
+    result: str  # succeeded, unproven, failed, rolled back or pending; empty if an older record has none
     results: list[ServiceResultView]  # while it is restorable, from feature level 12
 
 

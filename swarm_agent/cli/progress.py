@@ -79,7 +79,7 @@ class _ChangeWatcher:
             self.warnings += (
                 f"{s['Name']} has no task: see swarmctl why {s['Name']}"
                 for s in own
-                if s["Reason"] == "no_task"
+                if s["Reason"] == "no_task" and not s.get("Warnings")  # older agents do not call it unproven
             )
         ended = self._done if state == "succeeded" and self._done and not others else result["Message"]
         if state == "failed":

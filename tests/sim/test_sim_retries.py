@@ -68,6 +68,7 @@ def test_deployment_of_another_service_waits_for_the_retry_and_does_not_fail_wit
     async def story(c):
         assert (await release(c, "app:2", service("db", "web:1")))["State"] == "succeeded"
         set_program(c, Program())
+        await asyncio.sleep(20)  # for the containers that were created with the broken program
         assert (await release(c, "app:2", service("db", "web:2")))["State"] == "succeeded"
         assert list_running(c) == [*["app:2"] * 3, "web:2"]
 

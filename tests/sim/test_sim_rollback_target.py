@@ -162,7 +162,7 @@ def test_deployment_that_worked_before_or_after_a_rotation_is_a_target(action, r
     ("level", "works", "target"),
     [
         (12, (False, False), 1),
-        (12, (False, True, False), 1),
+        (12, (False, True, False), 2),
         (12, (True, False, False), 2),
         (11, (False, False, False), 1),
         (11, (False, True, False), 2),

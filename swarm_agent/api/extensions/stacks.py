@@ -276,6 +276,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
                 "Changes": d.changes,
                 **_describe_result(d),
                 "Warning": d.warning,
+                "Result": history.summarize(d),
                 "Results": describe_results(d),
                 "Restorable": bool(d.services),
                 "By": d.author.client if d.author is not None else "",

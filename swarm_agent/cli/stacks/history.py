@@ -34,12 +34,18 @@ def _describe_changes(deployment: Json) -> str:
     changes = ", ".join(deployment["Changes"]) or "nothing had to be changed"
     state, message = deployment.get("State"), deployment.get("Message")
     result = message if state == "rollback" else ": ".join(filter(None, (state, message)))
-    is_unproven = any(one["State"] in ("unproven", "failed") for one in deployment.get("Results", ()))
-    if not result and is_unproven and is_terminal():  # scripts read the other form
-        result = "unproven"
+    if _is_unproven(deployment) and is_terminal():  # scripts read the other form
+        result = f"{result}; unproven" if result and state != "succeeded" else "unproven"
     if warning := deployment.get("Warning"):
         result = "; ".join(filter(None, (result, f"warning: {warning}")))
     return f"{changes} ({result})" if result else changes
+
+
+def _is_unproven(deployment: Json) -> bool:
+    if "Result" in deployment:
+        return bool(deployment["Result"] == "unproven")
+    states = {one["State"] for one in deployment.get("Results", ())}  # of an older agent
+    return not deployment.get("State") and bool(states & {"unproven", "failed"})
 
 
 def _describe_images(deployment: Json) -> str:

@@ -16,7 +16,15 @@ from swarm_agent.control.revisions import canonical, revision_of, same_but_place
 from swarm_agent.objects import features
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
-from swarm_agent.objects.stored.deployment_records import DeployedService, Deployment, DeploymentAuthor
+from swarm_agent.objects.stored.deployment_records import (
+    FAILED,
+    PENDING,
+    SUCCEEDED,
+    UNPROVEN,
+    DeployedService,
+    Deployment,
+    DeploymentAuthor,
+)
 from swarm_agent.objects.stored.records import Config, Secret, Service, Stack
 from swarm_agent.store import View
 
@@ -25,6 +33,7 @@ RESTORABLE = 6  # the current deployment and five earlier ones, besides the last
 MAX_STACK_BYTES = 1 << 20  # each deployment rewrites the whole record
 ALWAYS_RESTORABLE = 2  # whatever their size; below feature level 10, the record must fit a log entry
 MAX_IMAGES = 10  # recorded for one deployment
+MIN_STEADY = 5 * defaults.SECOND  # a shorter run is no evidence that a release works
 LEADER = "the leader"  # the client of an automatic rollback
 
 _UNPROVEN = (StateReason.UPDATING, StateReason.PAUSED, StateReason.UPDATE_FAILED)
@@ -34,6 +43,18 @@ States = dict[str, DeployedService]
 
 def list_services(view: View, stack: str) -> list[Service]:
     return [s for s in view.services.all() if s.spec.labels.get(STACK_LABEL) == stack and s.one_off is None]
+
+
+def find_deployed(view: View, service: Service) -> DeployedService | None:
+    """Return the service as the latest deployment of its stack has left it."""
+    stack = view.stacks.get(service.spec.labels.get(STACK_LABEL, ""))
+    return (
+        stack.deployments[-1].services.get(service.spec.name or "") if stack and stack.deployments else None
+    )
+
+
+def get_level(view: View) -> int:
+    return view.cluster.feature_level if view.cluster is not None else 0
 
 
 def capture(view: View, stack: str) -> States:
@@ -162,6 +183,21 @@ def has_failed(deployment: Deployment) -> bool:
     return deployment.state in ("failed", "rolled back") or bool(deployment.failure)
 
 
+def summarize(deployment: Deployment) -> str:
+    """Return ``rolled back``, or the state of a ``ServiceResult`` for the whole deployment; "" if unknown.
+
+    It is also unproven if it has kept an earlier release that does not work.
+    """
+    if has_failed(deployment):
+        return deployment.state if deployment.state == "rolled back" else FAILED
+    states = {one.result.state for one in deployment.services.values() if one.result is not None}
+    if PENDING in states or deployment.state == "running":
+        return PENDING
+    if not states:
+        return deployment.summary
+    return SUCCEEDED if states == {SUCCEEDED} else UNPROVEN
+
+
 def list_later(stack: Stack, target: Deployment) -> list[Deployment]:
     """Return the deployments after ``target``. The first stands for those that have left the history."""
     forgotten = Deployment(number=0, at=0, changes=target.forgotten)
@@ -185,7 +221,7 @@ def trim(view: View, stack: Stack, protected: Container[int]) -> Stack:
 
     Below feature level 10, a record must fit a log entry, so its size overrules the protection.
     """
-    level = view.cluster.feature_level if view.cluster is not None else 0
+    level = get_level(view)
     old, recent = stack.deployments[:-KEPT_DEPLOYMENTS], stack.deployments[-KEPT_DEPLOYMENTS:]
     rescued = [one for one in old if one.number in protected and level >= features.LEVEL_12]
     deployments = [*(_absorb(view, one, old) for one in rescued), *recent]
@@ -197,7 +233,8 @@ def trim(view: View, stack: Stack, protected: Container[int]) -> Stack:
             continue
         if surplus and deployment.services and deployment.state != "running":
             size -= len(msgspec.msgpack.encode(deployment.services))
-            deployments[index] = replace(deployment, services={})
+            summary = summarize(deployment) if level >= features.LEVEL_13 else ""
+            deployments[index] = replace(deployment, services={}, summary=summary)
     return replace(stack, deployments=tuple(deployments))
 
 

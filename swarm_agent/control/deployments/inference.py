@@ -136,7 +136,7 @@ def _may_blame_rotation(view: View, service: Service, own: set[str], deployed: s
     if service.revision_id == deployed:
         return False
     tasks, replaced = list(view.tasks.by("service", service.id)), own - {service.revision_id}
-    if view.cluster is not None and view.cluster.feature_level >= features.LEVEL_11:
+    if history.get_level(view) >= features.LEVEL_11:
         if deployed not in service.unproven_revisions:
             return True
     elif {task.revision_id for task in tasks} <= own - {deployed}:

@@ -5,11 +5,13 @@ decides:
 
 1. The leader watches it, because it rolls back on failure: the leader's result, once a rollback is over.
 2. A later deployment or another client has changed one of these services: superseded.
-3. ``verdict`` judges them. One that rolls itself back is awaited, and so are the others meanwhile.
+3. Their stored results; an unproven release is no failure. A service that rolls itself back is awaited, and
+   so are the others meanwhile.
 4. A success stays pending for a short time while a route's first certificate is being issued.
 
 A request that changed nothing repeats the latest deployment, so that a second try of a failed one fails too.
 One that creates or updates no service, such as a prune, likewise concerns the services of the last that did.
+These ask about the present, so ``verdict`` answers them, as it does for any change without stored results.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.control.deployments import certificates, history, inference, results
-from swarm_agent.control.deployments.restoration import list_awaited, specs_differ
+from swarm_agent.control.deployments.restoration import list_awaited, runs_once, specs_differ
 from swarm_agent.control.deployments.texts import has_change, list_changed
 from swarm_agent.control.deployments.verdict import (
     MIN_MONITOR,
@@ -26,6 +28,7 @@ from swarm_agent.control.deployments.verdict import (
     explain_undone,
     judge_current_run,
     judge_services,
+    recall,
     was_undone,
 )
 from swarm_agent.control.diagnostics.service_state import (
@@ -36,9 +39,10 @@ from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.names import meant
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import going
+from swarm_agent.objects import features
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.specs import STACK_LABEL
-from swarm_agent.objects.stored.deployment_records import Deployment
+from swarm_agent.objects.stored.deployment_records import FAILED, PENDING, UNPROVEN, Deployment, ServiceResult
 from swarm_agent.objects.stored.records import Service, Stack, Task
 from swarm_agent.store import View
 
@@ -184,16 +188,48 @@ def judge_change(
     view: View, subject: str, services: list[Service], awaited: set[str], times: tuple[int, int], now: int
 ) -> ChangeOutcome:
     """``times``: of the change, and from which on a service's own rollback undoes it."""
-    since, asked_at = times
+    _, asked_at = times
     undone = [one for one in services if was_undone(one, asked_at)]
     others = [one for one in services if one not in undone]
-    verdict = judge_services(view, others, awaited, since, now, asked_at)
+    verdict = _read_verdict(view, others, awaited, times, now)
     if verdict.obstacle:  # the leader waits for a person's decision, but a client should not
         verdict = blame(verdict, verdict.service, verdict.obstacle)
     if not undone or (verdict.failure and verdict.reason != StateReason.DEPENDENCY_FAILED):
         return _conclude(subject, verdict)
     cause = explain_undone(view, undone[0], now)
     return _await_rollback(subject, cause, _name_stuck(undone), busy=any(map(going, services)))
+
+
+def _read_verdict(
+    view: View, services: list[Service], awaited: set[str], times: tuple[int, int], now: int
+) -> DeploymentVerdict:
+    """Sum up the stored results of a request, and judge only the services that have none."""
+    since, asked_at = times
+    pending, others = [], []
+    for service in sorted(services, key=lambda one: (not runs_once(one.spec, awaited), one.spec.name)):
+        if (result := _find_result(view, service, asked_at)) is None:
+            others.append(service)
+        elif result.state == FAILED:
+            return recall(view, service.spec.name or "", result)
+        elif result.state == PENDING:
+            pending.append(service)
+    verdict = judge_services(view, pending + others, awaited, since, now, asked_at)
+    # Until the leader has decided, the verdict only describes the delay.
+    if pending and not any(verdict.service == one.spec.name for one in others):
+        return verdict._replace(pending=True, failure="", cause="", route="")
+    return verdict
+
+
+def _find_result(view: View, service: Service, asked_at: int) -> ServiceResult | None:
+    """Return the result that a request has opened, unless a stop, update or rotation has left it undecided.
+
+    Below feature level 13, the leader may delay a success for minutes.
+    """
+    deployed = history.find_deployed(view, service) if history.get_level(view) >= features.LEVEL_13 else None
+    result = deployed.result if deployed is not None and not service.stopped_at else None
+    if result is None or result.since != asked_at or (result.state == UNPROVEN and not result.lacks_evidence):
+        return None
+    return result
 
 
 def _conclude(subject: str, verdict: DeploymentVerdict) -> ChangeOutcome:
@@ -245,7 +281,7 @@ def _report_failure(
     if len(later) > 1:  # the services' state is no longer that of the rollback
         return _await_rollback(subject, cause, "", busy=False)
     restored = [present[name] for name in list_changed(later[0]) if name in present]
-    verdict = judge_services(view, restored, set(), later[0].at, now)
+    verdict = _read_verdict(view, restored, set(), (later[0].at, later[0].at), now)
     # Services that have rolled themselves back are not among the rollback's changes.
     undone = [
         present[n] for n in list_changed(deployment) if n in present and has_rolled_itself_back(present[n])
@@ -258,14 +294,7 @@ def _recall_cause(view: View, deployment: Deployment, present: dict[str, Service
     name, result = deployment.blamed, results.get_results(deployment).get(deployment.blamed)
     if result is None or result.reason not in tuple(StateReason):
         name, result = inference.recall_failure(view, deployment, present)
-    return DeploymentVerdict(
-        StateReason(result.reason),
-        failure=deployment.message,
-        task=view.tasks.get(result.task_id),
-        service=name,
-        cause=result.cause,
-        route=result.route,
-    )
+    return recall(view, name, result)._replace(failure=deployment.message)
 
 
 def _find_successor(

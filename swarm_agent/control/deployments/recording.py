@@ -15,7 +15,7 @@ from swarm_agent.store import View
 
 def append(view: View, stack: Stack, deployment: Deployment, before: history.States) -> Stack:
     """Add a deployment to the history. ``view``: the store without it; ``before``: the services there."""
-    level = view.cluster.feature_level if view.cluster is not None else 0
+    level = history.get_level(view)
     if level >= features.LEVEL_10:
         stack = _add_sentences(view, stack, deployment.at, is_final=True)
     if level >= features.LEVEL_12:

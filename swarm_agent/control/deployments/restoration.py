@@ -25,6 +25,7 @@ from swarm_agent.control.deployments import history, private_ports
 from swarm_agent.control.deployments.texts import has_change, list_changed
 from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.orchestrator import dependencies, rollback_hold
+from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.references import Reference, references, versions
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.revisions import canonical
@@ -240,18 +241,27 @@ def _has_completed(view: View, service: Service) -> bool:
     """Whether a service that is not declared as a job has behaved like one."""
     if service.job is not None:
         return False
-    if can_finish(service.spec.labels, service.spec.task_template):
-        return dependencies.completed(view, service) and not has_replaced_worker(view, service)
-    ends = defaults.restart(service.spec.task_template).condition != "any"
-    return ends and dependencies.completed(view, service)
+    template = service.spec.task_template
+    ends = can_finish(service.spec.labels, template) or defaults.restart(template).condition != "any"
+    return ends and dependencies.completed(view, service) and not has_replaced_worker(view, service)
 
 
 def has_replaced_worker(view: View, service: Service) -> bool:
-    """Whether the previous release ran until it was stopped. The exit of this one may then be its fault."""
+    """Whether an earlier release ran until it was stopped. The exit of this one may then be its fault.
+
+    ``restart: "no"`` declares a one-time task. Without a stored result, the remaining tasks decide.
+    """
+    if defaults.restart(service.spec.task_template).condition == "none":
+        return False
+    deployed = history.find_deployed(view, service)
+    if deployed is not None and deployed.result is not None and deployed.result.replaces_worker:
+        return True
     tasks = view.tasks.by("service", service.id)
     earlier = (task for task in tasks if task.revision_id != service.revision_id and task.status.started_at)
     last = max(earlier, key=lambda task: task.created_at, default=None)
-    return last is not None and last.status.state == TaskState.SHUTDOWN
+    if last is None or last.status.state != TaskState.SHUTDOWN:
+        return False
+    return ended_at(last) - last.status.started_at >= history.MIN_STEADY
 
 
 def _is_in_first_attempt(view: View, service: Service) -> bool:

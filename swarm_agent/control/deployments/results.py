@@ -6,7 +6,8 @@ still watched when the next deployment has begun. For each service, the first ru
 1. It has returned to its earlier release, by itself or on request: failed.
 2. A client has changed or removed it: a decided result stays. A pending one becomes unproven, or a success if
    the release has no replicas.
-3. It is pending: the verdict. A failure after a rotation leaves a release unproven if it had run before.
+3. It is pending or lacks evidence: the verdict. A success with a doubt is unproven, unless the release has no
+   replicas. A failure after a rotation leaves a release unproven if it had run before.
 4. It has succeeded: that is final, unless a task exits early or the verdict fails within ``PROBATION``.
 5. It has failed: that stays until its tasks work. After a rotation they must have run for ``PROBATION``,
    and a failure of requests stays, because running tasks show nothing about these.
@@ -23,11 +24,13 @@ from msgspec.structs import replace
 
 from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
-from swarm_agent.control.deployments.restoration import list_awaited
+from swarm_agent.control.deployments.restoration import has_replaced_worker, list_awaited
 from swarm_agent.control.deployments.texts import list_changed
 from swarm_agent.control.deployments.verdict import (
+    EXITED,
     DeploymentVerdict,
     explain_return,
+    explain_stranded,
     explain_undone,
     explain_unfinished,
     judge_each,
@@ -35,9 +38,12 @@ from swarm_agent.control.deployments.verdict import (
 )
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator.restart import STABLE, ended_at, ran_long
+from swarm_agent.objects import features
 from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE
+from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.deployment_records import (
     FAILED,
     PENDING,
@@ -67,18 +73,32 @@ def is_open(result: ServiceResult, now: int) -> bool:
     return result.state == PENDING or (result.state == SUCCEEDED and now < result.judged_at + PROBATION)
 
 
+def may_recover(result: ServiceResult) -> bool:
+    """Return whether later evidence would make the release a success."""
+    return result.state == FAILED or result.lacks_evidence
+
+
+def has_no_replicas(spec: ServiceSpec) -> bool:
+    return defaults.is_replicated(spec) and not defaults.replicas(spec)
+
+
 def review(view: View, stack: Stack, now: int) -> Stack:
     """Return the stack with the present results of its latest deployment."""
     return _store(stack, dict(_judge(view, stack, now))) if stack.deployments else stack
 
 
 def record(view: View, stack: Stack, now: int) -> Stack | None:
-    """Return the stack if it has results to write. Successes are written together, which usually is once."""
+    """Return the stack if it has results to write.
+
+    A deployment's successes are written together, once no service that its client awaits is pending.
+    """
     last = stack.deployments[-1]
     stored = get_results(last)
     news = {name: one for name, one in _judge(view, stack, now) if one.state != stored[name].state}
-    if now < last.at + PATIENCE and any(one.state == PENDING for one in (stored | news).values()):
-        news = {name: one for name, one in news.items() if one.state != SUCCEEDED}
+    pending = {name for name, one in (stored | news).items() if one.state == PENDING}
+    active = (name for name, one in _map_services(view, stack).items() if not one.stopped_at)
+    if now < last.at + PATIENCE and pending.intersection(list_changed(last), active):
+        news = {n: one for n, one in news.items() if one.state != SUCCEEDED or one.deployment != last.number}
     return _store(stack, news) if news else None
 
 
@@ -87,7 +107,9 @@ def hand_over(view: View, stack: Stack, new: Deployment) -> tuple[Stack, Deploym
     stack = review(view, stack, new.at)
     last = stack.deployments[-1] if stack.deployments else replace(new, services={})
     present, changed = _map_services(view, stack), set(list_changed(new))
-    opened = dict.fromkeys(new.services, ServiceResult(state=PENDING, deployment=new.number, since=new.at))
+    opened = {
+        name: _open(view, new, name, present.get(name), last.services.get(name)) for name in new.services
+    }
     closed: Results = {}
     for name, result in get_results(last).items():
         service, deployed = present.get(name), last.services[name]
@@ -103,6 +125,31 @@ def hand_over(view: View, stack: Stack, new: Deployment) -> tuple[Stack, Deploym
             if (verdict := explain_unfinished(view, service, awaited, result.since, new.at)).failure:
                 closed[name] = _fail(result, verdict, new.at)
     return _store(stack, closed), _assign(new, opened)
+
+
+def _open(
+    view: View, new: Deployment, name: str, service: Service | None, old: DeployedService | None
+) -> ServiceResult:
+    """Return the first result of a release. ``service`` and ``old`` are from before the deployment."""
+    result = ServiceResult(state=PENDING, deployment=new.number, since=new.at)
+    if service is None:
+        return result
+    if history.get_level(view) >= features.LEVEL_13 and service.job is None:
+        is_worker = has_replaced_worker(view, service) or _keeps_running(view, service, old, new.at)
+        result = replace(result, replaces_worker=is_worker)
+    if new.state == "running" and (verdict := explain_stranded(view, service, new.services[name])):
+        return _fail(result, verdict, new.at)
+    return result
+
+
+def _keeps_running(view: View, service: Service, deployed: DeployedService | None, now: int) -> bool:
+    """Return whether the service has run steadily, and has not then completed as a slow seed does."""
+    last = max(view.tasks.by("service", service.id), key=lambda task: task.status.started_at, default=None)
+    if last is not None and last.status.state == TaskState.COMPLETE:
+        return False
+    if deployed is not None and deployed.result is not None and deployed.result.has_run_steadily:
+        return True
+    return last is not None and last.ready and ran_long(last, now)
 
 
 def _inherit(result: ServiceResult, old: DeployedService, new: DeployedService) -> ServiceResult:
@@ -125,7 +172,7 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
     for name, result in stored.items():
         service = present.get(name)
         if service is not None and history.runs_release(view, service, last.services[name]):
-            if result.state == FAILED or is_open(result, now):
+            if may_recover(result) or is_open(result, now):
                 judged.append((service, result.since))
             elif result.state == SUCCEEDED and result.route:
                 yield name, _note_route(result, service)
@@ -136,7 +183,9 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
     for service, _ in judged:
         name = service.spec.name or ""
         verdict = verdicts.get(name, DeploymentVerdict())  # a job with a schedule has none
-        yield name, _decide(stored[name], service, last.services[name].revision_id, verdict, now)
+        if history.get_level(view) < features.LEVEL_13:  # which stores it
+            verdict = verdict._replace(is_steady=False)
+        yield name, _decide(stored[name], service, last.services[name], verdict, now)
 
 
 def _judge_replaced(view: View, stack: Stack, name: str, service: Service | None, now: int) -> ServiceResult:
@@ -157,29 +206,37 @@ def _judge_replaced(view: View, stack: Stack, name: str, service: Service | None
         return _fail(result, verdict, now)
     if not is_pending:
         return result
-    has_no_tasks = defaults.is_replicated(deployed.spec) and not defaults.replicas(deployed.spec)
-    return replace(result, state=SUCCEEDED if has_no_tasks else UNPROVEN, judged_at=now)
+    return replace(result, state=SUCCEEDED if has_no_replicas(deployed.spec) else UNPROVEN, judged_at=now)
 
 
 def _decide(
-    result: ServiceResult, service: Service, revision_id: str, verdict: DeploymentVerdict, now: int
+    result: ServiceResult, service: Service, deployed: DeployedService, verdict: DeploymentVerdict, now: int
 ) -> ServiceResult:
-    """Apply rules 3 to 5. ``revision_id``: as it was deployed, before any rotation."""
-    is_rotated = service.revision_id != revision_id
-    blank = ServiceResult(state=PENDING, deployment=result.deployment, since=result.since, judged_at=now)
-    success = _note_route(replace(blank, state=SUCCEEDED), service)
+    """Apply rules 3 to 5."""
+    is_rotated = service.revision_id != deployed.revision_id
+    blank = ServiceResult(
+        state=PENDING,
+        deployment=result.deployment,
+        since=result.since,
+        judged_at=now,
+        replaces_worker=result.replaces_worker,
+    )
+    if verdict.doubt and not has_no_replicas(deployed.spec):
+        passed = result if result.lacks_evidence else replace(blank, state=UNPROVEN, message=verdict.doubt)
+    else:
+        passed = _note_route(replace(blank, state=SUCCEEDED, has_run_steadily=verdict.is_steady), service)
     if result.state == FAILED:
-        return success if _has_recovered(result, service, verdict, now, is_rotated=is_rotated) else result
+        return passed if _has_recovered(result, verdict, now, is_rotated=is_rotated) else result
     if result.state == SUCCEEDED:
         if is_rotated or service.job is not None:
             return result
-        if not verdict.failure:
+        if not verdict.failure and verdict.doubt != EXITED:
             return blank if _has_exited_early(verdict) else _note_route(result, service)
     if not verdict.failure:
-        return result if verdict.pending else success
-    if is_rotated and revision_id not in service.unproven_revisions:
+        return result if verdict.pending else passed
+    if is_rotated and deployed.revision_id not in service.unproven_revisions:
         return replace(blank, state=UNPROVEN)
-    return _fail(result, verdict, now)
+    return _fail(blank, verdict, now)
 
 
 def _has_exited_early(verdict: DeploymentVerdict) -> bool:
@@ -187,14 +244,10 @@ def _has_exited_early(verdict: DeploymentVerdict) -> bool:
     return verdict.pending and verdict.reason in _EXITS and not is_late
 
 
-def _has_recovered(
-    result: ServiceResult, service: Service, verdict: DeploymentVerdict, now: int, *, is_rotated: bool
-) -> bool:
-    if verdict.pending or verdict.failure or (is_rotated and result.cause == Cause.ROUTE_ERRORS):
+def _has_recovered(result: ServiceResult, verdict: DeploymentVerdict, now: int, *, is_rotated: bool) -> bool:
+    if verdict.pending or verdict.failure or verdict.doubt:
         return False
-    if service.job is not None:
-        return True
-    return 0 < verdict.started_at <= now - (PROBATION if is_rotated else 0)
+    return not is_rotated or (result.cause != Cause.ROUTE_ERRORS and verdict.started_at <= now - PROBATION)
 
 
 def _note_route(result: ServiceResult, service: Service) -> ServiceResult:

@@ -5,24 +5,27 @@
 3. A service that used to keep running has exited with 0, and so counts as finished.
 
 Nothing distinguishes these from a slow start or a one-time task, so the user decides. A stated deadline or
-restart policy is that decision, and ends the warning.
+restart policy is that decision, and ends the warning. A release without evidence is called unproven.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from swarm_agent.control.deployments import history
 from swarm_agent.control.deployments.restoration import has_replaced_worker
-from swarm_agent.control.orchestrator.restart import ended_at, has_finished
+from swarm_agent.control.deployments.results import has_no_replicas
+from swarm_agent.control.deployments.verdict import EXITED, judge_each
+from swarm_agent.control.orchestrator.restart import ended_at, has_finished, has_worked
 from swarm_agent.control.orchestrator.slot import decisive, newest
 from swarm_agent.control.orchestrator.update_outage import MAY_UPGRADE, advise_rollback, find_outage
 from swarm_agent.control.scheduler import upgrades
-from swarm_agent.control.tasks import group_by_slot
+from swarm_agent.control.tasks import group_by_slot, live
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.finishing import can_finish
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
-from swarm_agent.objects.stored.deployment_records import SUCCEEDED, ServiceResult
+from swarm_agent.objects.stored.deployment_records import PENDING, SUCCEEDED, ServiceResult
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View
 
@@ -39,11 +42,30 @@ def list_warnings(view: View, service: Service, now: int) -> Iterator[str]:
         advice = advise_rollback(view, service.spec)
         yield f"service {name} is not ready yet. Its new image {MAY_UPGRADE}; {advice}"
     finished = (task for task in tasks if has_finished(service, task))
-    if any(now < ended_at(task) + RECENT_EXIT for task in finished) and has_replaced_worker(view, service):
+    remedy = f"see swarmctl logs {name}. If it is a server or a worker, write restart: always"
+    if doubt := _find_doubt(view, service, tasks, now):
+        remedy = (
+            f'{remedy}; for a one-time task, restart: "no"' if doubt == EXITED else f"see swarmctl why {name}"
+        )
+        yield f"the release of service {name} is unproven, because {doubt}: {remedy}"
+    elif any(now < ended_at(task) + RECENT_EXIT for task in finished) and has_replaced_worker(view, service):
         yield (
             f"service {name} has exited with 0 and is not restarted, although its previous release kept "
-            f"running: see swarmctl logs {name}. If it is a server or a worker, write restart: always"
+            f"running: {remedy}"
         )
+
+
+def _find_doubt(view: View, service: Service, tasks: list[Task], now: int) -> str:
+    """Return why the service's release is unproven, unless one of its ``tasks`` may be about to prove it."""
+    if any(map(live, tasks)):
+        return ""
+    deployed = history.find_deployed(view, service)
+    result = deployed.result if deployed and history.runs_release(view, service, deployed) else None
+    if result is not None and result.state != PENDING:
+        return result.message if result.lacks_evidence else ""
+    if has_no_replicas(service.spec) or any(has_worked(task, now) for task in tasks):
+        return ""
+    return "".join(one.doubt for one in judge_each(view, [(service, now)], set(), now, now))
 
 
 def _list_tasks(view: View, service: Service) -> list[Task]:

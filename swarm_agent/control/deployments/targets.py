@@ -1,7 +1,7 @@
 """Chooses the deployment to which a rollback returns, by the stored results. Pure.
 
-A deployment is *good* if all its services have worked. A one-time job of an earlier deployment does not
-count, because no rollback changes it, and neither does an undecided release that is still the present one.
+A deployment is *good* if all its services have succeeded. A one-time job of an earlier deployment does not
+count, because no rollback changes it, and neither does an unproven release that is still the present one.
 The default target is:
 
 1. the last good one, unless that would undo more than ``MAX_UNDONE`` deployments that have succeeded:
@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from swarm_agent.control.deployments import history, inference
 from swarm_agent.control.deployments.restoration import list_awaited, runs_once
-from swarm_agent.control.deployments.results import get_results, is_open, review
+from swarm_agent.control.deployments.results import get_results, has_no_replicas, is_open, review
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
@@ -40,8 +40,9 @@ class _Effect(IntEnum):
     """What a return to a deployment does about its defect, from the worst to the mildest."""
 
     RESTORES_FAILED = 0
-    RESTORES_UNPROVEN = 1
-    CHANGES_NOTHING = 2
+    RESTORES_UNDECIDED = 1
+    RESTORES_UNPROVEN = 2
+    CHANGES_NOTHING = 3
 
 
 class _Defect(NamedTuple):
@@ -65,8 +66,11 @@ def choose_target(stack: Stack, number: int) -> Deployment:
         raise FailedPrecondition(f"deployment {wanted} of stack {stack.id} is no longer kept: {choice}")
     if number or (defect := _find_defect(stack, target)) is None:
         return target
+    is_second = stack.deployments[-1].state == "rollback"
+    if is_second and defect.effect == _Effect.RESTORES_UNPROVEN:
+        return target
     best = _find_recent(stack) or next(reversed(_list_tolerable(stack)), None)
-    if best is None or (stack.deployments[-1].state == "rollback" and best is not target):
+    if best is None or (is_second and best is not target):
         raise FailedPrecondition(f"the previous deployment, {wanted}, {defect.text}: {choice}")
     return best
 
@@ -74,13 +78,15 @@ def choose_target(stack: Stack, number: int) -> Deployment:
 def describe_default(stack: Stack, target: Deployment) -> list[str]:
     """Return a warning for each deployment that the default target passes over, and for its own defect."""
     warnings = []
+    is_second = stack.deployments[-1].state == "rollback"
+    excuse = "a second rollback undoes the first" if is_second else "no recent one is better"
     for one in stack.deployments[:-1]:
         defect = _find_defect(stack, one) if one.number >= target.number else None
         if one.number > target.number:
             why = defect.text if defect is not None else "is no longer kept"
             warnings.append(f"deployment {one.number} is skipped, because it {why}")
         elif defect is not None:
-            warnings.insert(0, f"deployment {one.number} {defect.text}, but no recent one is better")
+            warnings.insert(0, f"deployment {one.number} {defect.text}, but {excuse}")
     return warnings
 
 
@@ -159,8 +165,7 @@ def _list_versions(deployments: Iterable[Deployment], owner_id: str) -> Iterator
 
 def _never_started(state: DeployedService) -> bool:
     """A job is held before each run, and a service without replicas has nothing to start."""
-    is_stopped = defaults.is_replicated(state.spec) and not defaults.replicas(state.spec)
-    return state.held and not defaults.is_job(state.spec) and not is_stopped
+    return state.held and not defaults.is_job(state.spec) and not has_no_replicas(state.spec)
 
 
 def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, DeployedService]]:
@@ -187,8 +192,10 @@ def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:
         if result.state == FAILED:
             effect = _Effect.CHANGES_NOTHING if stays else _Effect.RESTORES_FAILED
             defects.append(_Defect(effect, f"has the {name} that failed in deployment {result.deployment}"))
+        elif result.lacks_evidence and not stays:
+            defects.append(_Defect(_Effect.RESTORES_UNPROVEN, f"has an unproven {name} ({result.message})"))
         elif not stays or latest[name].state == FAILED:
-            effect = _Effect.CHANGES_NOTHING if stays else _Effect.RESTORES_UNPROVEN
+            effect = _Effect.CHANGES_NOTHING if stays else _Effect.RESTORES_UNDECIDED
             defects.append(_Defect(effect, f"was replaced before {name} had worked"))
     return min(defects, default=None)
 
@@ -209,9 +216,14 @@ def _find_recent(stack: Stack) -> Deployment | None:
 
 
 def _has_succeeded(deployment: Deployment) -> bool:
-    """Judge only the deployment's own changes. A trimmed one has no results, and counts unless it failed."""
+    """Return whether its client reported a success. A trimmed one counts unless it failed.
+
+    Evidence is not needed, or a service that never runs would lift the limit of rule 1.
+    """
     own = (one for one in get_results(deployment).values() if one.deployment == deployment.number)
-    return not history.has_failed(deployment) and all(one.state == SUCCEEDED for one in own)
+    return not history.has_failed(deployment) and all(
+        one.state == SUCCEEDED or one.lacks_evidence for one in own
+    )
 
 
 def _list_tolerable(stack: Stack) -> list[Deployment]:

@@ -1,6 +1,6 @@
 """Judges a change by the services that it concerns: applies thresholds to their states. Pure.
 
-This is the only judge: ``results`` stores its verdicts, and ``outcome`` reports them to waiting clients.
+This is the only judge: ``results`` stores its verdicts on deployments, and ``outcome`` reports to clients.
 A change has failed as soon as one service has, and has succeeded once all have. The first rule decides:
 
 1. It is a job with a schedule: it does not count.
@@ -13,7 +13,9 @@ A change has failed as soon as one service has, and has succeeded once all have.
    by its deadline.
 6. Its requests fail (``route_errors``): pending while that is suspected, then failed unless it only warns.
 7. A new task has crashed: pending until its slot has recovered (``orchestrator.recovery``) or failed.
-8. Its new tasks have run for its ``monitor`` period or, in a job, have completed: succeeded.
+8. Its new tasks have run for its ``monitor`` period, or have completed: succeeded.
+9. A success needs evidence from one task, or has a *doubt*. That is a steady run, or an exit with 0 in a job
+   or in a service that has never kept running.
 
 Programs often exit until their database is up, so a new service's exits count once the others have started.
 A deployment that rolls back stays pending after a failure while that would interrupt an upgrade of data.
@@ -28,6 +30,7 @@ from typing import NamedTuple
 from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
 from swarm_agent.control.deployments.restoration import (
+    has_replaced_worker,
     list_awaited,
     list_interrupted,
     plan_undo,
@@ -57,11 +60,14 @@ from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.stored.deployment_records import DeployedService, ServiceResult
 from swarm_agent.objects.stored.records import Service, Stack, Task, UpdateStatus
 from swarm_agent.store import View, slot_index_key
 
 MAX_FAILURES = 3  # unless the restart policy has a limit
-MIN_MONITOR = 5 * defaults.SECOND
+MIN_MONITOR = history.MIN_STEADY
+EXITED = "it has exited with 0, although an earlier release kept running"
 _STARTING = (StateReason.STARTING, StateReason.NOT_LISTENING, StateReason.PULL_STALLED)
 _RETURNING = (StateReason.ROLLING_BACK, StateReason.ROLLED_BACK)
 _CAUSES = {
@@ -91,6 +97,17 @@ class DeploymentVerdict(NamedTuple):
     cause: str = ""  # the failure's ``Cause``
     route: str = ""  # the URL whose requests fail
     upgrading: tuple[Service, ...] = ()  # those for which the rollback of a failed deployment waits
+    is_steady: bool = False  # a task has run steadily
+    doubt: str = ""  # why a success has no evidence
+
+
+def recall(view: View, service: str, result: ServiceResult) -> DeploymentVerdict:
+    """Return a stored failure as a verdict. Its reason may be one that only a newer leader knows."""
+    reason = StateReason(result.reason) if result.reason in tuple(StateReason) else StateReason.UPDATE_FAILED
+    task = view.tasks.get(result.task_id)
+    return DeploymentVerdict(
+        reason, failure=result.message, task=task, service=service, cause=result.cause, route=result.route
+    )
 
 
 def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
@@ -104,7 +121,13 @@ def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
         and not (service.stopped_at or was_changed_since(deployment, name, service))
     ]
     awaited = list_awaited(stack.id, (service.spec for service in services))
-    verdict = judge_services(view, own, awaited, deployment.at, now)
+    stranded = (  # ``explain_stranded`` has failed these as the deployment began
+        recall(view, name, result)
+        for name, one in deployment.services.items()
+        if (result := one.result) and result.cause == Cause.NO_NODE and result.judged_at == result.since
+        if name in deployment.before
+    )
+    verdict = next(stranded, None) or judge_services(view, own, awaited, deployment.at, now)
     if not verdict.failure:
         return verdict._replace(pending=verdict.pending or now < deployment.at + MIN_MONITOR)
     blamed_id = verdict.task.id if verdict.task is not None else ""
@@ -215,6 +238,24 @@ def explain_unfinished(
     return blame(DeploymentVerdict(reason, task=task), verdict.service, f"no new task has worked: {text}")
 
 
+def explain_stranded(view: View, service: Service, new: DeployedService) -> DeploymentVerdict | None:
+    """Return the failure of a release whose constraints take a running global service off every node.
+
+    It would have no task that could fail. Nodes that are down or drained count, because they may return.
+    """
+    constraints = defaults.constraints(new.spec.task_template)
+    if (
+        not defaults.is_global(new.spec)
+        or service.job is not None
+        or constraints == defaults.constraints(service.spec.task_template)
+        or not any(task.ready for task in view.tasks.by("service", service.id))
+        or any(node_matches(constraints, node) for node in view.nodes.all())
+    ):
+        return None
+    verdict = DeploymentVerdict(StateReason.NO_NODE)
+    return blame(verdict, service.spec.name or "", "no node matches its new placement constraints")
+
+
 def judge_current_run(view: View, service: Service, now: int) -> DeploymentVerdict:
     """Judge a job's current run, also if it has a schedule."""
     assert service.job is not None
@@ -301,7 +342,16 @@ def _judge_slots(
         return DeploymentVerdict(StateReason.NOT_APPLIED, failure="no task was replaced")
     if _lacks_tasks(view, service, state):
         return DeploymentVerdict(StateReason.NO_TASK, pending=True)
-    return DeploymentVerdict(started_at=max((verdict.started_at for verdict in verdicts), default=0))
+    return _sum_up(service, [verdict for verdict in verdicts if not verdict.failure])
+
+
+def _sum_up(service: Service, slots: list[DeploymentVerdict]) -> DeploymentVerdict:
+    """Return the success of a service, with the best evidence among its slots."""
+    if not slots:
+        why = "no available node matches it" if defaults.is_global(service.spec) else "it was scaled to 0"
+        return DeploymentVerdict(doubt=f"no task has worked, and {why}")
+    best = max(slots, key=lambda verdict: (verdict.is_steady, not verdict.doubt))
+    return best._replace(started_at=max(verdict.started_at for verdict in slots))
 
 
 def _lacks_tasks(view: View, service: Service, state: ServiceState) -> bool:
@@ -324,14 +374,10 @@ def _judge_slot(
 ) -> DeploymentVerdict:
     task, last = slot.working or slot.task, slot.exit
     if slot.is_resting or (once and last is not None and last.status.state == TaskState.COMPLETE):
-        return DeploymentVerdict()
+        has_quit = not once and slot.reason == StateReason.COMPLETED and has_replaced_worker(view, service)
+        return DeploymentVerdict(doubt=EXITED if has_quit else "")
     if slot.working is not None:
-        if last is not None and not once and _counts_as_crash(last, since):
-            started_at = task.status.started_at
-            return DeploymentVerdict(StateReason.TASK_FAILED, pending=True, task=last, started_at=started_at)
-        is_new = max(task.created_at, task.status.started_at) >= since
-        pending = once or (is_new and not _is_steady(service, task, now))
-        return DeploymentVerdict(pending=pending, started_at=task.status.started_at)
+        return _judge_running(service, task, last, since, now, once=once)
     limited = defaults.restart(service.spec.task_template).max_attempts
     timed_out = last is not None and last.status.err_cause == Cause.START_TIMEOUT and ended_at(last) >= since
     loops = (slot.failures >= MAX_FAILURES or timed_out) and not limited and slot.running is None
@@ -350,6 +396,21 @@ def _judge_slot(
     return DeploymentVerdict(
         slot.reason, failure=f"a task did not start within {allowed}{cause}", task=culprit
     )
+
+
+def _judge_running(
+    service: Service, task: Task, last: Task | None, since: int, now: int, *, once: bool
+) -> DeploymentVerdict:
+    """Judge a slot whose task runs. ``last``: its last early exit."""
+    verdict = DeploymentVerdict(started_at=task.status.started_at)
+    if last is not None and not once and _counts_as_crash(last, since):
+        return verdict._replace(reason=StateReason.TASK_FAILED, pending=True, task=last)
+    is_new = max(task.created_at, task.status.started_at) >= since
+    if once or (is_new and not _is_steady(service, task, now)):
+        return verdict._replace(pending=True)
+    if is_new or now - task.status.started_at >= MIN_MONITOR:
+        return verdict._replace(is_steady=True)
+    return verdict._replace(doubt="its task has only just started")
 
 
 def _counts_as_crash(last: Task, since: int) -> bool:

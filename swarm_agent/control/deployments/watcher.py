@@ -23,7 +23,7 @@ log = logging.getLogger(__name__)
 
 INTERVAL_S = 1.0
 PROBATION_INTERVAL_S = 5.0
-MAX_INTERVAL_S = 30.0  # for a deployment that waits for a person
+MAX_INTERVAL_S = 30.0  # for a deployment that waits for a person, or may recover
 RETRY_S = 10.0
 
 
@@ -92,7 +92,9 @@ def compute_delay_s(stack: Stack, now: int) -> float:
     stored = [one for last in stack.deployments[-1:] for one in results.get_results(last).values()]
     if pending := [max(one.since, one.judged_at) for one in stored if one.state == PENDING]:
         return min(max(INTERVAL_S, (now - max(pending)) / SECOND / 300), MAX_INTERVAL_S)
-    return PROBATION_INTERVAL_S if any(results.is_open(one, now) for one in stored) else 0
+    if any(results.is_open(one, now) for one in stored):
+        return PROBATION_INTERVAL_S
+    return MAX_INTERVAL_S if any(map(results.may_recover, stored)) else 0
 
 
 def is_running(stack: Stack) -> bool:

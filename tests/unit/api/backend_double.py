@@ -24,6 +24,7 @@ from swarm_agent.ca.root import make_root
 from swarm_agent.ca.tokens import new_tokens
 from swarm_agent.ca.unlock import InvalidUnlockKey
 from swarm_agent.control.controllers import Controllers
+from swarm_agent.control.deployments import results
 from swarm_agent.http.server import HttpServer
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.disk import BlobDisk
@@ -159,6 +160,12 @@ class BackendDouble:
                 state = min(task.desired_state, TaskState.SHUTDOWN)
                 status = TaskStatus(state=state, timestamp=self.now(), started_at=self.now())
                 self.put(msgspec.structs.replace(task, status=status))
+
+    def store_results(self) -> None:
+        """Do one round of the leader's ``DeploymentWatcher``."""
+        for stack in list(self.store.stacks.all()):
+            if stack.deployments and (recorded := results.record(self.store, stack, self.now())):
+                self.put(recorded)
 
     # --- Backend -------------------------------------------------------------------------------------------------
     def remote_managers(self) -> list[RemoteManager]:
@@ -348,7 +355,14 @@ async def _run(folder: Any, story: Callable[[House], Awaitable[None]]) -> None:
         backend.state_dir = str(folder / "agent")
         context = ImageContext(NODE_ID, backend.store, backend.now, backend.read_barrier, bool, None, None)
         backend.images = ImageService(context, BlobDisk(folder / "images"))
-        server = HttpServer(Api(backend).handle)
+        api = Api(backend)
+
+        async def handle(request):
+            if "change" in request.query:  # only a waiting client needs them
+                backend.store_results()
+            return await api.handle(request)
+
+        server = HttpServer(handle)
         path = str(folder / "agent.sock")
         server.listen(listening_at(path))
         client = EngineClient(path)

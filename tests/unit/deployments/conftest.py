@@ -1,0 +1,10 @@
+import pytest
+
+from tests.lib.virtual_loop import VirtualLoop
+from tests.unit.deployments.shop import Shop
+
+
+@pytest.fixture
+def shop():
+    with VirtualLoop() as loop:
+        yield Shop(loop)

@@ -1,0 +1,209 @@
+"""A release is good only if a task has shown that it works."""
+
+import msgspec
+import pytest
+
+from swarm_agent.control.deployments import history
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.spec.specs import NodeSpec
+from swarm_agent.objects.stored.records import NodeStatus
+from tests.unit.deployments.shop import GLOBAL, JOB, NOWHERE, SECOND, spec
+
+CONTINUES = {"UpdateConfig": {"FailureAction": "continue"}, "labels": {"update.progress-deadline": "20s"}}
+ZONE = {"zone": "b"}
+
+
+def worker(image, **more):
+    return spec(image, restart="on-failure", **more)
+
+
+@pytest.mark.parametrize("level", [12, 13])
+def test_release_that_was_scaled_to_0_before_it_ran_is_skipped(shop, level):
+    shop.set_level(level)
+    shop.release(web="web:1")
+    shop.deploy(web="slow:999")
+    shop.sleep(10)
+    shop.scale(web=0)
+    shop.sleep(10)
+    shop.release(web="web:2")
+    assert shop.list_history() == ["succeeded", "unproven", "succeeded"]
+    assert shop.preview()["Warnings"] == [
+        (
+            "deployment 2 is skipped, because it has an unproven shop_web "
+            "(no task has worked, and it was scaled to 0)"
+        )
+    ]
+
+
+@pytest.mark.parametrize(("image", "state"), [("web:1", "succeeded"), ("crashes:1", "failed")])
+def test_unproven_release_is_decided_once_it_has_tasks(shop, image, state):
+    assert shop.release(web=spec(image, Mode=GLOBAL, where=NOWHERE)) == "succeeded"
+    assert shop.list_warnings() == [
+        (
+            "the release of service shop_web is unproven, because no task has worked, and no available node "
+            "matches it: see swarmctl why shop_web"
+        )
+    ]
+    shop.set_node(spec=NodeSpec(labels=ZONE))
+    shop.sleep(1)
+    assert (shop.get_result().state, shop.list_warnings()) == ("unproven", [])
+    shop.sleep(70)
+    assert shop.get_result().state == state
+
+
+def test_evidence_outlives_the_tasks(shop):
+    shop.release(web="web:1")
+    shop.scale(web=0)
+    shop.sleep(70)
+    assert (shop.list_history(), shop.list_warnings()) == (["succeeded"], [])
+
+
+@pytest.mark.parametrize("level", [12, 13])
+@pytest.mark.parametrize("image", ["exits:1", "exits:20"])
+def test_automatic_rollback_skips_a_worker_that_exited(shop, level, image):
+    shop.set_level(level)
+    shop.release(web=worker("web:1"))
+    assert shop.release(web=worker(image), guarded=True) == "succeeded"
+    shop.sleep(30)
+    assert "is unproven, because it has exited with 0" in shop.list_warnings()[0]
+    assert shop.release(web=worker("crashes:1"), guarded=True) == "rolled back"
+    assert shop.list_running() == ["web:1"]
+    assert shop.list_history() == ["succeeded", "unproven", "rolled back", "succeeded"]
+
+
+def test_worker_is_remembered_after_its_tasks_are_gone(shop):
+    shop.release(web=worker("web:1"))
+    for task in list(shop.store.tasks.all()):
+        shop.put(msgspec.structs.replace(task, status=msgspec.structs.replace(task.status, started_at=0)))
+    for number in range(8):
+        shop.release(web=worker(f"exits:{number % 2}"))
+    assert shop.list_history() == ["succeeded", *["unproven"] * 8]
+
+
+def test_rollback_restarts_a_worker_and_a_second_one_undoes_that(shop):
+    for image in ("web:1", "exits:1", "exits:2"):
+        shop.release(web=worker(image))
+    assert (shop.roll_back(), shop.list_running()) == ("succeeded", ["web:1"])
+    plan = shop.preview()
+    assert (plan["To"], plan["Warnings"][0].endswith("a second rollback undoes the first")) == (3, True)
+
+
+def test_level_12_stores_no_new_field_and_its_worker_is_recognized_later(shop, monkeypatch):
+    monkeypatch.setattr(history, "RESTORABLE", 2)
+    shop.set_level(12)
+    for image in ("web:1", "web:2", "exits:1", "exits:2", "web:3"):
+        shop.release(web=worker(image))
+        shop.sleep(61)
+    stored = str(msgspec.to_builtins(shop.store.stacks.get("shop")))
+    assert not [key for key in ("has_run_steadily", "replaces_worker", "summary") if key in stored]
+    shop.set_level(13)
+    shop.deploy(web=worker("exits:1"))
+    assert shop.get_result().replaces_worker
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (worker("exits:1"), worker("exits:2")),
+        (worker("exits:20"), worker("exits:1")),
+        (worker("crashes:1"), worker("exits:1")),
+        (worker("web:1"), spec("exits:1", restart="none")),
+        (worker("web:1"), spec("exits:6", policy={"Delay": 3600 * SECOND})),
+        (worker("exits:8", Mode=JOB), worker("exits:1", Mode=JOB)),
+        (spec("web:1"), spec("crashes:1", replicas=0)),
+        (worker("exits:1", Mode=JOB), worker("crashes:1", Mode=JOB, labels={"schedule": "@manual"})),
+    ],
+    ids=["seed", "slow seed", "repaired seed", "declared", "timer", "job", "no replicas", "scheduled"],
+)
+def test_release_is_good_without_a_steady_task(shop, first, second):
+    shop.release(web=first)
+    shop.sleep(20)
+    assert shop.release(web=second) == "succeeded"
+    shop.sleep(10)
+    assert (shop.get_result().state, shop.list_warnings()) == ("succeeded", [])
+
+
+def test_task_of_the_previous_deployment_is_evidence_only_after_five_seconds(shop):
+    shop.deploy(web="web:1")
+    assert shop.release(web=spec("web:1", labels={"update.progress-deadline": "1m"})) == "succeeded"
+    assert shop.list_history()[-1] == "unproven"
+    shop.sleep(5)
+    assert shop.list_history()[-1] == "succeeded"
+
+
+def test_one_steady_replica_is_evidence(shop):
+    shop.release(web=worker("web:1", replicas=2))
+    shop.behaves_as["web:2", 1] = "exits:1"
+    shop.release(web=worker("web:2", replicas=2))
+    assert shop.get_result().has_run_steadily
+
+
+def test_service_without_a_stack_follows_the_same_rules(shop):
+    shop.call("POST", "/services/create", worker("web:1") | {"Name": "shop_web"})
+    shop.sleep(10)
+    shop.update("web", worker("exits:1"))
+    shop.sleep(10)
+    (found,) = shop.call("GET", "/swarm-agent/progress?services=shop_web&revision=2")
+    assert (found["Outcome"]["State"], "is unproven" in found["Warnings"][0]) == ("succeeded", True)
+
+
+@pytest.mark.parametrize("image", ["web:1", "web:2"])
+@pytest.mark.parametrize("more", [{"Mode": GLOBAL}, {}, CONTINUES])
+def test_guarded_constraint_that_matches_no_node_is_rolled_back(shop, image, more):
+    shop.release(web=spec("web:1", **more))
+    outcome = shop.wait(shop.deploy(web=spec(image, where=NOWHERE, **more), guarded=True))
+    assert (outcome["State"], outcome["Cause"], shop.list_running()) == ("rolled back", "no_node", ["web:1"])
+
+
+@pytest.mark.parametrize("case", ["unguarded", "drained", "down", "stopped", "new", "unchanged"])
+def test_global_release_without_a_node_is_otherwise_only_unproven(shop, case):
+    shop.set_node(spec=NodeSpec(labels=ZONE if case == "unchanged" else {}))
+    if case != "new":
+        shop.release(web=spec("web:1", Mode=GLOBAL, where=NOWHERE * (case == "unchanged")))
+    if case == "drained":
+        shop.set_node("other", spec=NodeSpec(labels=ZONE, availability="drain"))
+    elif case == "down":
+        shop.set_node("other", spec=NodeSpec(labels=ZONE), status=NodeStatus(state=NodeState.DOWN))
+    elif case == "stopped":
+        shop.control("stop")
+    shop.set_node(spec=NodeSpec())
+    state = shop.release(web=spec("web:2", Mode=GLOBAL, where=NOWHERE), guarded=case != "unguarded")
+    assert (state, shop.list_history()[-1]) == ("succeeded", "unproven")
+
+
+@pytest.mark.parametrize(("count", "target"), [(6, 1), (7, 7)])
+def test_service_that_never_runs_takes_the_others_back_by_at_most_five(shop, count, target):
+    shop.release(web="web:0")
+    for number in range(1, count + 1):
+        shop.release(web=f"web:{number}", gpu=spec(f"web:{number}", Mode=GLOBAL, where=NOWHERE))
+    assert shop.preview()["To"] == target
+
+
+@pytest.mark.parametrize(("image", "state"), [("web:1", "succeeded"), ("crashes:1", "failed")])
+def test_client_gets_no_result_before_it_is_stored(shop, image, state):
+    shop.watcher.cancel()
+    change = shop.deploy(web=spec(image, restart="none"))
+    shop.sleep(20)
+    assert shop.read(change)["State"] == "pending"
+    shop.store_results()
+    assert shop.read(change)["State"] == state
+
+
+def test_later_outage_fails_a_repetition_but_not_the_deployment(shop):
+    change = shop.deploy(web="web:1")
+    shop.sleep(70)
+    shop.behaves_as["web:1"] = "crashes:1"
+    shop.sleep(30)
+    assert (shop.read(change)["State"], shop.release(web="web:1")) == ("succeeded", "failed")
+    assert shop.list_history() == ["succeeded"]
+
+
+def test_success_does_not_wait_for_another_deployment_or_a_stopped_service(shop):
+    first = shop.deploy(web="web:1")
+    shop.deploy(web="web:1", api="slow:999")
+    assert shop.wait(first)["Seconds"] < 10
+    assert shop.wait(shop.deploy(web="web:2", api="slow:999"))["Seconds"] < 10
+    shop.release(web="web:2", api="web:1")
+    shop.release(web="web:3", api="web:3")
+    shop.control("stop", Services=["shop_api"])
+    assert (shop.roll_back(), shop.list_running()) == ("succeeded", ["web:2"])

@@ -11,12 +11,15 @@ from swarm_agent.control.data import data_map
 from swarm_agent.control.diagnostics import unsaved_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.diagnostics.managed_volumes import list_reported, list_written
+from swarm_agent.control.orchestrator.update import going
 from swarm_agent.control.scheduler.feasibility import options_of
-from swarm_agent.control.volumes import lookups, managed, outside_data
+from swarm_agent.control.tasks import live
+from swarm_agent.control.volumes import claims, lookups, managed, outside_data
 from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.path_records import HostPath
-from swarm_agent.objects.stored.records import Service
+from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.store import View
@@ -44,7 +47,32 @@ def find_problems(view: View, service: Service) -> Iterator[Finding]:
 def describe_decision(view: View, service: Service) -> str:
     """The decision that a task of the service waits for; "" if there is none."""
     waiting = (v for v in list_written(view, service) if lookups.is_waiting(v) and not v.operation)
-    return next(filter(None, map(lookups.describe, waiting)), "")
+    return next(filter(None, map(lookups.describe, waiting)), "") or _describe_deleted(view, service)
+
+
+def _describe_deleted(view: View, service: Service) -> str:
+    """Return the scheduler's advice if all tasks wait for deleted data.
+
+    An update, and a deployment that rolls back, are left to their deadlines, which may end in a rollback.
+    """
+    tasks = list(filter(live, view.tasks.by("service", service.id)))
+    if going(service) or not (tasks and all(_lacks_data(view, service, task) for task in tasks)):
+        return ""
+    stack = view.stacks.get(service.spec.labels.get(STACK_LABEL, ""))
+    if stack is not None and any(one.state == "running" for one in stack.deployments[-1:]):
+        return ""
+    return next((one.text for one in tasks[0].reasons if one.code == "volume" and not one.cause), "")
+
+
+def _lacks_data(view: View, service: Service, task: Task) -> bool:
+    """Return whether a task must have a copy that is known to be deleted, and nothing replaces it."""
+    own = claims.derive_claims(view, task) if task.reasons and not task.node_id else []
+    volumes = list(filter(None, (view.volumes.get(claim.volume) for claim in own)))
+    if any(one.operation or one.standbys or not one.epoch for one in volumes):
+        return False
+    pinned = {one.id for one in volumes if data_map.is_pinned(view, one)}
+    is_required = options_of(service).volume_affinity == "require"
+    return any(claim.current.deleted and (is_required or claim.volume in pinned) for claim in own)
 
 
 def list_warnings(view: View, service: Service) -> list[str]:

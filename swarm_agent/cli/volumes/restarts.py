@@ -9,8 +9,9 @@ from __future__ import annotations
 import sys
 import time
 from typing import Final
+from urllib.parse import quote
 
-from swarm_agent.cli.client import Failed
+from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.progress import progress, step_of
 from swarm_agent.cli.terminal import plain
 from swarm_agent.cli.watching import EVERY_S
@@ -31,17 +32,38 @@ def wait_for_services(path: str, volume: Json) -> None:
             print(f"warning: {plain(problem)}", file=sys.stderr)
 
 
+def warn_of_others(path: str, stack: str, volume: Json) -> None:
+    """Name the stack's other services that are down, such as one whose health check needs the database."""
+    try:
+        services = call(path, "GET", f"/swarm-agent/stacks/{quote(stack, safe='')}")["Services"]
+    except Failed as err:
+        print(plain(f"warning: cannot check whether the other services run: {err}"), file=sys.stderr)
+        return
+    awaited = {claim["Service"] for claim in volume["Claims"]}
+    for service in services:
+        if service["Name"] not in awaited and not _is_running(service):
+            print(plain(f"warning: {_describe_absence(service)}"), file=sys.stderr)
+
+
+def _is_running(service: Json) -> bool:
+    running = service["Running"] + service.get("Outdated", 0)
+    return bool(service["Job"] or service["State"] == "converged" or running >= service["Wanted"])
+
+
+def _describe_absence(service: Json) -> str:
+    return f"the service does not run yet ({step_of(service)}); see swarmctl why {service['Name']}"
+
+
 def _wait_for_service(path: str, name: str) -> str:
     """Return why it does not run, or an empty string."""
     began, is_announced = time.monotonic(), False
     while True:
         (service,) = progress(path, [name])
-        running = service["Running"] + service.get("Outdated", 0)
-        if service["Job"] or service["State"] == "converged" or running >= service["Wanted"]:
+        if _is_running(service):
             return ""
         is_starting = service.get("Reason", service["State"]) in _STARTING  # released agents send no reason
         if time.monotonic() - began >= (START_TIMEOUT_S if is_starting else SCHEDULE_TIMEOUT_S):
-            return f"the service does not run yet ({step_of(service)}); see swarmctl why {name}"
+            return _describe_absence(service)
         if not is_announced:
             is_announced = True
             print(f"waiting for {name} to run", file=sys.stderr)

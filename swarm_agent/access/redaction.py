@@ -132,8 +132,8 @@ def hide_clients(stack: Stack) -> Stack:
 
 def _hide_client(author: DeploymentAuthor) -> DeploymentAuthor:
     if author.deployer:
-        return replace(author, client=f"identity {author.deployer}")
-    return author if author.client == LEADER else replace(author, client="an admin")
+        return replace(author, client=f"identity {author.deployer}", account="")
+    return author if author.client == LEADER else replace(author, client="an admin", account="")
 
 
 def hide_in_secret(spec: SecretSpec) -> SecretSpec:

@@ -11,6 +11,7 @@ from typing import Any, TypeAlias, TypeVar, Union
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from swarm_agent.api.stack_changes.entry_changes import EntryChange
 from swarm_agent.compose.builds import ServiceBuild
 from swarm_agent.compose.relative.paths import NeededMounts
 from swarm_agent.control.deployments.standbys import StandbyReport
@@ -191,6 +192,9 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     falls_back: Maybe[bool] = UNSET  # with cautions=1: for lack of a .env, defaults replace deployed values
     notes: Maybe[list[str]] = UNSET
     note_services: Maybe[list[list[str]]] = UNSET  # of each note, with cautions=1; empty: the whole stack
+    note_mounts: Maybe[list[list[str]]] = (
+        UNSET  # the sources or targets of the mounts that each note is about
+    )
     builds: Maybe[list[ServiceBuild]] = UNSET
     build_variables: Maybe[dict[str, str]] = UNSET  # for a client that does not parse its env files
 
@@ -217,6 +221,7 @@ class CrashLogView(ApiAnswer, frozen=True, kw_only=True):
     task_id: str = msgspec.field(name="TaskID")
     slot: int | None
     node: str
+    first_lines: Maybe[list[str]] = UNSET  # of a longer log, without any of ``lines``
     lines: list[str]
     error: str
 
@@ -298,6 +303,7 @@ class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
     message: str
     restorable: bool
     by: str
+    author: str  # like ``by``, but with a person's account instead of a process
     images: list[str]
     omitted_images: int
     warning: str  # about a release whose requests fail
@@ -312,6 +318,7 @@ class DriftedView(ApiAnswer, frozen=True, kw_only=True):
     kind: Maybe[str] = UNSET
     says: Maybe[str] = UNSET
     changes: Maybe[list[FieldChange]] = UNSET
+    entries: Maybe[list[EntryChange]] = UNSET
 
 
 class BackupResultView(ApiAnswer, frozen=True, kw_only=True):
@@ -392,6 +399,7 @@ class StackChangeView(ApiAnswer, frozen=True, kw_only=True):
     name: str
     id: Maybe[str] = msgspec.field(default=UNSET, name="ID")
     changes: Maybe[list[FieldChange]] = UNSET
+    entries: Maybe[list[EntryChange]] = UNSET
     tasks: Maybe[dict[str, int]] = UNSET
     placement: Maybe[list[StepView]] = UNSET
     discards: Maybe[list[str]] = UNSET  # only in plans: the paths of anonymous volumes whose data is lost

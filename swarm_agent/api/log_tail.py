@@ -1,10 +1,11 @@
-"""Reads the end of a task's log within a deadline, for ``why``, waiting commands and the dashboard."""
+"""Reads both ends of a task's log within a deadline, for ``why``, waiting commands and the dashboard."""
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from datetime import datetime
+from itertools import takewhile
 from typing import NamedTuple
 
 from swarm_agent.api import views
@@ -18,7 +19,8 @@ from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View, slot_index_key
 
 LOG_LINES = 10
-MAX_SHUTDOWN_LINES = 200  # that are searched for the start of a rollback
+FIRST_LINES = 20  # an error at the start often follows a banner, or ends a traceback
+READ_LINES = 200  # they are searched for the start of a rollback, and are often the whole log
 LOG_TIMEOUT_S = 2.0
 MAX_LINE_LENGTH = 500  # characters that are shown of a line
 
@@ -30,7 +32,7 @@ class LogTail(NamedTuple):
     error: str = ""
 
 
-def build_engine_query(count: int) -> dict[str, str]:
+def build_engine_query(count: int | str) -> dict[str, str]:
     return {"stdout": "1", "stderr": "1", "timestamps": "1", "tail": str(count)}
 
 
@@ -56,15 +58,38 @@ async def read_tail(backend: Reader, task: Task, count: int, timeout_s: float) -
 async def describe_log(backend: Reader, task: Task) -> Json:
     """Return an ``answers.CrashLogView``."""
     until = _find_rollback_time(backend.store.services.get(task.service_id), task)
-    tail = await read_tail(backend, task, MAX_SHUTDOWN_LINES if until else LOG_LINES, LOG_TIMEOUT_S)
-    lines = ([line for line in tail.lines if _is_before(line, until)] or tail.lines)[-LOG_LINES:]
+    tail = await read_tail(backend, task, READ_LINES, LOG_TIMEOUT_S)
+    lines = [line for line in tail.lines if _is_before(line, until)] or tail.lines
+    first, last = lines[:-LOG_LINES][:FIRST_LINES], lines[-LOG_LINES:]
+    if len(tail.lines) == READ_LINES:
+        first = list(takewhile(lambda line: line != last[0], await _read_head(backend, task)))
+    elif tail.error:  # the lines that have arrived may be from the middle
+        first = []
     return {
         "TaskID": task.id,
         "Slot": task.slot or None,
         "Node": views.host_name(backend.store, task.node_id),
-        "Lines": [shorten_line(line.text.decode(errors="replace").rstrip("\r\n")) for line in lines],
+        **({"FirstLines": _decode(first)} if first else {}),
+        "Lines": _decode(last),
         "Error": tail.error,
     }
+
+
+async def _read_head(backend: Reader, task: Task) -> list[LogLine]:
+    """Return the first lines that arrive in time. The engine has no such query, so the reading ends early."""
+    lines: list[LogLine] = []
+    with suppress(TimeoutError, SwarmError):
+        batches = backend.logs(LogQuery(task.service_id, task.id, engine=build_engine_query("all")))
+        async with asyncio.timeout(LOG_TIMEOUT_S), aclosing(batches):
+            async for batch in batches:
+                lines += (line for line in batch if not line.gap)
+                if len(lines) >= FIRST_LINES:
+                    break
+    return lines[:FIRST_LINES]
+
+
+def _decode(lines: list[LogLine]) -> list[str]:
+    return [shorten_line(line.text.decode(errors="replace").rstrip("\r\n")) for line in lines]
 
 
 def find_series_start(view: View, task: Task | None) -> Task | None:

@@ -8,7 +8,7 @@ from typing import Final
 from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import EXIT_FAILED, Failed, call
-from swarm_agent.cli.terminal import ProgressRow, escape_controls
+from swarm_agent.cli.terminal import ProgressRow, escape_controls, is_terminal
 from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_ROLLED_BACK, MOST_ROWS, Sight, poll, watch
 from swarm_agent.objects.json_types import Json
 
@@ -86,6 +86,9 @@ class _ChangeWatcher:
             ended += _advise(next((one for one in own if one["Name"] == result["Service"]), None))
         waiting = [one for one in own if one["State"] != "converged" or one["Name"] == result["Service"]]
         hint = describe_delay(waiting) if waiting else "its tasks have not yet run for their monitor period"
+        reasons = (task["Why"] for one in waiting for task in one["Tasks"] if not task["Node"])
+        if is_terminal() and (reason := next(filter(None, reasons), "")):  # its row is cut off
+            hint = f"{escape_controls(reason)}; {hint}"
         hint += "" if self._done else "; the swarm still rolls the deployment back if it fails"
         steps = {service["Name"]: step_of(service) for service in own}
         return Sight(rows_of(own, elapsed), steps, hint, ended, _EXIT_CODES.get(state, EXIT_FAILED), outages)
@@ -125,6 +128,8 @@ def format_log(service: str, log: Json) -> list[str]:
             else f"no log lines from {subject}"
         ]
     lines = [f"last log lines of {subject}:", *(f"    | {line}" for line in log["Lines"])]
+    if first := log.get("FirstLines"):
+        lines[:0] = [f"first log lines of {task}:", *(f"    | {line}" for line in first)]
     return [*lines, f"    lines are missing: {log['Error']}"] if log["Error"] else lines
 
 

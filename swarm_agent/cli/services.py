@@ -101,7 +101,7 @@ def print_fields(change: Json, *, show_values: bool) -> None:
     for field in change.get("Changes") or ():
         path, before, after = field["Path"], field["Before"], field["After"]
         if hidden_values.is_environment(path):
-            lines = _format_variables(path, before or [], after or [], show_values=show_values)
+            lines = format_variables(path, before or [], after or [], show_values=show_values)
         else:
             if not show_values:
                 before, after = hidden_values.hide_change(path, before, after)
@@ -110,7 +110,7 @@ def print_fields(change: Json, *, show_values: bool) -> None:
             print(wrap(f"  {line}", "  "))
 
 
-def _format_variables(path: str, before: list[str], after: list[str], *, show_values: bool) -> list[str]:
+def format_variables(path: str, before: list[str], after: list[str], *, show_values: bool) -> list[str]:
     lines = []
     for name, old, new in hidden_values.compare_variables(before, after):
         if show_values:
@@ -159,7 +159,7 @@ def explained(answer: Json) -> list[str]:
         lines += _reasons(task)
         lines += (f"    {note}" for note in task["Notes"])
     log, first = answer.get("Log"), answer.get("FirstLog")
-    if first and (first["Error"] or first["Lines"] != (log or {}).get("Lines")):
+    if first and (first["Error"] or any(first.get(k) != (log or {}).get(k) for k in ("FirstLines", "Lines"))):
         heading, *rest = format_log(answer["Service"], first)
         lines += [f"first failure: {heading}", *rest]
     if log:

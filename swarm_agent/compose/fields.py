@@ -69,9 +69,9 @@ class ComposeFields:
     def warn(self, key: str, text: str) -> None:
         self.reading.warn(self.place_of(key), self._path(key), text)
 
-    def note(self, key: str, text: str) -> None:
+    def note(self, key: str, text: str, mounts: tuple[str, ...] = ()) -> None:
         """Add advice, which unlike a warning does not fail ``--strict``."""
-        self.reading.notes[Remark(*self.place_of(key), self._path(key), text)] = None
+        self.reading.notes[Remark(*self.place_of(key), self._path(key), text, mounts=mounts)] = None
 
     def _path(self, key: str) -> str:
         return ".".join(filter(None, (self.path, key)))

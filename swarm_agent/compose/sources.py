@@ -57,6 +57,7 @@ class Remark(msgspec.Struct, frozen=True, order=True):
     is_ignored: bool = False  # it is about a field that has no effect
     conflicts: tuple[Conflict, ...] = ()
     services: tuple[str, ...] = ()  # the names of those that it concerns, if ``path`` does not show them
+    mounts: tuple[str, ...] = ()  # sources or targets, if it matters only when one of these mounts changes
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line}: {self.path + ': ' if self.path else ''}{self.text}"

@@ -212,7 +212,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
     )
     waits = {slot.task.id: _describe_wait(slot, now or store.now) for slot in unsettled}
     latest = max(errors, key=lambda t: t.status.timestamp, default=None)
-    message = (status.message if status is not None else "") or (
+    message = (status.message if status is not None and status.state != "completed" else "") or (
         waits.get(latest.id) or latest.status.err if latest else ""
     )
     if state in ("starting", "updating"):

@@ -12,11 +12,13 @@ import msgspec
 from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.progress import describe_change, describe_results, describe_services
+from swarm_agent.api.identities.local_accounts import name_author
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.api.preparation.steps import StackPreparation
 from swarm_agent.api.query import list_replaced
+from swarm_agent.api.stack_changes.change_details import describe_entries
 from swarm_agent.api.volume_views import describe_stores
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.relative.paths import NeededMounts
@@ -80,6 +82,7 @@ async def read(backend: Reader, request: Request) -> Response:
             "Warnings": prepared.warnings,
             "Notes": [*prepared.notes, *(() if is_apart else prepared.cautions)],
             **({"Cautions": prepared.cautions, "NoteServices": prepared.note_services} if is_apart else {}),
+            **({"NoteMounts": prepared.note_mounts} if is_apart else {}),
             **({"FallsBack": True} if is_apart and prepared.falls_back else {}),
             **({"Builds": msgspec.to_builtins(project.builds)} if options.build else {}),
             **({"BuildVariables": project.build_variables} if options.build and given.env_files else {}),
@@ -280,6 +283,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
                 "Results": describe_results(d),
                 "Restorable": bool(d.services),
                 "By": d.author.client if d.author is not None else "",
+                "Author": name_author(d.author) if d.author is not None else "",
                 "Images": d.images,
                 "OmittedImages": d.omitted_images,
             }
@@ -335,11 +339,9 @@ def _drift(store: Store, stack: Stack, services: list[Service]) -> list[Json]:
         )  # counts how often tasks were replaced for no other reason
         template = msgspec.structs.replace(wanted.task_template, force_update=force)
         wanted = keep_live_count(msgspec.structs.replace(wanted, task_template=template), service.spec)
-        changes = service_diff(wanted, service.spec)
-        if changes:
-            out.append(
-                {"Service": deployed.name, "Changes": [msgspec.to_builtins(change) for change in changes]}
-            )
+        if changes := [msgspec.to_builtins(change) for change in service_diff(wanted, service.spec)]:
+            entries = describe_entries(store, wanted, service.spec, changes)
+            out.append({"Service": deployed.name, "Changes": changes, **entries})
     out += [{"Service": name, "Says": "is not in the files"} for name in there]
     for name, differences in networks.list_differences(store, stack.spec):
         out.append({"Service": name, "Kind": "network", "Changes": msgspec.to_builtins(differences)})

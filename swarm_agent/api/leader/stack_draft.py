@@ -13,6 +13,7 @@ from swarm_agent.api.leader import network_writes, registry_auth, retry_writes, 
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
+from swarm_agent.api.stack_changes import change_details
 from swarm_agent.api.volume_views import describe_stores
 from swarm_agent.control import http_admission, route_secrets
 from swarm_agent.control.deployments import (
@@ -33,7 +34,6 @@ from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.orchestrator import dependencies, update_volumes
 from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
-from swarm_agent.control.references import dealt_with, references
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.restore import migrations
 from swarm_agent.control.scheduler.predecessors import record_predecessors
@@ -53,7 +53,7 @@ from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.objects.labels.options import PREFIX
-from swarm_agent.objects.spec import contents, defaults, driver_options, stack_checks
+from swarm_agent.objects.spec import contents, driver_options, stack_checks
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.specs import (
     STACK_LABEL,
@@ -151,7 +151,7 @@ class StackDraft:
             with name_errors("service", one), self._suggest_pruning(wanted):
                 given.append(self._deploy_service(one, command, awaited, after_rollback=after_rollback))
         self.warnings += stack_warnings.list_unmet(self.view, spec)
-        self.warnings += stack_warnings.list_traefik_hints(self.view, spec)
+        self.warnings += stack_warnings.list_traefik_hints(store, spec)
         self.warnings += databases.list_warnings(self.view, spec) + databases.list_renamed_brokers(spec)
         self.warnings += unsaved_data.list_stack_warnings(
             self.view, history.list_services(self.view, self._name)
@@ -423,7 +423,9 @@ class StackDraft:
             rerun = rerun or self._repeats_migration(there) or self._ends_wait_for_image(there, given)
         # A rollback has set newer versions of contents aside.
         if there is not None and (after_rollback or has_rolled_itself_back(there)):
-            versions = dict(self._list_declared_versions(with_ids(self.view, given), command.spec))
+            versions = change_details.choose_declared_versions(
+                self.view, there, with_ids(self.view, given), command.spec
+            )
         self._service(given, command.registry_auth.get(given.name or "", ""), versions, rerun=rerun)
         return given
 
@@ -441,13 +443,6 @@ class StackDraft:
             return False
         tasks = [t for t in self.view.tasks.by("service", service.id) if t.revision_id == service.revision_id]
         return bool(tasks) and all(task.status.state < TaskState.READY for task in tasks)
-
-    def _list_declared_versions(self, service: ServiceSpec, stack: StackSpec) -> Iterator[tuple[str, int]]:
-        declared = {"secret": {s.name for s in stack.secrets}, "config": {c.name for c in stack.configs}}
-        for ref in dealt_with(self.view, service):
-            owner = self.view.secrets.get(ref.owner) or self.view.configs.get(ref.owner)
-            if owner is not None and owner.spec.name in declared[type(owner).__name__.lower()]:
-                yield ref.owner, ref.number
 
     def _carry_volumes(self, spec: ServiceSpec) -> ServiceSpec:
         there: Service | None = self._theirs(Service, spec.name)
@@ -504,19 +499,22 @@ class StackDraft:
                 if list_defaults(service.spec) != list_defaults(there.spec):  # a default is now stated
                     recorded = msgspec.structs.replace(there.spec, defaulted=service.spec.defaulted)
                     there = msgspec.structs.replace(there, spec=recorded)
-                view.put(there)
+                view.put(
+                    there if versions is None else msgspec.structs.replace(there, tracked=service.tracked)
+                )
                 self.warnings += stack_warnings.name_service(there.spec, volumes.list_warnings(view, there))
                 return False
+            changes = [msgspec.to_builtins(change) for change in fields]
+            with_versions = [*changes, *change_details.list_version_changes(view, there, revision)]
             self._note(
                 "update",
                 "service",
                 spec.name,
                 ID=service.id,
                 NewRevision=revision.id != there.revision_id,
-                Changes=[msgspec.to_builtins(change) for change in fields],
+                Changes=changes if versions is None else with_versions,
+                **change_details.describe_entries(view, there.spec, spec, with_versions),
             )
-            if versions is not None and (present := view.revisions.get(there.revision_id)) is not None:
-                self.changes[-1]["Changes"] += _list_version_changes(present, revision)
         if view.revisions.get(revision.id) is None:
             view.put(revision)
         service = record_predecessors(view, service, self.removed)
@@ -566,15 +564,6 @@ class StackDraft:
 
 def list_of_stack(view: View, kind: type[Any], name: str) -> list[Any]:
     return history.list_services(view, name) if kind is Service else list_members(view, kind, name)
-
-
-def _list_version_changes(old: Revision, new: Revision) -> Iterator[Json]:
-    """Show the versions of secrets and configs like fields, because a spec does not have them."""
-    before, after = ({ref.owner: ref.number for ref in one.contents} for one in (old, new))
-    for ref in dict.fromkeys(references(defaults.container(new.template))):
-        if before.get(ref.owner, after[ref.owner]) != after[ref.owner]:
-            path = f"version of {ref.kind} {ref.name}"
-            yield {"Path": path, "Before": before[ref.owner], "After": after[ref.owner]}
 
 
 def _without_ties(spec: ServiceSpec) -> ServiceSpec:

@@ -57,7 +57,7 @@ async def apply_host_paths(backend: Reader, project: Project, *, is_admin: bool)
         for path, create in () if refusal else reading.host_paths.get(fields.path, {}).items():
             if path not in described and (text := _describe(store, surveys[path], create=create)):
                 described.add(path)
-                fields.note("volumes", f"{path} {text}")
+                fields.note("volumes", f"{path} {text}", (path,) if surveys[path].present else ())
         services.append(spec if refusal else _label_service(store, spec, fields, surveys))
     return replace(
         project,

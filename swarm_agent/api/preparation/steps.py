@@ -39,7 +39,7 @@ from swarm_agent.objects.spec.specs import StackSpec
 class PreparedStack(NamedTuple):
     """``warnings`` and ``notes`` are about the files. ``cautions`` are warnings that pass ``--strict``.
 
-    ``note_services``: for each note, the services that it concerns.
+    ``note_services``: for each note, the services that it concerns. ``note_mounts``: see ``Remark``.
     ``falls_back``: a caution is about deployed values that the defaults of variables replace.
     """
 
@@ -50,6 +50,7 @@ class PreparedStack(NamedTuple):
     notes: list[str]
     cautions: list[str]
     note_services: list[list[str]]
+    note_mounts: list[tuple[str, ...]]
     falls_back: bool = False
 
 
@@ -190,8 +191,8 @@ class StackPreparation:
         advice = list_volume_notes(project.name, labelled, project.fields, warned, scattered)
         notes = [*project.notes, *advice]
         logins = image_digests.collect_logins(spec, self._given.registries)
-        concerned = _list_concerned(project, notes)
-        return PreparedStack(project, spec, logins, warnings, list(map(str, notes)), cautions, concerned)
+        concerned = _list_concerned(project, notes), [note.mounts for note in notes]
+        return PreparedStack(project, spec, logins, warnings, list(map(str, notes)), cautions, *concerned)
 
     def _record_sources(self, project: Project) -> StackSpec:
         """Return the spec with where its parts came from, as far as the leader understands that."""

@@ -138,7 +138,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "-v",
         "--verbose",
         action="store_true",
-        help="list all live files that change; on a terminal, show all output of builds, and whole digests",
+        help="list all live files that change; on a terminal, show all notes, fields and output of builds",
     )
     add_show_values(command)
     if waits:

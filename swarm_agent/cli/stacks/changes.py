@@ -6,6 +6,7 @@ import sys
 from collections.abc import Container
 
 from swarm_agent.cli.services import print_fields
+from swarm_agent.cli.stacks.compose_words import describe_change
 from swarm_agent.cli.terminal import escape_controls, plain, wrap
 from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
@@ -14,18 +15,20 @@ from swarm_agent.objects.json_types import Json
 def print_changes(
     answer: Json, *, would: bool, show_values: bool = False, known: Container[str] = (), brief: bool = False
 ) -> None:
-    """``known``: warnings that were printed when the files were read. ``brief``: shorten images."""
+    """``known``: warnings that were printed when the files were read. ``brief``: for people."""
     print_warnings(answer, known)
     if not answer["Changes"]:
         print("nothing would change" if would else "nothing has changed")
     done = {"create": "created", "update": "updated", "remove": "removed"}
-    for change in answer["Changes"]:
+    entries = (entry for change in answer["Changes"] for entry in change.get("Entries", ()))
+    mounted = {("config", name) for entry in entries for name in entry["Configs"]} if brief else set()
+    for change in (one for one in answer["Changes"] if (one["Kind"], one["Name"]) not in mounted):
         said = f"would be {done[change['Action']]}" if would else done[change["Action"]]
         tasks = ", ".join(f"{n} {action}" for action, n in sorted((change.get("Tasks") or {}).items()))
         change, build = _shorten_images(change) if brief else (change, "")  # noqa: PLW2901
         details = ", ".join(filter(None, (tasks, build)))
         print(wrap(f"{change['Kind']} {change['Name']} {said}{': ' if details else ''}{details}", "    "))
-        print_fields(change, show_values=show_values)
+        print_details(change, show_values=show_values, brief=brief)
         if change.get("Discards"):
             paths = ", ".join(change["Discards"])
             print(wrap(f"  discards the data in {paths}, which has no named volume", "  "))
@@ -39,6 +42,15 @@ def print_changes(
                         printed.add(line)
                         print(wrap(line, "  "))
     _print_retries(answer, would=would)
+
+
+def print_details(change: Json, *, show_values: bool, brief: bool) -> None:
+    """People get the words of the Compose file, and scripts the fields of Docker's API."""
+    if brief and change.get("Kind", "service") == "service":
+        for line in describe_change(change, show_values=show_values):
+            print(wrap(f"  {escape_controls(line)}", "  "))
+    else:
+        print_fields(change, show_values=show_values)
 
 
 def _print_retries(answer: Json, *, would: bool) -> None:

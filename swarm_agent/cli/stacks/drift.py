@@ -5,8 +5,9 @@ from __future__ import annotations
 import argparse
 
 from swarm_agent.cli.client import Failed, call, fetch
-from swarm_agent.cli.services import print_fields
+from swarm_agent.cli.stacks.changes import print_details
 from swarm_agent.cli.stacks.paths import to_stack_path
+from swarm_agent.cli.terminal import is_terminal
 
 
 def diff(path: str, arguments: argparse.Namespace) -> None:
@@ -19,7 +20,7 @@ def diff(path: str, arguments: argparse.Namespace) -> None:
         )
     for entry in answer["Drift"]:
         print(*filter(None, (entry.get("Kind"), entry["Service"], entry.get("Says"))))
-        print_fields(entry, show_values=arguments.show_values)
+        print_details(entry, show_values=arguments.show_values, brief=is_terminal())
     if not answer["Drift"]:
         print(f"{arguments.stack} is as it was deployed")
 

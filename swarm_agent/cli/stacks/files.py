@@ -75,9 +75,11 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     _check_name(answer["Name"], arguments)
     confirm_second_stack(path, arguments, answer)
     of_used, of_unused = _split_by_use(surprises, body, env_files)
-    given = zip_longest(answer.get("Notes", ()), answer.get("NoteServices", ()), fillvalue=())
-    found = [*((text, ()) for text in of_unused), *given]
-    notes = [ProjectNote(_format_remarks(str(text)), services) for text, services in found]
+    given = zip_longest(
+        *(answer.get(key, ()) for key in ("Notes", "NoteServices", "NoteMounts")), fillvalue=()
+    )
+    found = [*((text, (), ()) for text in of_unused), *given]
+    notes = [ProjectNote(_format_remarks(str(text)), services, mounts) for text, services, mounts in found]
     answer["Notes"] = print_or_hold(notes, arguments)
     warnings = [*of_used, *warnings, *answer["Warnings"]]
     for warning in (*warnings, *answer.get("Cautions", ())):

@@ -8,6 +8,7 @@ import sys
 from swarm_agent.cli.client import call
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.terminal import is_terminal, plain, print_table
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
 
@@ -15,19 +16,30 @@ from swarm_agent.objects.json_types import Json
 def list_deployments(path: str, arguments: argparse.Namespace) -> None:
     """List the latest deployments, oldest first: who made each, what it changed, and its images."""
     stack = call(path, "GET", to_stack_path(arguments.stack))
-    rows = [
-        (one["Number"], one["At"][:19], _describe_changes(one), one.get("By", ""), _describe_images(one))
-        for one in stack["Deployments"]
-    ]
     if is_terminal():
+        rows = (_format_row(one, arguments.stack) for one in stack["Deployments"])
         print_table(("NUMBER", "DEPLOYED", "CHANGES", "BY", "IMAGES"), rows)
     else:
-        for number, at, changes, by, images in rows:
+        for one in stack["Deployments"]:
+            number, at, by = one["Number"], one["At"][:19], one.get("By", "")
+            changes, images = _describe_changes(one), _describe_images(one)
             cells = (f"{number:>4}", at, changes, by and f"by {plain(by)}", images and f"images: {images}")
             print("  ".join(filter(None, cells)))
     sys.stdout.flush()
     for service, urls in stack.get("URLs", {}).items():  # stdout has one line for each deployment
         print(f"{service}: {' '.join(urls)}", file=sys.stderr)
+
+
+def _format_row(deployment: Json, stack: str) -> tuple[str, ...]:
+    """Name services as the Compose file does, and other objects only if no service has changed."""
+    names: dict[str, list[str]] = {}
+    for kind, name, action in map(decoder.decode_change, deployment["Changes"]):
+        if kind == "service":
+            names.setdefault(action, []).append(name.removeprefix(f"{stack}_"))
+    short = [f"{', '.join(services)} {action}" for action, services in names.items()]
+    changes = _describe_changes({**deployment, "Changes": short or deployment["Changes"]})
+    author = deployment.get("Author", deployment.get("By", ""))  # older agents name a process
+    return str(deployment["Number"]), deployment["At"][:16], changes, author, _describe_images(deployment)
 
 
 def _describe_changes(deployment: Json) -> str:

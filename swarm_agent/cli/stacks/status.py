@@ -7,15 +7,21 @@ import json
 import sys
 from collections.abc import Sequence
 
+import msgspec
+
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.progress import count_old, summarize
 from swarm_agent.cli.projects.short_names import find_stack
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.tasks import build_stack_filter
 from swarm_agent.cli.terminal import is_terminal, plain, print_table, wrap
+from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.labels.port_addresses import format_ports
+from swarm_agent.objects.spec.specs import PortConfig
 
 _MAX_NODES = 3
+_MAX_PORTS = 4
 
 
 def list_stacks(path: str, arguments: argparse.Namespace) -> None:
@@ -52,18 +58,28 @@ def _select(services: list[Json], stack: str, names: Sequence[str]) -> list[Json
 def list_services(
     path: str, arguments: argparse.Namespace, names: Sequence[str] = (), *, with_progress: bool = True
 ) -> None:
-    """Show each service's state, nodes and URLs, and then what keeps any of them from running."""
+    """Show each service's state, nodes, ports, image and URLs, and what keeps it from running."""
     stack = call(path, "GET", to_stack_path(arguments.stack))
-    nodes = _find_nodes(path, arguments.stack)
+    listed = call(path, "GET", f"/services?{build_stack_filter(arguments.stack)}")
+    nodes = _find_nodes(path, arguments.stack, listed)
+    ports = {one["Spec"]["Name"]: _list_ports(one) for one in listed}
     services = [
-        {**one, "Nodes": nodes.get(one["Name"], []), "URLs": stack.get("URLs", {}).get(one["Name"], [])}
+        {
+            **one,
+            "Nodes": nodes.get(one["Name"], []),
+            "URLs": stack.get("URLs", {}).get(one["Name"], []),
+            "Ports": ports.get(one["Name"], []),
+        }
         for one in _select(stack["Services"], arguments.stack, names)
     ]
     if arguments.json:
         print(json.dumps(services, indent=2))
         return
     headers, rows = ["SERVICE", "STATE", "TASKS", "NODES", "URLS"], list(map(_format_row, services))
-    if with_progress and not is_terminal():  # scripts search stack ps for "converged"
+    if is_terminal():  # scripts rely on the positions of the columns
+        headers[-1:-1] = ["PORTS", "IMAGE"]
+        rows = [(*row[:-1], *_format_details(one), row[-1]) for row, one in zip(rows, services, strict=True)]
+    elif with_progress:  # scripts search stack ps for "converged"
         headers.insert(-1, "PROGRESS")
         rows = [(*row[:-1], summarize(one)[0], row[-1]) for row, one in zip(rows, services, strict=True)]
     print_table(headers, rows)
@@ -74,7 +90,19 @@ def list_services(
         print(wrap(plain(group["Text"]), "  "))
 
 
-def _find_nodes(path: str, stack: str) -> dict[str, list[str]]:
+def _list_ports(service: Json) -> list[str]:
+    """The endpoint also has the numbers that were chosen automatically."""
+    ports = msgspec.convert(service.get("Endpoint", {}).get("Ports") or [], list[PortConfig])
+    return format_ports(ports, service["Spec"].get("Labels") or {})
+
+
+def _format_details(service: Json) -> tuple[str, str]:
+    ports = service["Ports"]
+    more = f" and {len(ports) - _MAX_PORTS} more" if ports[_MAX_PORTS:] else ""
+    return ", ".join(ports[:_MAX_PORTS]) + more or "-", shorten_digest(service["Image"])
+
+
+def _find_nodes(path: str, stack: str, services: list[Json]) -> dict[str, list[str]]:
     """Return the host names of the nodes that run each service, by its name."""
     query = build_stack_filter(stack)
     running = [one for one in call(path, "GET", f"/tasks?{query}") if one["Status"]["State"] == "running"]
@@ -89,7 +117,7 @@ def _find_nodes(path: str, stack: str) -> dict[str, list[str]]:
         service["Spec"]["Name"]: sorted(
             {names[t["NodeID"]] for t in running if t["ServiceID"] == service["ID"] and t["NodeID"] in names}
         )
-        for service in call(path, "GET", f"/services?{query}")
+        for service in services
     }
 
 

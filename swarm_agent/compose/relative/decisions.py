@@ -244,7 +244,7 @@ class MountResolver:
             self._rewriter.ship(path, entries, is_writable=True)
         self._rewriter.use_volume(path)
         self._notes.append(
-            path.remark(f"is data, so it is not sent, and volume {path.volume} stays as it is")
+            path.describe(f"is data, so it is not sent, and volume {path.volume} stays as it is")
         )
 
     def _describe_vanished(self, path: MountedPath, found: LocalPath) -> str:
@@ -289,7 +289,7 @@ class MountResolver:
             self._parents[path.absolute] = source
         self._rewriter.bind(path, source)
         self._bound.add(source)
-        self._notes.append(path.remark(f"is not sent: it is the host path {source} {where}"))
+        self._notes.append(path.describe(f"is not sent: it is the host path {source} {where}"))
         return True
 
     def _ship(self, path: MountedPath, found: LocalPath) -> None:
@@ -326,7 +326,7 @@ class MountResolver:
                 self._seeded.append(seeded)
             once = " once" if path.is_declared else ""
             text = f"is copied{once} into volume {seeded.volume}, which keeps what the service writes"
-            self._notes.append(path.remark(text))
+            self._notes.append(path.describe(text))
             return seeded.volume
         if path.is_writable:
             self._report_read_only(path, is_folder=is_folder)
@@ -344,7 +344,7 @@ class MountResolver:
             f"is deployed as a read-only copy{cause}: if the service writes to it, {cure}; otherwise add :ro"
         )
         is_surprise = is_folder and not writable.is_stated_read_only(path)
-        (self._cautions if is_surprise else self._notes).append(path.remark(text))
+        (self._cautions if is_surprise else self._notes).append(path.describe(text))
 
     def _advise_read_only(self) -> None:
         """Only for new volumes, because a read-only copy would hide what a service has written."""
@@ -353,12 +353,9 @@ class MountResolver:
         first, *others = self._seeded
         subject = f"and {len(others)} more such mounts tie their" if others else "ties its"
         subject = "and one more such mount tie their" if len(others) == 1 else subject
-        advice = (
-            f"list a mount under {DATA_KEY} if it will hold live data, so that deployments leave it alone. "
-            "If nothing is ever written to it, add :ro, which allows start-first"
-        )
+        advice = f"list live data under {DATA_KEY}; if nothing is ever written, add :ro"
         self._notes.append(
-            first.remark(f"{subject} services to one node once a task changes the files: {advice}")
+            first.describe(f"{subject} services to one node once a task changes the files: {advice}")
         )
 
     def _list_former(self, path: MountedPath) -> list[str]:
@@ -398,7 +395,7 @@ class MountResolver:
         self._data.append(path)
         is_new = path.volume not in self._deployed.volumes
         text = f"{_STATES.get(found.kind, 'has no files')}, so its data is kept in volume {path.volume}"
-        self._notes.append(path.remark(text))
+        self._notes.append(path.describe(text))
         if not path.is_file:
             self._warn_of_folder(path, found, is_new=is_new)
             self._warn_of_unsent(path, found)
@@ -419,7 +416,7 @@ class MountResolver:
         if set(self._deployed.list_replaced(path)) - {source}:
             return False
         self._rewriter.bind(path, source, create=True)
-        self._notes.append(path.remark(f"is part of {outer}: it is created as the host path {source}"))
+        self._notes.append(path.describe(f"is part of {outer}: it is created as the host path {source}"))
         return True
 
     def _warn_of_unsent(self, path: MountedPath, found: LocalPath) -> None:
@@ -489,7 +486,7 @@ class MountResolver:
                     f"mount {inner} wherever they are needed"
                 )
                 is_incidental = set(parent.relative.split("/")) <= {".", ".."}  # the whole project
-                (self._notes if is_incidental else self._cautions).append(inner.remark(text))
+                (self._notes if is_incidental else self._cautions).append(inner.describe(text))
 
     def _warn(self, path: MountedPath, text: str) -> None:
         self._warnings.append(path.remark(text))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import itertools
 import posixpath
 import re
 from collections.abc import Iterator
@@ -15,8 +16,10 @@ from swarm_agent.compose.short_forms import RELATIVE
 from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import Project
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.project_files import DATA_INFIX, FILE_SUFFIX, ArchiveEntry
+from swarm_agent.objects.spec.project_files import DATA_INFIX, FILE_SUFFIX, FOLDER_SUFFIX, ArchiveEntry
 from swarm_agent.objects.spec.specs import Mount, ServiceSpec
+
+_MAX_WORDS = 6  # of a path that is recovered from its digest
 
 
 class MountQuery(msgspec.Struct, frozen=True, rename="pascal"):
@@ -122,6 +125,23 @@ class MountedPath(NamedTuple):
     def remark(self, text: str) -> Remark:
         services = tuple(dict.fromkeys(use.service.name or "" for use in self.uses))
         return Remark(*self.uses[0].fields.place, "", f"{self} {text}", services=services)
+
+    def describe(self, text: str) -> Remark:
+        """Return a note on what the path has become, which matters only when its mounts change."""
+        return msgspec.structs.replace(self.remark(text), mounts=tuple(use.target for use in self.uses))
+
+
+def recover_path(stack: str, name: str) -> str:
+    """Return the path for which a volume or a config was named, or "". The name's digest confirms it."""
+    is_volume = name.startswith(stack + DATA_INFIX)
+    name = name.removesuffix(FOLDER_SUFFIX).removesuffix(FILE_SUFFIX)
+    rest = name.removeprefix(stack + DATA_INFIX if is_volume else f"{stack[:48]}_")
+    if not (found := re.fullmatch(r"(.*)-[0-9a-f]{8}", rest)):
+        return f"./{rest.replace('.', '/')}" if is_volume else ""
+    first, *words = found[1].split(".")[:_MAX_WORDS]
+    choices = itertools.product(("", ".", "../", "../../"), [first], *((f"/{w}", f".{w}") for w in words))
+    paths = (MountedPath(stack, "", relative, []) for relative in (*map("".join, choices), ".", ".."))
+    return next((str(one) for one in paths if name == (one.volume if is_volume else one.config)), "")
 
 
 def list_paths(project: Project, folder: str) -> list[MountedPath]:

@@ -39,6 +39,7 @@ def mount_devices(tree: YamlNode, project: ComposeFields, names: StackNames) -> 
                 "driver_opts",
                 f"volume {volume.name} exists, so it keeps its directory on the server. To use the project's "
                 f"folder instead, which lacks that data, mount {_get_option(volume, 'device')} directly",
+                (volume.name, _get_source(mount)),
             )
         else:
             project.reading.input.charge_copy(mount.place, len(uses) + len(names.services))

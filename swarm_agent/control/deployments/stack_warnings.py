@@ -87,11 +87,12 @@ def _count_lasting_tasks(view: View, spec: ServiceSpec) -> int:
 
 
 def list_traefik_hints(view: View, stack: StackSpec) -> list[str]:
-    """Only a hint, because Traefik may run on other hosts or ports."""
+    """Only a hint, because Traefik may run on other hosts or ports. It is given when a route changes."""
+    changed = [spec for spec in stack.services if _changes_routes(view, spec)]
     has_proxy = any(http_routes.is_proxy(node.spec.labels) for node in view.nodes.all())
     found = [
         spec.name or ""
-        for spec in stack.services
+        for spec in changed
         if (has_proxy or http_routes.HOSTS_LABEL in spec.labels) and _uses_traefik(spec)
     ]
     if not found:
@@ -101,9 +102,15 @@ def list_traefik_hints(view: View, stack: StackSpec) -> list[str]:
         f"the built-in proxy ignores the traefik.* labels of {', '.join(found[:_MAX_NAMES])}{more}: "
         f"it reads {http_routes.HOSTS_LABEL} and {http_routes.PORT_LABEL} in deploy.labels"
     )
-    unrouted = [s for s in stack.services if has_proxy and http_routes.HOSTS_LABEL not in s.labels]
+    unrouted = [s for s in changed if has_proxy and http_routes.HOSTS_LABEL not in s.labels]
     suggestions = map(_suggest_route, filter(_uses_traefik, unrouted))
     return [hint, *itertools.islice(filter(None, suggestions), _MAX_SUGGESTIONS)]
+
+
+def _changes_routes(view: View, spec: ServiceSpec) -> bool:
+    stored = next(view.services.by("name", (spec.name or "").lower()), None)
+    differing = _merge_labels(spec).items() ^ (_merge_labels(stored.spec) if stored else {}).items()
+    return any(key.startswith(("traefik.", http_routes.HOSTS_LABEL)) for key, _ in differing)
 
 
 def _suggest_route(spec: ServiceSpec) -> str:

@@ -248,8 +248,9 @@ def _find_cause(p: Transaction, service: Service, task: Task, rules: Rules) -> U
     elif task.status.cause == Cause.STILL_UNHEALTHY:
         check = defaults.container(service.spec.task_template).healthcheck
         text = f"task {task.id} is unhealthy after its start period"
-        if not (check and check.start_period):
-            text = f"task {task.id} is still unhealthy (a slow start needs a start_period)"
+        if not (check and check.start_period):  # the image's own check may have one
+            advice = " (a slow start needs a longer start_period)" if check and check.test else ""
+            text = f"task {task.id} is still unhealthy{advice}"
         code, detail = Cause.NO_PROGRESS, ": ".join(filter(None, (text, task.status.err)))
     else:
         is_extended = upgrades.is_upgrading(task) and upgrades.DEADLINE_LABEL not in service.spec.labels

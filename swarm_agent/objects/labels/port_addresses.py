@@ -113,3 +113,22 @@ def format_table(table: Mapping[PortSelector, Iterable[str]]) -> str:
             span = f"{first}-{rest[-1]}" if rest else str(first)
             entries.append(f"{prefix}{span}/{protocol}")
     return ", ".join(entries)
+
+
+def format_ports(ports: Iterable[PortConfig], labels: Mapping[str, str]) -> list[str]:
+    """Return each port of a valid service in Compose's short syntax, such as ``127.0.0.1:8080:80``."""
+    table = build_table(parse_entries(labels[LABEL])) if labels.get(LABEL) else {}
+    usual, texts = labels.get(DEFAULT_LABEL, "").replace(",", " ").split(), []
+    for port in ports:
+        own = PortSelector.of(port)
+        subnets = (
+            table.get(own) or table.get(PortSelector(own.protocol, True, port.target_port or 0)) or usual
+        )
+        hosts = [
+            f"[{one.removesuffix('/128').strip('[]')}]" if ":" in one else one.removesuffix("/32")
+            for one in subnets
+        ]
+        text = f"{','.join(hosts)}:{port.published_port or ''}:{port.target_port}".lstrip(":")
+        text += "" if own.protocol == "tcp" else f"/{own.protocol}"
+        texts.append(f"{text} (host)" if port.publish_mode == "host" else text)
+    return texts

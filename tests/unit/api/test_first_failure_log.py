@@ -102,6 +102,19 @@ def test_why_shows_the_first_failure_as_text(tmp_path, capsys):
     play(tmp_path, scenario)
 
 
+@pytest.mark.parametrize("count", [10, 11, 31, 500])
+def test_failure_quotes_both_ends_of_the_log_once(tmp_path, capsys, count):
+    async def scenario(home):
+        await crash_repeatedly(home)
+        lines = home.backend.lines
+        lines[:] = [line._replace(text=b"%d\n" % number) for line in lines for number in range(count)]
+        output = (await swarmctl(home, capsys, "why", "web")).splitlines()
+        quoted = [int(line[6:]) for line in output if line.startswith("    | ")]
+        assert quoted == [number for number in range(count) if number < 20 or number >= count - 10]
+
+    play(tmp_path, scenario)
+
+
 def test_why_does_not_repeat_the_same_lines(tmp_path, capsys):
     async def scenario(home):
         await crash_repeatedly(home, "stale lock")

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import pwd
 
 import msgspec
 import pytest
@@ -55,6 +56,8 @@ def test_terminal_shows_columns(shop, monkeypatch):  # noqa: F811
             monkeypatch.setattr(f"swarm_agent.cli.{module}.is_terminal", lambda: True)
         head, _, second, _ = (await s.ctl("history", "shop")).splitlines()
         assert head.split() == ["NUMBER", "DEPLOYED", "CHANGES", "BY", "IMAGES"]
+        assert second.split()[2:4] == ["web", "updated"]
+        assert pwd.getpwnam(second.split()[-4])
         assert second.split()[-3:] == ["on", "host1", "web:latest@sha256:bbbbbbbbbbbb"]
 
     shop(story)

@@ -138,7 +138,7 @@ def test_file_in_a_read_only_folder_has_a_mount_point(run):
         for name in ("conf/app.conf", "a.json", "b.json"):
             shop.put(name)
         output = await shop.mount("./conf:/conf:ro", "./a.json:/conf/a.json", "./b.json:/b.json")
-        assert output.count("add :ro, which allows start-first") == 1
+        assert output.count("if nothing is ever written, add :ro") == 1
         assert ((await shop.provide())["/conf"] / "a.json").is_file()
 
     run(story)

@@ -13,7 +13,7 @@ run = test_relative_mounts.run
 TWO = """
 services:
   web: {image: 'web:%s', volumes: ['./uploads:/uploads', './shared:/shared']}
-  db: {image: 'db:%s', volumes: ['./pg:/pg', './shared:/shared']}
+  db: {image: 'db:1', volumes: ['./pg:/pg%s', './shared:/shared']}
 """
 ANCHOR = """
 services:
@@ -27,7 +27,7 @@ services:
 """
 
 
-def test_terminal_shows_only_the_notes_of_services_that_change(run, monkeypatch):
+def test_terminal_shows_only_the_notes_of_mounts_that_change(run, monkeypatch):
     async def story(shop):
         async def list_noted(versions, *words):
             shop.write("compose.yaml", TWO % versions)
@@ -38,7 +38,8 @@ def test_terminal_shows_only_the_notes_of_services_that_change(run, monkeypatch)
         monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
         everything = ["./uploads", "./pg", "./shared"]
         assert await list_noted((1, 1)) == everything
-        assert await list_noted((1, 2)) == ["./pg", "./shared"]
+        assert await list_noted((2, 1)) == []
+        assert await list_noted((1, 2)) == ["./pg"]
         assert await list_noted((1, 2)) == ["3 notes"]
         assert await list_noted((1, 2), "--verbose") == everything
         monkeypatch.setattr(notes, "is_terminal", lambda: False)

@@ -47,6 +47,8 @@ def _format_log(outcome: Json) -> str:
     log = outcome["Log"]
     task = f"task {log['TaskID']} of {outcome['Service']} on {log['Node']}"
     lines = [f"Last log lines of {task}:", *(f"  {line}" for line in log["Lines"])] if log["Lines"] else []
+    if log.get("FirstLines"):
+        lines[:0] = [f"First log lines of {task}:", *(f"  {line}" for line in log["FirstLines"])]
     if log["Error"]:
         lines.append(f"The log of {task} could not be read completely: {log['Error']}")
     return "".join(f"\n{line}" for line in lines)

@@ -1,0 +1,1 @@
+"""Describes how a deployment changes a service."""

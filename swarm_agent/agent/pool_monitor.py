@@ -1,7 +1,8 @@
 """Reports whether this node's pool is usable, and whether it has gone back in time.
 
 The leader sends the newest confirmed snapshot of each volume that the node owns. The pool had that snapshot
-before any standby, so a pool without it has been replaced by an older copy.
+before any standby, so a pool without it has been replaced by an older copy. For the volumes of other nodes,
+the leader sends its account of the snapshots here; see ``control.volumes.failover.standby_pools``.
 """
 
 from __future__ import annotations
@@ -16,9 +17,18 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.agent.volume_support import LAST_SNAPSHOT, is_pool_mounted
+from swarm_agent.agent.volume_support import LAST_SNAPSHOT, RECEIVING_PREFIX, is_pool_mounted
 from swarm_agent.objects.errors import Unavailable
-from swarm_agent.objects.stored.pool_records import FULL, MISSING, NO_DATA, READ_ONLY, UNREADABLE, PoolState
+from swarm_agent.objects.stored.pool_records import (
+    FULL,
+    MISSING,
+    NO_DATA,
+    READ_ONLY,
+    UNREADABLE,
+    ExpectedSnapshots,
+    FoundSnapshots,
+    PoolState,
+)
 from swarm_agent.system import ticks
 from swarm_agent.system.waiting import wait_for_event
 
@@ -31,7 +41,9 @@ MIN_FREE = 32 << 20  # bytes; a database that fails to extend its log frees some
 
 class PoolReading(NamedTuple):
     fault: str
-    newest: Mapping[str, int]  # snapshots by volume; empty if the pool cannot be read
+    # Both are by volume, and empty if the pool cannot be read.
+    newest: Mapping[str, int]  # the last snapshot whose writes the node's own copy has
+    snapshots: Mapping[str, tuple[int, ...]]
 
 
 ReadPool = Callable[[Collection[str]], Awaitable[PoolReading]]
@@ -45,26 +57,35 @@ def open_pool(path: str) -> ReadPool | None:
 def read_pool(path: str, names: Collection[str]) -> PoolReading:
     try:
         if not is_pool_mounted(path):
-            return PoolReading(MISSING, {})
+            return PoolReading(MISSING, {}, {})
         status = os.statvfs(path)
-        newest = {name: _find_newest(Path(path, "volumes", name)) for name in names}
+        snapshots = {name: _list_snapshots(Path(path, "volumes", name)) for name in names}
+        newest = {name: _find_newest(Path(path, "volumes", name), snapshots[name]) for name in names}
     except OSError as err:
         log.warning("cannot read the volume pool: %s", err)
-        return PoolReading(UNREADABLE, {})
+        return PoolReading(UNREADABLE, {}, {})
     if status.f_flag & os.ST_RDONLY:  # as btrfs becomes after an I/O error
-        return PoolReading(READ_ONLY, newest)
-    return PoolReading(FULL if status.f_bavail * status.f_frsize < MIN_FREE else "", newest)
+        return PoolReading(READ_ONLY, newest, snapshots)
+    return PoolReading(FULL if status.f_bavail * status.f_frsize < MIN_FREE else "", newest, snapshots)
 
 
-def _find_newest(folder: Path) -> int:
+def _list_snapshots(folder: Path) -> tuple[int, ...]:
+    try:
+        names = [path.name for path in (folder / "snapshots").iterdir() if path.name.isdecimal()]
+    except FileNotFoundError:
+        return ()
+    return tuple(sorted(int(name) for name in names if not (folder / (RECEIVING_PREFIX + name)).exists()))
+
+
+def _find_newest(folder: Path, snapshots: Collection[int]) -> int:
     if not (folder / "live").is_dir():
         return NO_DATA
-    numbers: list[str] = []
-    with contextlib.suppress(FileNotFoundError):
-        numbers += (path.name for path in (folder / "snapshots").iterdir())
-    with contextlib.suppress(FileNotFoundError):
-        numbers.append((folder / LAST_SNAPSHOT).read_text(errors="replace"))
-    return max((int(number) for number in numbers if number.isdecimal()), default=0)
+    # A former owner's copy is made read-only before it receives snapshots, whose writes it lacks.
+    is_former = os.access(folder, os.W_OK) and not os.access(folder / "live", os.W_OK)
+    numbers = [] if is_former else list(snapshots)
+    with contextlib.suppress(FileNotFoundError, ValueError):
+        numbers.append(int((folder / LAST_SNAPSHOT).read_text()))
+    return max(numbers, default=0)
 
 
 class PoolMonitor:
@@ -74,16 +95,19 @@ class PoolMonitor:
         self._read = read
         self._changed = changed
         self._confirmed: Mapping[str, int] | None = None
+        self._expected: Mapping[str, ExpectedSnapshots] = {}
         self._due = asyncio.Event()
         self._reading = asyncio.Lock()
         self.state = PoolState(is_unchecked=True) if read else None
         self.has_unsent = False  # as in ``VolumeSteps``
 
-    def expect(self, confirmed: Mapping[str, int], *, has_unsent: bool) -> None:
+    def expect(
+        self, confirmed: Mapping[str, int], expected: Mapping[str, ExpectedSnapshots], *, has_unsent: bool
+    ) -> None:
         """Take over the leader's record of the standbys."""
         self.has_unsent = has_unsent
-        if confirmed != self._confirmed:
-            self._confirmed = confirmed
+        if (confirmed, expected) != (self._confirmed, self._expected):
+            self._confirmed, self._expected = confirmed, expected
             self._due.set()
 
     async def run(self) -> None:
@@ -93,7 +117,9 @@ class PoolMonitor:
             await wait_for_event(self._due, ticks.compute_delay(INTERVAL_S) if self._read else None)
 
     async def check(self, name: str) -> None:
-        """Raise Unavailable unless the pool has all that the volume's standbys have."""
+        """Raise Unavailable unless the pool has the snapshots that the leader assumes."""
+        if name in self._expected and name in (await self._compare()).unexpected:
+            raise Unavailable(f"volume {name} has other snapshots here than were recorded")
         if name not in (self._confirmed or ()):
             return
         state = await self._compare()
@@ -107,14 +133,21 @@ class PoolMonitor:
             if self._read is None or self.state is None:
                 return PoolState()
             confirmed, is_unchecked = self._confirmed or {}, self._confirmed is None
-            hung = replace(self.state, fault=UNREADABLE)
+            expected, hung = self._expected, replace(self.state, fault=UNREADABLE)
             timer = asyncio.get_running_loop().call_later(HUNG_S, self._report, hung)
             try:
-                fault, newest = await self._read(confirmed)
+                fault, newest, snapshots = await self._read([*confirmed, *expected])
             finally:
                 timer.cancel()
-            older = {name: number for name, number in newest.items() if number < confirmed[name]}
-            self._report(PoolState(fault=fault, older=older, is_unchecked=is_unchecked))
+            older = {name: n for name, n in newest.items() if name in confirmed and n < confirmed[name]}
+            unexpected = {
+                name: FoundSnapshots(confirmed=expected[name].confirmed, numbers=numbers)
+                for name, numbers in snapshots.items()
+                if name in expected and not expected[name].fits(numbers)
+            }
+            self._report(
+                PoolState(fault=fault, older=older, unexpected=unexpected, is_unchecked=is_unchecked)
+            )
             return self.state
 
     def _report(self, state: PoolState) -> None:

@@ -26,7 +26,7 @@ PROGRESS_INTERVAL_S = 0.5
 DESCRIBE_RETRY_S = 1.0
 SURVEY_RETRY_S = (0.5, 15.0)  # first and longest
 _CHANGE_VOLUMES = ("activate", "adopt", "reattach", "prune", "survey")
-_NEED_CURRENT_DATA = ("snapshot", "serve", "backup", "reattach")
+_NEED_CURRENT_DATA = ("snapshot", "serve", "backup", "reattach", "pull")
 
 
 class StepExecutor(Protocol):
@@ -42,7 +42,7 @@ class StepExecutor(Protocol):
 class StepRunner:
     """``describe`` sends the node's current description, which the leader needs before some results.
 
-    ``check_current`` raises SwarmError if the node's own volume is older than a standby.
+    ``check_current`` raises SwarmError if the pool has other snapshots of a volume than the leader assumes.
     """
 
     def __init__(
@@ -149,7 +149,7 @@ class StepRunner:
                 await self._images.ensure(step.image, step.logins)
             await self._pull_others(step)
             return None
-        if step.action in _NEED_CURRENT_DATA:
+        if step.action in _NEED_CURRENT_DATA or step.operation == "prune":
             for name in step.names if step.action == "snapshot" else (step.volume,):
                 await self._check_current(name)
         loop = asyncio.get_running_loop()

@@ -17,6 +17,7 @@ POOL_LABEL = "swarm-agent.pool"
 STAGING_PREFIX = "swarm-agent-staging."
 SUBVOLUME_INODE = 256
 LAST_SNAPSHOT = "last-snapshot"  # a file in a volume's folder of the pool, with that snapshot's number
+RECEIVING_PREFIX = "receiving-"  # with a number, a file in that folder: this snapshot is incomplete
 FROZEN_FOLDER = "frozen"  # under volumes/ in the state directory; each file lists the cgroups of one freeze
 VIEWS_FOLDER = "_views"  # likewise; it has the copies of running backups, and no volume can have this name
 FREEZER_STATES = {"freezer.state": ("FROZEN", "THAWED"), "cgroup.freeze": ("1", "0")}  # cgroups v1 and v2

@@ -26,7 +26,9 @@ def remove(path: str, arguments: argparse.Namespace) -> None:
     body = {"Lost" if arguments.lost else "Absent": arguments.nodes, "LeaveData": arguments.leave_data}
     plan = call(path, "POST", f"{ROUTE}?plan=1", body)
     _print_plan(plan)
-    _print_losses(plan, {*arguments.nodes, *(node["ID"] for node in plan["Nodes"])}, is_plan=True)
+    gone = set(arguments.nodes) - {node["Hostname"] for node in plan["Nodes"]}
+    removed = {loss["Node"]: loss["NodeID"] for loss in plan["Losses"] if loss["Node"] in gone}
+    _print_losses(plan, {*gone, *removed.values(), *(node["ID"] for node in plan["Nodes"])}, is_plan=True)
     _check_obstacles(plan, "no node was removed", is_lost=arguments.lost)
     if arguments.dry_run or not plan["Nodes"]:
         return

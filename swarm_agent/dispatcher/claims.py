@@ -26,6 +26,7 @@ from swarm_agent.objects.limits import (
     UNITS_AT_ONCE,
 )
 from swarm_agent.objects.stored.conditions import NodeCondition
+from swarm_agent.objects.stored.pool_records import PoolState
 from swarm_agent.objects.stored.records import Node, NodeDescription, TaskStatus
 from swarm_agent.rpc.messages import (
     CheckReport,
@@ -73,8 +74,7 @@ def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> No
             for one in said.conditions[:_MAX_CONDITIONS]
         )
     if said.pool is not None:
-        older = {line(name): min(n, (1 << 63) - 1) for name, n in _kept("volumes", said.pool.older).items()}
-        changes["pool"] = msgspec.structs.replace(said.pool, fault=line(said.pool.fault), older=older)
+        changes["pool"] = _bound_pool(said.pool)
     key, port = said.tunnel_key, said.tunnel_port
     stolen = key != node.description.tunnel_key and _is_taken(
         key, node.id, others
@@ -82,6 +82,17 @@ def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> No
     if key and (stolen or len(key) != _KEY_BYTES or not 0 < port < 1 << 16):
         changes |= {"tunnel_key": b"", "tunnel_port": 0}
     return msgspec.structs.replace(said, **changes) if changes else said
+
+
+def _bound_pool(pool: PoolState) -> PoolState:
+    older = {line(name): min(n, (1 << 63) - 1) for name, n in _kept("volumes", pool.older).items()}
+    unexpected = {
+        line(name): msgspec.structs.replace(
+            found, numbers=tuple(sorted({n for n in found.numbers if 0 < n < 1 << 63})[-LISTED:])
+        )
+        for name, found in _kept("unexpected", pool.unexpected).items()
+    }
+    return msgspec.structs.replace(pool, fault=line(pool.fault), older=older, unexpected=unexpected)
 
 
 def _kept(name: str, value: Any) -> Any:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import leasing
 from swarm_agent.control.loop import Propose
-from swarm_agent.control.volumes.failover import owners
+from swarm_agent.control.volumes.failover import owners, writes
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.volume_records import ManagedVolume
@@ -23,6 +23,7 @@ from swarm_agent.store import Group, Put, Store
 log = logging.getLogger(__name__)
 
 AHEAD = 30 * SECOND  # it is extended when half of this is left
+REPORT = 5 * SECOND  # for a returning owner to report that its writers have ended; well below a lease
 
 
 class LeaseHorizon:
@@ -33,6 +34,7 @@ class LeaseHorizon:
         self._propose = propose
         self._now = now
         self._expiring: set[str] = set()  # names of volumes
+        self._lapsed: dict[str, int] = {}  # by volume: when its limit was found to have lapsed
         self._due = asyncio.Event()
 
     def admit(self, node_ids: Collection[str]) -> set[str]:
@@ -41,18 +43,26 @@ class LeaseHorizon:
         for volume in self._store.volumes.all() if node_ids else ():
             if volume.owner not in node_ids or volume.leased_until > now + AHEAD // 2:
                 continue
-            if volume.leased_until or self._needs_limit(volume):
+            if (volume.leased_until or self._needs_limit(volume)) and not self._awaits_report(volume, now):
                 self._expiring.add(volume.id)
                 self._due.set()
             if 0 < volume.leased_until < now:
                 admitted.discard(volume.owner)
         return admitted
 
+    def _awaits_report(self, volume: ManagedVolume, now: int) -> bool:
+        """Return whether the limit is still needed as the evidence of when the writes ended."""
+        if volume.written_until or not writes.has_lapsed(self._store, volume, now):
+            self._lapsed.pop(volume.id, None)
+            return False
+        return 0 <= now - self._lapsed.setdefault(volume.id, now) < REPORT
+
     def _needs_limit(self, volume: ManagedVolume) -> bool:
         """A single manager leads even with a full disk, and must then still grant leases."""
         store = self._store
         is_automatic = owners.is_tracked(store, volume) and leasing.fails_over(store, volume.id)
-        return is_automatic and sum(node.role == "manager" for node in store.nodes.all()) > 1
+        managers = sum(node.role == "manager" for node in store.nodes.all())
+        return is_automatic and managers > 1 and writes.is_leased(store, volume)
 
     async def run(self) -> None:
         """Write the limits until cancelled. The next heartbeat repeats a write that has failed."""

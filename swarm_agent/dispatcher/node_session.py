@@ -11,7 +11,7 @@ from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.stored.path_records import PathState
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.rpc.messages import Down, Hello, PathsWanted, Trust, Welcome
+from swarm_agent.rpc.messages import Down, Hello, PathsWanted, Trust, VolumeSteps, Welcome
 from swarm_agent.store import Store
 from swarm_agent.system import slowness
 
@@ -40,7 +40,7 @@ class NodeSession:
         self.node_dirty = True
         self.volumes_dirty = True
         self.volume_steps: dict[str, VolumeStep] | None = None  # as last sent, by id
-        self.standby_state: tuple[dict[str, int], bool] = ({}, False)  # the rest of that message
+        self.standby_state = VolumeSteps(())  # the rest of that message
         self.paths_wanted = PathsWanted("")  # as last sent
         self.paths_due = False  # the node has not responded to that yet
         self.paths: dict[str, PathState] = {}  # as last reported

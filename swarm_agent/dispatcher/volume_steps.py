@@ -25,7 +25,7 @@ from swarm_agent.control.volumes import (
     verification,
 )
 from swarm_agent.control.volumes.claims import sketch_task
-from swarm_agent.control.volumes.failover import owners, writes
+from swarm_agent.control.volumes.failover import owners, standby_pools, writes
 from swarm_agent.control.volumes.planning import read_secret
 from swarm_agent.control.volumes.steps import get_rule
 from swarm_agent.control.volumes.stores import dump_loads
@@ -76,7 +76,7 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
     yield from _prepare_standby(store, node_id)
     for volume in store.volumes.all():
         if surveys.is_due(store, volume, node_id):
-            yield surveys.build_step(store, volume, node_id)
+            yield surveys.build_step(volume, node_id)
         if (reading := volume.verification) and reading.backup and reading.target == node_id:
             step = add_credentials(store, verification.build_step(volume, reading), reading.backup)
             step = _add_load(store, step, node_id) if reading.load else step
@@ -310,6 +310,7 @@ class VolumeDispatcher:
                 self._wake(operation.target)
             for node_id in self._sessions if volume.lost_at else [c.node_id for c in volume.copies]:
                 self._wake(node_id)  # it may have to be surveyed
+        self._wake_compared(change)
         if change.new is not None and outside_data.find_uninspected(self._store, change.new):
             self._wake(change.new.owner)
         for step_id in _list_step_ids(change.old) - _list_step_ids(change.new):
@@ -331,6 +332,16 @@ class VolumeDispatcher:
         elif old and not new and (result := change.row.results.get(old.kind)) and result.id == old.id:
             level = logging.WARNING if result.error else logging.INFO
             log.log(level, "volume %s: %s: %s", change.row.id, old.kind, result.error or "complete")
+
+    def _wake_compared(self, change: Change) -> None:
+        """Wake the nodes whose account of snapshots has changed."""
+        old, new = (
+            {node_id: standby_pools.find_expected(one, node_id) for node_id in one.offered} if one else {}
+            for one in (change.old, change.new)
+        )
+        for node_id in old | new:
+            if old.get(node_id) != new.get(node_id):
+                self._wake(node_id)
 
     def apply_node(self, change: Change) -> None:
         """What an owner waits for at its shutdown depends on its own state, and on that of its standbys."""
@@ -365,15 +376,16 @@ class VolumeDispatcher:
         changed = bool(steps or len(self._store.volumes)) if sent is None else sent.keys() != steps.keys()
         before, session.standby_state = session.standby_state, self._describe_standbys(session)
         changed = changed or before != session.standby_state
-        return [VolumeSteps(tuple(steps.values()), *session.standby_state)] if changed else []
+        return [replace(session.standby_state, steps=tuple(steps.values()))] if changed else []
 
-    def _describe_standbys(self, session: NodeSession) -> tuple[dict[str, int], bool]:
-        """Return ``confirmed`` and ``has_unsent`` of ``VolumeSteps``."""
+    def _describe_standbys(self, session: NodeSession) -> VolumeSteps:
+        """Return the message without its steps."""
         store = self._store
-        volumes = store.volumes.all() if session.level >= features.LEVEL_13 else ()
+        volumes = list(store.volumes.all()) if session.level >= features.LEVEL_13 else []
         own = [one for one in volumes if one.owner == session.node_id and owners.is_tracked(store, one)]
         confirmed = {one.id: number for one in own if (number := owners.get_confirmed(one))}
-        return confirmed, any(writes.delays_shutdown(store, one) for one in own)
+        expected = {v.id: one for v in volumes if (one := standby_pools.find_expected(v, session.node_id))}
+        return VolumeSteps((), confirmed, any(writes.delays_shutdown(store, one) for one in own), expected)
 
     async def receive(self, session: NodeSession, reports: Iterable[VolumeReport]) -> None:
         level = self._store.feature_level

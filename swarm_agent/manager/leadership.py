@@ -21,7 +21,6 @@ from swarm_agent.images.upstream.copier import UpstreamCopier
 from swarm_agent.manager.doctor import DOCTOR, Doctor
 from swarm_agent.manager.feature_level import FeatureLevelManager
 from swarm_agent.manager.reachability import ReachabilityMonitor
-from swarm_agent.manager.recovery import expire_surveys
 from swarm_agent.manager.role_manager import RoleManager
 from swarm_agent.manager.root_rotation import RootRotation
 from swarm_agent.manager.state_backup import StateBackupScheduler
@@ -57,7 +56,6 @@ class Leadership:
     ) -> None:
         """``own``: the id of the node this manager runs on; ``bits``: the source of randomness for join tokens."""
         self._raft, self._term = raft, raft.status().term
-        self._store, self._propose = store, propose
         self._supervisor = Supervisor()
         with contextlib.ExitStack() as parts:  # they watch the store until they are closed
             self.control = parts.enter_context(contextlib.closing(ControlLoop(store, propose, new_id, now)))
@@ -110,15 +108,10 @@ class Leadership:
 
     async def _run(self, optional: dict[str, LoopFunction]) -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._run_control())
-            for essential in (self.dispatcher, self.roles, self.root, self.levels):
+            for essential in (self.control, self.dispatcher, self.roles, self.root, self.levels):
                 group.create_task(essential.run())
             for feature, loop in optional.items():
                 group.create_task(self._supervisor.run(feature, loop))
-
-    async def _run_control(self) -> None:
-        await expire_surveys(self._store, self._propose)  # before a controller numbers another snapshot
-        await self.control.run()
 
     async def _back_up_state(self, scheduler: StateBackupScheduler) -> None:
         self._state_backups = scheduler

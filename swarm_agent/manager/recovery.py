@@ -1,9 +1,7 @@
-"""Prepares a manager's log and state after an election, a restore or ``--force-new-cluster``."""
+"""Prepares a manager's log and state after a restore or ``--force-new-cluster``."""
 
 from __future__ import annotations
 
-import asyncio
-import logging
 from collections.abc import Callable
 from itertools import islice
 
@@ -12,13 +10,12 @@ from msgspec.structs import replace
 from swarm_agent.control import rehearsal
 from swarm_agent.control.departures.requests import cancel as cancel_departure
 from swarm_agent.control.loop import Propose
-from swarm_agent.control.volumes import surveys
 from swarm_agent.control.volumes.claims import mark_restored
 from swarm_agent.control.volumes.failover import writes
 from swarm_agent.control.volumes.operations import reset_restored
 from swarm_agent.manager.backup import Recovery
 from swarm_agent.objects import backup_choice, features
-from swarm_agent.objects.errors import FailedPrecondition, SwarmError
+from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.raft import Member
 from swarm_agent.raft.core import ConfState, SnapshotMeta
@@ -27,10 +24,7 @@ from swarm_agent.raft.node import Begin
 from swarm_agent.store import Group, Put, Store
 from swarm_agent.store.snapshots import SnapshotView
 
-log = logging.getLogger(__name__)
-
 BATCH_SIZE = 256
-RETRY_S = 1.0
 
 
 def choose_log_start(me: Member, recovery: Recovery | None, *, alone: bool) -> Begin | None:
@@ -65,16 +59,6 @@ async def extend_lineage(store: Store, propose: Propose, recovery: Recovery, now
 async def forget_write_times(store: Store, propose: Propose) -> None:
     """Drop the times at which volumes were last written: the others may have gone on without this manager."""
     await _change_volumes(store, propose, writes.forget)
-
-
-async def expire_surveys(store: Store, propose: Propose) -> None:
-    """Have the standbys' snapshots listed again. It waits while the log accepts no writes."""
-    while True:
-        try:
-            return await _change_volumes(store, propose, lambda volume: surveys.expire(store, volume))
-        except SwarmError as err:
-            log.debug("cannot request the surveys of standbys yet: %s", err)
-            await asyncio.sleep(RETRY_S)
 
 
 async def _change_volumes(

@@ -69,6 +69,8 @@ def _describe_failover(store: Store, id_: str, results: dict[str, VolumeOperatio
     if result.loss:
         details.append("The former node may still have the lost writes: see swarmctl doctor when it is back.")
     headline = f"{host} has taken over, and lacks {loss} of {kept}"
+    if any(one.may_lose_more for one in results.values()):
+        headline += " (more if the former node was only cut off)"
     if emptied:
         headline += f", and all data of {emptied} (no standby)"
     kind: MessageKind = "warning" if result.loss or emptied else "info"

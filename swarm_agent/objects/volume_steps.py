@@ -154,7 +154,6 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     deleted: tuple[VolumeBackup, ...] = ()  # ``forget``: what retention has deleted, oldest first
     sizes: dict[str, int] = {}  # ``measure``: bytes on disk, by volume
     snapshots: tuple[int, ...] = ()  # ``survey``: those that the node's own copy may not descend from
-    missing_snapshot: int = 0  # level 13, ``survey``: the step's ``snapshot``, if the pool lacks it
     staged: bool = False
     lacks_images: bool = False  # level 10: ``back-up-state`` stored the state without an image of a service
     damage: str = ""  # level 10, like the next: any step has met damage in its repository

@@ -17,6 +17,7 @@ from swarm_agent.objects.samples import NodeSample, UsagePoint
 from swarm_agent.objects.stored.identity_records import ClientCredential
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.path_records import PathState, PathSurvey
+from swarm_agent.objects.stored.pool_records import ExpectedSnapshots
 from swarm_agent.objects.stored.records import Node, NodeDescription, Revision, Task, TaskStatus
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 
@@ -275,9 +276,10 @@ class VolumeSteps(msgspec.Struct, frozen=True, omit_defaults=True, tag="volume-s
     """All the node's steps. Only sent to nodes that know feature level 5."""
 
     steps: tuple[VolumeStep, ...]
-    # Level 13, like the next. The standbys' newest snapshot of each volume that the node owns.
+    # Level 13, like the rest. The standbys' newest snapshot of each volume that the node owns.
     confirmed: dict[str, int] = {}
     has_unsent: bool = False  # a standby may lack writes, so a shutdown should wait for a last snapshot
+    expected: dict[str, ExpectedSnapshots] = {}  # of the volumes that other nodes own
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):

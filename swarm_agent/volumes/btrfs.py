@@ -9,7 +9,7 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
-from swarm_agent.agent.volume_support import LAST_SNAPSHOT, SUBVOLUME_INODE
+from swarm_agent.agent.volume_support import LAST_SNAPSHOT, RECEIVING_PREFIX, SUBVOLUME_INODE
 from swarm_agent.volumes import files
 from swarm_agent.volumes.processes import VolumeError, lock, run
 
@@ -49,7 +49,7 @@ async def _identify(path: Path) -> str:
 
 def _get_marker(snapshot: Path) -> Path:
     """Exists until a received snapshot is synced: its read-only flag can reach the disk before its data."""
-    return snapshot.parent.with_name(f"receiving-{snapshot.name}")
+    return snapshot.parent.with_name(RECEIVING_PREFIX + snapshot.name)
 
 
 async def _read_fields(path: Path) -> dict[str, str]:
@@ -157,8 +157,8 @@ class PoolVolume:
                         await delete(path)
                     except VolumeError as err:  # the kernel refuses while another transfer reads it
                         log.info("cannot delete a snapshot yet: %s", err)
-            for marker in list(self.folder.glob("receiving-*")):
-                if not (self.snapshots / marker.name.removeprefix("receiving-")).exists():
+            for marker in list(self.folder.glob(f"{RECEIVING_PREFIX}*")):
+                if not (self.snapshots / marker.name.removeprefix(RECEIVING_PREFIX)).exists():
                     marker.unlink()
 
     def remove_if_empty(self) -> None:

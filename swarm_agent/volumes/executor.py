@@ -201,9 +201,7 @@ class VolumeExecutor:
                 log.warning("cannot delete the staged data of volume %s: %s", step.volume, err)
             self._changed()
         snapshots, staged = await self._storage.survey(step.volume)
-        is_missing = step.snapshot and await self._storage.lacks_snapshot(step.volume, step.snapshot)
-        missing = step.snapshot if is_missing else 0
-        return VolumeReport(id=step.id, snapshots=tuple(snapshots), missing_snapshot=missing, staged=staged)
+        return VolumeReport(id=step.id, snapshots=tuple(snapshots), staged=staged)
 
     async def _measure(self, step: VolumeStep) -> VolumeReport:
         sizes = {}

@@ -256,13 +256,6 @@ class VolumeStorage:
         staged = staged or await self.volumes.find(STAGING_PREFIX + name) is not None
         return await pool.list_foreign_snapshots() if pool else [], staged
 
-    async def lacks_snapshot(self, name: str, number: int) -> bool:
-        """Return whether a snapshot is known to be gone. A pool that is not mounted may still have it."""
-        pool = self._find_in_pool(name)
-        if pool is not None and number in await pool.list_snapshots():
-            return False
-        return bool(self._pool) and is_pool_mounted(self._pool)
-
     async def remember_labels(self, name: str, labels: Mapping[str, str]) -> None:
         await self._record(name, labels=dict(labels))
 

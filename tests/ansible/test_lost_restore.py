@@ -195,7 +195,7 @@ def test_restore_of_a_kept_copy_asks_and_a_new_volume_does_not(swarm, deploy, sw
     answer(monkeypatch, lambda: "n")
     code, output = swarmctl("restore", "--copy", site.record().copies[0].id, command="volume", name=FILES)
     assert code == 2
-    assert re.search(r"with a kept copy of \S+Z, which is .* old\nreplace the data of shop_files\?", output)
+    assert re.search(r"set aside at \S+Z, whose data may be older\nreplace the data of shop_files\?", output)
     code, output = swarmctl("restore", "--backup-of", FILES, command="volume", name="trial")
     assert code == 0
     assert "trial: the restore fills a new volume with backup" in output

@@ -50,6 +50,7 @@ class SimStorage:
         self.staged = {}
         self.snapshots = defaultdict(dict)
         self.taken = set()  # volumes and numbers of the snapshots that were not received
+        self.read_only = set()  # the subvolumes of a former owner that has received snapshots since
         self.grants = {}
         self.activated = set()
         self.pool_fault = ""
@@ -71,9 +72,13 @@ class SimStorage:
 
     async def read_pool(self, names):
         if self.pool_fault == "missing":
-            return "not mounted", {}
-        newest = {n: max(self.snapshots[n], default=0) if n in self.pool else -1 for n in names}
-        return self.pool_fault, newest
+            return "not mounted", {}, {}
+        newest = {name: self._find_newest(name) if name in self.pool else -1 for name in names}
+        return self.pool_fault, newest, {name: tuple(sorted(self.snapshots[name])) for name in names}
+
+    def _find_newest(self, name):
+        taken = (number for volume, number in self.taken if volume == name)
+        return max(taken if name in self.read_only else self.snapshots[name], default=0)
 
     def _check_pool(self, step):
         writes = step.action in ("snapshot", "pull", "clone", "fetch", "stage", "activate", "adopt")
@@ -85,11 +90,12 @@ class SimStorage:
     def copy_disk(self):
         """Return an image of the pool, like a provider's snapshot of a data disk."""
         live = {name: list(rows) for name, rows in self.pool.items()}
-        return live, {name: dict(kept) for name, kept in self.snapshots.items()}, set(self.taken)
+        snapshots = {name: dict(kept) for name, kept in self.snapshots.items()}
+        return live, snapshots, set(self.taken), set(self.read_only)
 
     def restore_disk(self, image):
         """Replace the pool of a host that is off. Docker volumes go with their subvolumes."""
-        live, snapshots, taken = image
+        live, snapshots, taken, read_only = image
         attached = self.pool.keys() & self.host.engine.volumes.keys()
         self.pool = {name: list(rows) for name, rows in live.items()}
         for name in sorted(attached):
@@ -98,7 +104,7 @@ class SimStorage:
             else:
                 self.host.engine._drop_volume(name)
         self.snapshots = defaultdict(dict, {name: dict(kept) for name, kept in snapshots.items()})
-        self.taken = set(taken)
+        self.taken, self.read_only = set(taken), set(read_only)
 
     def read(self, name):
         return self.host.engine.volumes[name].setdefault("Rows", [])
@@ -106,6 +112,7 @@ class SimStorage:
     def write(self, name, rows, *, pooled=False):
         self.host.engine._make_volume(name)["Rows"] = rows = list(rows)
         self.ever.add(name)
+        self.read_only.discard(name)
         self.pool.pop(name, None)
         if pooled:
             self.pool[name] = rows
@@ -128,6 +135,7 @@ class SimStorage:
     async def prepare_start(self, name):
         if name in self.pool and self.pool_fault == "missing":
             raise SwarmError(POOL_ERRORS["missing"])
+        self.read_only.discard(name)
         if name in self.pool and name not in self.host.engine.volumes:
             self.write(name, self.pool[name], pooled=True)
         if name not in self.host.engine.volumes:
@@ -165,10 +173,7 @@ class SimStorage:
                 if step.operation == "restore":
                     self.staged.pop(name, None)
                 found = tuple(self._list_foreign(name))
-                missing = 0 if step.snapshot in self.snapshots[name] else step.snapshot
-                return VolumeReport(
-                    id=step.id, snapshots=found, missing_snapshot=missing, staged=name in self.staged
-                )
+                return VolumeReport(id=step.id, snapshots=found, staged=name in self.staged)
             case "clone":
                 self.staged[name] = list(self._read_copy(step))
             case "activate":
@@ -335,6 +340,7 @@ class SimStorage:
         else:
             raise SwarmError("connection refused")
         if step.replicated:
+            self.read_only.add(step.volume)
             self._store_snapshot(step, source.snapshots[step.volume][step.snapshot])
         else:
             self.staged[step.volume] = list(source.read(step.volume))

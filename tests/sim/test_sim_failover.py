@@ -5,9 +5,11 @@ import copy
 import re
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.node import shutdown
 from swarm_agent.objects.errors import Unavailable
+from swarm_agent.store import Group, Put
 from tests.lib.sim_cluster import simulation
 from tests.sim.test_sim_cluster import now
 from tests.sim.test_sim_volumes import GROUPED, PREFIX, REPLICATED, GroupWorld, World
@@ -222,8 +224,8 @@ def test_older_snapshot_is_advised_if_the_standby_has_lost_the_confirmed_one():
         await standby.power_cut()
         standby.volumes.restore_disk(image)
         standby.start()
-        await world.until("a failover fails", lambda: "failover" in world.record.results)
-        await asyncio.sleep(10)
+        await asyncio.sleep(GRACE_S - 5)
+        assert "failover" not in world.record.results
         assert f"--copy {number}" in await world.read_advice()
         world.rewinds.update(world.together)
         for name in ("data", "uploads"):
@@ -232,6 +234,51 @@ def test_older_snapshot_is_advised_if_the_standby_has_lost_the_confirmed_one():
             await asyncio.sleep(5)
         await world.measure_outage()
         assert standby.volumes.read("data")[: len(rows)] == rows
+
+    play(story)
+
+
+def test_owner_waits_on_an_older_pool_although_its_standby_went_back_too():
+    async def story(world, owner, standby, _third):
+        images = {}
+        for host in (owner, standby):
+            images[host] = host.volumes.copy_disk()
+            await asyncio.sleep(12)
+        for host, image in images.items():
+            await host.power_cut()
+            host.volumes.restore_disk(image)
+        number, rows = max(standby.volumes.snapshots["data"].items())
+        world.required = set(rows)
+        standby.start()
+        await world.until("the loss is noticed", lambda: not world.record.standbys[0].snapshot)
+        owner.start()
+        await asyncio.sleep(15)
+        assert not world.list_writers()
+        assert re.search(rf"--copy {number}.*volume use \w+ {owner.name}", await world.read_advice())
+        world.rewinds.update(world.together)
+        await world.cluster.api("POST", "/swarm-agent/volumes/data/use", {"Node": owner.name})
+        await world.measure_outage()
+
+    play(story)
+
+
+def test_owner_waits_on_a_pool_from_when_it_was_the_standby():
+    """That pool has the confirmed snapshot, beside the outdated copy of an earlier ownership."""
+
+    async def story(world, first, second, third):
+        third.volumes.hangs.add("pull")  # so that no later snapshot is confirmed
+        assert not await world.run("move", Node=second.name)
+        await asyncio.sleep(12)
+        await second.power_cut()
+        image, world.max_loss_s = first.volumes.copy_disk(), 7
+        await world.measure_outage()
+        await first.power_cut()
+        with world.accept_loss():
+            first.volumes.restore_disk(image)
+        first.start()
+        await asyncio.sleep(20)
+        assert not world.list_writers()
+        assert f"bring {second.name} back" in await world.read_advice()
 
     play(story)
 
@@ -300,26 +347,45 @@ def test_unconfirmed_snapshot_is_not_kept_after_a_restart_of_the_manager():
     play_with_one_manager(story)
 
 
-@slow
-def test_replication_fails_while_a_new_leader_cannot_survey_the_standby():
+@pytest.mark.parametrize("replications", [1, 3])
+def test_newer_snapshot_is_kept_when_the_only_manager_resumes_with_older_memory(replications):
+    """The record, the pool and the agent's expectation go back together, and there is no election."""
+
     async def story(world, owner, standby):
-        standby.volumes.errors["survey"] = "the engine is unavailable"
-        await owner.kill()
-        owner.start()
-        await world.until("it fails", lambda: "survey on w1 timed out" in world.record.standbys[0].error)
-        standby.volumes.errors.clear()
-        await world.until("it succeeds", lambda: not world.record.standbys[0].error)
+        await world.until("it is idle", lambda: not world.record.operations)
+        record, image = world.record, owner.volumes.copy_disk()
+        for _ in range(replications):
+            await world.until("one begins", lambda: world.record.operations)
+            await world.until("it ends", lambda: not world.record.operations)
+        number, rows = max(standby.volumes.snapshots["data"].items())
+        version = world.record.version
+        write = Group("volume/data", (Put(replace(record, version=version), version),))
+        assert (await owner.manager.replica.leadership.dispatcher._horizon._propose((write,))).accepted[0]
+        owner.volumes.restore_disk(image)
+        world.required = set(rows)
+        world.rewinds.add("data")
+        await asyncio.sleep(25)
+        assert world.record.standbys[0].snapshot > number
+        assert standby.volumes.snapshots["data"].get(number) == rows
+        assert str(number) in (await world.list_findings())["VOLUME_COPY_DIVERGED"]
 
     play_with_one_manager(story)
 
 
-def test_blackout_does_not_count_as_lost_writes():
+@pytest.mark.parametrize("fault", ["off", "pool", pytest.param("engine", marks=slow)])
+def test_blackout_does_not_count_as_lost_writes(fault):
     async def story(world, owner, standby, third):
         for host in (owner, standby, third):
             await host.power_cut()
         await asyncio.sleep(120)
         standby.start()
         third.start()
+        if fault != "off":
+            owner.start()
+        if fault == "pool":
+            owner.volumes.set_pool_fault("missing")
+        elif fault == "engine":
+            owner.kill_engine()
         world.max_loss_s = 7
         assert await world.measure_outage() < GRACE_S + 20
 

@@ -90,7 +90,12 @@ async def recover(world, labels, method):
             world.owner,
         )
         assert 0 < lost[-1] - lost[0] <= done["LossSeconds"]
-    assert not (await declare(c, node_id))["Changed"]
+        assert done["MayLoseMore"]
+        assert "only cut off" in done["Text"]
+    for name in (node_id, source):
+        assert not (await declare(c, name))["Changed"]
+    with pytest.raises(ApiError, match="not found"):
+        await declare(c, "misspelled")
 
 
 @pytest.mark.parametrize(

@@ -83,8 +83,7 @@ def test_only_essential_loops_are_unsupervised(monkeypatch):
     async def story(cluster):
         await cluster.start(1, 0)
         await asyncio.sleep(5)
-        # The leadership starts the control loop itself, after it has expired the surveys.
-        assert started == {*ESSENTIAL, "Supervisor", "Leadership"} - {"ControlLoop"}
+        assert started == {*ESSENTIAL, "Supervisor"}
         running = cluster["m1"].daemon.member._supervisor._tasks
         assert {task.get_coro().__qualname__ for task in running} == {"Supervisor.run"}
 

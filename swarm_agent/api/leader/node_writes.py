@@ -25,7 +25,7 @@ from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotLeadi
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec import validate
-from swarm_agent.objects.stored.departure_records import ABSENT, DepartureRequest
+from swarm_agent.objects.stored.departure_records import ABSENT, LOST, DepartureRequest
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.store import Delete, Group, Put
 
@@ -193,8 +193,14 @@ def _plan_request(
 
 def _resolve_all(backend: Leader, request: DepartureRequest) -> list[tuple[Node, str]]:
     """A repeated request may name nodes that have been removed meanwhile."""
-    store, removed = backend.store, the_cluster(backend.store).removed_nodes
-    return [(resolve(store, Node, name), mode) for name, mode in request.modes.items() if name not in removed]
+    store, cluster = backend.store, the_cluster(backend.store)
+    present = {node.description.hostname for node in store.nodes.all()}
+    lost = {one.hostname for one in cluster.lost_nodes} - present
+    return [
+        (resolve(store, Node, name), mode)
+        for name, mode in request.modes.items()
+        if name not in cluster.removed_nodes and not (mode == LOST and name in lost)
+    ]
 
 
 async def _cancel_departures(backend: Leader, request: DepartureRequest) -> Response:

@@ -12,7 +12,8 @@ PLAN = "plan-restore"  # as the operation of a command
 class PlannedVolumeView(ApiAnswer, frozen=True, kw_only=True):
     """``Present``: the data that is replaced, on ``Host``. ``BackupOf``: the name of the backup's repository.
 
-    ``Backup`` is null for a kept copy. ``SavedAt``: the time of the backup or copy, if it is known.
+    ``Backup`` is null for a kept copy. ``SavedAt``: the time of a backup or snapshot.
+    ``KeptAt``: when any other copy was set aside. Its data can be much older.
     """
 
     name: str
@@ -21,6 +22,7 @@ class PlannedVolumeView(ApiAnswer, frozen=True, kw_only=True):
     backup: VolumeBackupView | None = None
     backup_of: str = ""
     saved_at: str | None = None
+    kept_at: str | None = None
 
 
 class RestorePlanView(ApiAnswer, frozen=True, kw_only=True):

@@ -114,8 +114,10 @@ def _show_volume(
     )
     if isinstance(backup, VolumeBackup):
         return replace(shown, backup=show_backup(backup), saved_at=time_text(backup.at))
-    saved_at = operation.copy and (operation.copy.snapshot or operation.copy.at)
-    return replace(shown, saved_at=time_text(saved_at) if saved_at else None)
+    copy = operation.copy
+    if copy and copy.snapshot:
+        return replace(shown, saved_at=time_text(copy.snapshot))
+    return replace(shown, kept_at=time_text(copy.at) if copy and copy.at else None)
 
 
 async def _start(backend: Leader, command: StartVolumeOperation) -> list[VolumeStartedView]:

@@ -207,7 +207,7 @@ def plan_restore(request: Request, name: str, body: Json, *, only_lost: bool) ->
     volumes, warnings, problem = [_describe_present(present, one) for one in names], [], None
     for volume in volumes:
         if wanted.startswith("copy:"):
-            volume["SavedAt"] = _find_copy_time(present, name, wanted.removeprefix("copy:"), plan["Node"])
+            volume.update(_find_copy_times(present, name, wanted.removeprefix("copy:"), plan["Node"]))
             continue
         backup, cause = _read_backup(request, volume["Name"], name, body, plan)
         volume.update(Backup=backup or None, SavedAt=backup.get("At"))
@@ -259,14 +259,12 @@ def _explain_no_default(name: str, listed: list[Json]) -> str:
     return f"{cause}: choose one from swarmctl volume backups {name}, and restore it with --backup"
 
 
-def _find_copy_time(present: _PresentData, name: str, id_: str, node: str) -> str | None:
+def _find_copy_times(present: _PresentData, name: str, id_: str, node: str) -> Json:
+    if id_.isdecimal() and id_ != name:  # a snapshot, whose number is its time
+        return {"SavedAt": datetime.fromtimestamp(int(id_) // 10**9, UTC).isoformat()}
     kept = (c for c in present.volumes[name]["Kept"] if (c["ID"], c["Node"]) == (id_, node))
-    at: str | None = next(
-        (c["SnapshotAt"] or c.get("KeptAt") for c in kept if c["NodeID"] in present.up), None
-    )
-    if at is None and id_.isdecimal():  # a standby's snapshot, whose number is its time
-        return datetime.fromtimestamp(int(id_) // 10**9, UTC).isoformat()
-    return at
+    at = next((c.get("KeptAt") for c in kept if c["NodeID"] in present.up), None)
+    return {"SavedAt": None, "KeptAt": at}
 
 
 def _check_no_newer_copy(present: _PresentData, name: str) -> None:

@@ -66,9 +66,11 @@ def format_remark(remark: Json) -> str:
     return plain("; ".join(filter(None, (remark["Message"], remark["Advice"]))))
 
 
-def _describe_source(what: str, at: str | None) -> str:
+def _describe_source(what: str, volume: Json) -> str:
     """Add the time and the age to the name of a backup or a copy."""
-    if not at:
+    if kept_at := volume.get("KeptAt"):
+        return f"{what} that was set aside at {kept_at[:19]}Z, whose data may be older"
+    if not (at := volume["SavedAt"]):
         return f"{what}, whose age is unknown"
     seconds = max(0, int(time.time() - datetime.fromisoformat(f"{at[:19]}+00:00").timestamp()))
     if seconds >= 2 * _DAY_S:
@@ -91,7 +93,7 @@ def print_replacements(volumes: Iterable[Json], *, is_copy: bool = False) -> Non
             if one["Present"] == "none"
             else f"replaces the {state} data on {one['Host']}"
         )
-        text = f"{one['Name']}: the restore {effect} with {_describe_source(source, one['SavedAt'])}"
+        text = f"{one['Name']}: the restore {effect} with {_describe_source(source, one)}"
         print(plain(text), file=sys.stderr)
 
 

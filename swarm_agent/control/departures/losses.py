@@ -30,7 +30,8 @@ def estimate(view: View, node: Node, volume: ManagedVolume, operation: VolumeOpe
     if operation.kind == "failover":
         if not operation.snapshot:
             return replace(loss, method="empty")
-        return replace(loss, saved_at=operation.snapshot, until=operation.snapshot + operation.loss)
+        until = operation.snapshot + operation.loss
+        return replace(loss, saved_at=operation.snapshot, until=until, may_lose_more=operation.may_lose_more)
     if operation.copy:
         return replace(loss, saved_at=_find_saved_at(volume, operation.copy))
     backup = operation.restored or volume.last_backup
@@ -81,6 +82,11 @@ def compute_period(loss: VolumeLoss) -> int:
     return -(-max(0, loss.until - loss.saved_at) // SECOND) * SECOND if loss.saved_at else 0
 
 
+def may_be_larger(loss: VolumeLoss) -> bool:
+    """Return whether the period ends at the last contact, after which a cut-off host can have written."""
+    return loss.may_lose_more or loss.method == "restore"
+
+
 def format_time(at: int) -> str:
     return datetime.fromtimestamp(at // SECOND, UTC).strftime("%FT%TZ")
 
@@ -96,7 +102,8 @@ def describe_source(loss: VolumeLoss) -> str:
     if not loss.saved_at:
         return f"{source}, whose age is unknown"
     period = f"up to {duration_text(compute_period(loss))} of writes (until {format_time(loss.until)})"
-    return f"{source} of {format_time(loss.saved_at)}, which lacks {period}"
+    more = ", and all later ones if the host was only cut off" if may_be_larger(loss) else ""
+    return f"{source} of {format_time(loss.saved_at)}, which lacks {period}{more}"
 
 
 def describe(loss: VolumeLoss, host: str, *, is_done: bool) -> str:

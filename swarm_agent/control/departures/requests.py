@@ -67,7 +67,7 @@ class LossView(msgspec.Struct, rename="pascal"):
     """A volume of a lost node. It lacks the writes from ``SavedAt`` to ``LostUntil``.
 
     ``Method``: failover, restore, empty or project-files. Until ``Done``, this is a prediction. It stays
-    listed after the node's removal.
+    listed after the node's removal. ``MayLoseMore``: later writes are lost too if the host was only cut off.
     """
 
     node: str
@@ -79,6 +79,7 @@ class LossView(msgspec.Struct, rename="pascal"):
     saved_at: str | None
     lost_until: str | None
     loss_seconds: int
+    may_lose_more: bool
     done: bool
     removed_at: str | None
     text: str
@@ -206,6 +207,7 @@ def _show_loss(node: LostNode, loss: VolumeLoss, *, is_done: bool) -> LossView:
         saved_at=losses.format_time(loss.saved_at) if loss.saved_at else None,
         lost_until=losses.format_time(loss.until) if loss.until else None,
         loss_seconds=losses.compute_period(loss) // SECOND,
+        may_lose_more=losses.may_be_larger(loss),
         done=is_done,
         removed_at=losses.format_time(node.removed_at) if node.removed_at else None,
         text=losses.describe(loss, node.hostname, is_done=is_done),

@@ -267,7 +267,7 @@ def format_location(view: View, volume: ManagedVolume) -> str:
     if not lost_node(node) and is_missing(view, volume):
         return f'volume "{volume.id}" is missing on node {volume.hostname}'
     if not lost_node(node) and owners.is_rewound(view, volume):
-        return f'the pool of node {volume.hostname} lacks writes to volume "{volume.id}" that a standby has'
+        return f'the pool of node {volume.hostname} lacks writes to volume "{volume.id}" that were replicated'
     state = "no longer in the swarm" if node is None else state_of(node)
     return f'volume "{volume.id}" is on node {volume.hostname}' + (f", which is {state}" if state else "")
 

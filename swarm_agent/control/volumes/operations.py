@@ -24,7 +24,7 @@ from swarm_agent.control.volumes import (
     outside_data,
     verification,
 )
-from swarm_agent.control.volumes.failover import owners, rules, writes
+from swarm_agent.control.volumes.failover import owners, rules, standby_pools, writes
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.host_name_records import limit_host_names
@@ -196,6 +196,8 @@ def _enter(
     elif volume.replicated and (steps[0] in TRANSFERS or from_snapshot):
         volume = replace(volume, last_snapshot=max(now, volume.last_snapshot + 1))
         operation = replace(operation, snapshot=volume.last_snapshot, parent=operation.snapshot)
+    if steps[0] in TRANSFERS:
+        volume = standby_pools.record_offer(volume, operation.target, operation.snapshot)
     volume = update(volume, operation)
     kept = (o for o in volume.operations if o.kind != "replicate" or may_replicate(volume, o.target))
     return replace(volume, operations=tuple(kept))
@@ -409,7 +411,9 @@ def _record_attempt(
     standby = replace(standby, attempted_at=operation.started_at, error=operation.error)
     if operation.error:
         return standby
-    return replace(standby, snapshot=operation.snapshot, epoch=volume.epoch, failures=0, failed_at=0)
+    return replace(
+        standby, snapshot=operation.snapshot, epoch=volume.epoch, failures=0, failed_at=0, lost_snapshot=0
+    )
 
 
 def keep_copy(volume: ManagedVolume, node_id: str, name: str, reason: str, now: int) -> ManagedVolume:
@@ -507,7 +511,9 @@ def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int
         volume = keep_copy(volume, operation.target, aside, reason, now)
     # a snapshot up to the promoted one is part of the new history too
     standbys = [
-        replace(s, epoch=volume.epoch) if s.epoch == old.epoch and s.snapshot <= operation.snapshot else s
+        replace(s, epoch=volume.epoch, lost_snapshot=0)
+        if s.epoch == old.epoch and s.snapshot <= operation.snapshot
+        else s
         for s in volume.standbys
     ]
     if operation.snapshot and len(standbys) < len(old.standbys):

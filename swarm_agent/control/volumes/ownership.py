@@ -25,7 +25,7 @@ from swarm_agent.control.volumes import (
     replication,
     verification,
 )
-from swarm_agent.control.volumes.failover import owners, writes
+from swarm_agent.control.volumes.failover import owners, standby_pools, writes
 from swarm_agent.control.volumes.policies import VolumePolicyPass
 from swarm_agent.control.volumes.steps import RETRY, compute_deadline
 from swarm_agent.control.volumes.stores import groups
@@ -147,7 +147,7 @@ def _is_labelled(service: Service) -> bool:
 
 def _get_placement_state(volume: ManagedVolume) -> tuple[object, ...]:
     """What waiting tasks depend on. Routine replication does not change it."""
-    standbys = (volume.standbys, volume.written_until) if volume.lost_at else ()
+    standbys = (volume.standbys, volume.copies, volume.written_until) if volume.lost_at else ()
     state = (volume.owner, volume.epoch, volume.operation, volume.lost_at, volume.results, volume.lookup)
     return (*state, standbys)
 
@@ -179,7 +179,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
         changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):
         changed = backups.end_history(operations.protect_copies(changed))
-    changed = writes.record(store, changed, tx.now)
+    changed = writes.record(store, standby_pools.reconcile(store, changed), tx.now)
     if changed != volume:
         tx.put(changed)
     return changed != volume

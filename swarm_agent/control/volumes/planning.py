@@ -62,9 +62,7 @@ def check_tool(node: Node, tool: str) -> None:
     if node.feature_level < features.LEVEL_5:
         raise FailedPrecondition(f"node {host} is below feature level 5: upgrade it")
     if tool and tool not in node.description.volume_tools:
-        missing = (
-            "btrfs pool: see docs/replication.md" if tool == "btrfs" else f"{tool} for volumes: {ENABLE}"
-        )
+        missing = "btrfs pool: see docs/failover.md" if tool == "btrfs" else f"{tool} for volumes: {ENABLE}"
         raise FailedPrecondition(f"node {host} has no {missing}")
 
 
@@ -205,6 +203,7 @@ class VolumePlanner:
         standby = min(
             standbys,
             key=lambda s: (
+                "btrfs" not in self._usage.rows[s.node_id].description.volume_tools,
                 bool(self._find_misfit(users, self._usage.rows[s.node_id])),
                 writes.estimate_loss(view, volume, s, self._now) > max_loss,
             ),
@@ -235,6 +234,7 @@ class VolumePlanner:
                 target=target.id,
                 snapshot=standby.snapshot,
                 loss=loss,
+                may_lose_more=writes.may_continue(view, member),
                 forced=force,
                 existing="replace" if self._classify_existing(member, target) == "replace" else "keep",
             )

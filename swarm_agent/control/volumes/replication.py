@@ -20,7 +20,7 @@ from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
 from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.control.volumes import managed, operations, surveys
+from swarm_agent.control.volumes import managed, operations
 from swarm_agent.control.volumes.failover import owners, writes
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
@@ -32,7 +32,6 @@ from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 
 STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer
-SURVEY_TIMEOUT = MINUTE
 URGENT_RETRY = 2 * SECOND  # at least, from a failure to the attempt to send a last snapshot
 MAX_FAILURES = 4  # consecutive ones, after which a standby is replaced; two once max-loss is exceeded
 MAX_REPLACEMENTS = 3  # if that many fail too, the owner is the likely cause
@@ -46,7 +45,6 @@ def advance(tx: Transaction, volume: ManagedVolume) -> bool:
         volumes = filter(None, map(tx.view.volumes.get, names))
         members = [(v, o) for v in volumes for o in v.operations if o.id == operation.id]
         error = next(filter(None, (operations.find_error(store, *member, tx.now) for member in members)), "")
-        error = error or _check_survey(tx, volume, operation)
         if len(members) < len(names):  # another operation has displaced it on one volume
             changed = [operations.drop(*member) for member in members]
         elif error:
@@ -61,17 +59,6 @@ def advance(tx: Transaction, volume: ManagedVolume) -> bool:
             tx.put(member)
         return True
     return False
-
-
-def _check_survey(tx: Transaction, volume: ManagedVolume, operation: VolumeOperation) -> str:
-    """Return an error if a new leader's survey is overdue. Its retries would hide a broken standby."""
-    for node_id in surveys.list_awaited(tx.view, volume, operation):
-        if node_id in volume.surveyed_until:
-            if (deadline := operation.started_at + SURVEY_TIMEOUT) <= tx.now:
-                host = managed.get_hostname(tx.view, node_id)
-                return f"survey on {host} timed out: check its engine and its disk"
-            tx.wake(Key(KeyKind.MANAGED_VOLUME, volume.id), deadline)
-    return ""
 
 
 def compute_due_time(standby: VolumeStandby, interval: int, *, current: bool) -> int:

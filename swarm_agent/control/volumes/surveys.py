@@ -7,10 +7,6 @@ A record can lack snapshots: it was restored from a backup or is newer than the 
    If no standby can take over, former standbys are surveyed again, because the record lacks their snapshots.
 3. A snapshot that the record does not account for is kept as a diverged copy.
 4. The entry of a partial copy is removed if its node has nothing left to prune.
-5. A new leader's state may be from an older disk, so it surveys the nodes again (feature level 13). It keeps
-   only snapshots after the record's last number, because interrupted transfers leave earlier ones.
-6. A failed failover leaves a partial copy, so its target is surveyed. If that standby lacks its confirmed
-   snapshot, it stops counting as current, and its other snapshots are kept (feature level 13).
 """
 
 from __future__ import annotations
@@ -20,7 +16,6 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.control.volumes import managed, operations
-from swarm_agent.control.volumes.failover import owners
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
@@ -39,28 +34,10 @@ def _is_supported(view: View, node_id: str) -> bool:
     )
 
 
-def _has_pool(view: View, node_id: str) -> bool:
-    node = view.nodes.get(node_id)
-    return node is not None and "btrfs" in node.description.volume_tools and _is_supported(view, node_id)
-
-
 def _is_unsurveyed(view: View, volume: ManagedVolume, node_id: str) -> bool:
-    return node_id not in volume.surveyed and _has_pool(view, node_id)
-
-
-def expire(view: View, volume: ManagedVolume) -> ManagedVolume:
-    """Return the record with which a new leader begins. A survey that is still due keeps its number."""
-    if not owners.is_tracked(view, volume):
-        return volume
-    due = {node_id: volume.last_snapshot for node_id in volume.surveyed if node_id != volume.owner}
-    due.update((node_id, n) for node_id, n in volume.surveyed_until.items() if node_id in volume.surveyed)
-    return replace(volume, surveyed_until=due)
-
-
-def _is_expired(view: View, volume: ManagedVolume, node_id: str, operation: VolumeOperation) -> bool:
-    """A transfer of the previous leader continues, because it deletes only snapshots before its own."""
-    until = volume.surveyed_until.get(node_id)
-    return until is not None and not 0 < operation.snapshot <= until and _has_pool(view, node_id)
+    node = view.nodes.get(node_id)
+    has_pool = node is not None and "btrfs" in node.description.volume_tools
+    return has_pool and node_id not in volume.surveyed and _is_supported(view, node_id)
 
 
 def list_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) -> list[str]:
@@ -72,7 +49,7 @@ def list_awaited(view: View, volume: ManagedVolume, operation: VolumeOperation) 
         node_ids = [volume.owner, operation.target]
     else:
         return []
-    return [n for n in node_ids if _is_unsurveyed(view, volume, n) or _is_expired(view, volume, n, operation)]
+    return [node_id for node_id in node_ids if _is_unsurveyed(view, volume, node_id)]
 
 
 def _find_unverified(volume: ManagedVolume, node_id: str) -> KeptCopy | None:
@@ -90,8 +67,8 @@ def _find_last_resort(view: View, volume: ManagedVolume, node_id: str) -> KeptCo
 def is_due(view: View, volume: ManagedVolume, node_id: str) -> bool:
     if _find_unverified(volume, node_id) or _find_last_resort(view, volume, node_id):
         return _is_supported(view, node_id)
-    if volume.lost_at and _is_unsurveyed(view, volume, node_id):
-        return True
+    if volume.lost_at:
+        return _is_unsurveyed(view, volume, node_id)
     return any(node_id in list_awaited(view, volume, operation) for operation in volume.operations)
 
 
@@ -106,21 +83,9 @@ def make_step_id(volume: ManagedVolume, node_id: str) -> str:
     return f"survey-{volume.epoch}-{blake2b(state.encode(), digest_size=8).hexdigest()}"
 
 
-def _find_needed_snapshot(view: View, volume: ManagedVolume, node_id: str) -> int:
-    """Return the snapshot that a failover to the node would use, or 0 if it is not to be checked.
-
-    If the owner has gone back in time, only the confirmed number keeps tasks from starting on its data.
-    """
-    is_out = bool(volume.lost_at or volume.broken_at)
-    if not is_out or not owners.is_tracked(view, volume) or owners.is_rewound(view, volume):
-        return 0
-    return next((s.snapshot for s in volume.standbys if (s.node_id, s.epoch) == (node_id, volume.epoch)), 0)
-
-
-def build_step(view: View, volume: ManagedVolume, node_id: str) -> VolumeStep:
+def build_step(volume: ManagedVolume, node_id: str) -> VolumeStep:
     """It names a restore that has failed before its activation, so that the node deletes the download."""
-    needed = _find_needed_snapshot(view, volume, node_id)
-    step = VolumeStep(id=make_step_id(volume, node_id), action="survey", volume=volume.id, snapshot=needed)
+    step = VolumeStep(id=make_step_id(volume, node_id), action="survey", volume=volume.id)
     partial, restore = _find_unverified(volume, node_id), volume.results.get("restore")
     if partial and restore and restore.finished_at == partial.at and "activate" in restore.steps[1:]:
         return replace(step, operation="restore", operation_id=restore.id)
@@ -130,10 +95,6 @@ def build_step(view: View, volume: ManagedVolume, node_id: str) -> VolumeStep:
 def apply_report(view: View, volume: ManagedVolume, node_id: str, report: VolumeReport) -> ManagedVolume:
     if not report.done or report.id != make_step_id(volume, node_id) or not is_due(view, volume, node_id):
         return volume
-    if 0 < report.missing_snapshot == _find_needed_snapshot(view, volume, node_id):
-        standbys = (replace(s, snapshot=0, epoch=0) if s.node_id == node_id else s for s in volume.standbys)
-        surveyed = (other for other in volume.surveyed if other != node_id)
-        volume = replace(volume, standbys=tuple(standbys), surveyed=tuple(surveyed))
     if leftovers := _find_last_resort(view, volume, node_id):
         volume = replace(
             volume,
@@ -141,7 +102,7 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
             surveyed=tuple(other for other in volume.surveyed if other != node_id),
         )
     known = {s.snapshot for s in volume.standbys if s.epoch == volume.epoch and s.node_id == node_id}
-    is_current = bool(known)  # its other snapshots precede the confirmed one
+    is_current = any(known)  # its other snapshots precede the confirmed one
     known |= {copy.snapshot for copy in volume.copies if copy.node_id == node_id}
     unknown = sorted(number for number in set(report.snapshots) - known if number > 0)[-MAX_SNAPSHOTS:]
     if _is_unsurveyed(view, volume, node_id):
@@ -152,7 +113,6 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
             surveyed=(*filter(view.nodes.get, volume.surveyed), node_id),
         )
         unknown = []
-    volume = _keep_later(volume, node_id, unknown)
     partial = _find_unverified(volume, node_id)
     if partial is None:
         return volume
@@ -160,19 +120,6 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
     remains = report.staged or (unknown and not replicates) or _has_unrecorded_copy(view, volume, node_id)
     others = tuple(copy for copy in volume.copies if copy != partial)
     return replace(volume, copies=(*others, replace(partial, verified=True)) if remains else others)
-
-
-def _keep_later(volume: ManagedVolume, node_id: str, unknown: list[int]) -> ManagedVolume:
-    """Complete a new leader's survey: keep the snapshots whose numbers this record has never assigned."""
-    due = dict(volume.surveyed_until)
-    if (until := due.pop(node_id, None)) is None:
-        return volume
-    later = (
-        KeptCopy(node_id=node_id, name="", reason="diverged", at=number, snapshot=number, is_ahead=True)
-        for number in unknown
-        if number > until
-    )
-    return replace(volume, copies=(*volume.copies, *later), surveyed_until=due)
 
 
 def _has_unrecorded_copy(view: View, volume: ManagedVolume, node_id: str) -> bool:

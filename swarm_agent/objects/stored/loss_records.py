@@ -14,6 +14,7 @@ class VolumeLoss(Part, frozen=True, kw_only=True):
     backup: str = ""
     saved_at: int = 0
     until: int = 0
+    may_lose_more: bool = False  # of a failover, as in ``VolumeOperation`` (feature level 13)
 
 
 class LostNode(Part, frozen=True, kw_only=True):

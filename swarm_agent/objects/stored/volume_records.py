@@ -20,6 +20,7 @@ class VolumeStandby(_Part, frozen=True, kw_only=True):
     error: str = ""  # of the last attempt
     failures: int = 0  # consecutive ones (feature level 7, like the next)
     failed_at: int = 0
+    lost_snapshot: int = 0  # it was confirmed, and the pool has lost it since (feature level 13)
 
 
 class KeptCopy(_Part, frozen=True, kw_only=True):
@@ -179,6 +180,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     load: DumpLoad | None = None  # verify (feature level 12)
     removed_keys: int | None = None  # rekey: of earlier passwords; None: unknown (feature level 10)
     loss: int = 0  # failover: the period whose writes may be missing
+    may_lose_more: bool = False  # failover: no lease ends the writers of a cut-off owner (feature level 13)
     size: int = 0  # bytes in the first pass
     source: str = ""  # move: the node to return to if the task cannot start (feature level 6)
     failures: int = 0  # of the attempts just before this one (feature level 6)
@@ -207,8 +209,8 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     history: str = ""
     repository: BackupRepository | None = None
     surveyed: tuple[str, ...] = ()  # Level 7. The nodes whose snapshots this record accounts for.
-    # Level 13. Those to survey again, each with the ``last_snapshot`` that a new leader found in the record.
-    surveyed_until: dict[str, int] = {}
+    # Level 13. The snapshots that each of them may have: any up to the first number, and the other numbers.
+    offered: dict[str, tuple[int, ...]] = {}
     verification: VolumeOperation | None = (
         None  # Level 10. It only reads backups, so it runs beside the others.
     )

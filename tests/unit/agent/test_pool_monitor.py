@@ -11,7 +11,16 @@ from swarm_agent.agent import pool_monitor
 from swarm_agent.agent.pool_monitor import PoolMonitor, open_pool, read_pool
 from swarm_agent.agent.volume_steps import StepRunner
 from swarm_agent.objects.errors import Unavailable
-from swarm_agent.objects.stored.pool_records import FULL, MISSING, NO_DATA, READ_ONLY, UNREADABLE, PoolState
+from swarm_agent.objects.stored.pool_records import (
+    FULL,
+    MISSING,
+    NO_DATA,
+    READ_ONLY,
+    UNREADABLE,
+    ExpectedSnapshots,
+    FoundSnapshots,
+    PoolState,
+)
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes.btrfs import PoolVolume
 
@@ -27,12 +36,12 @@ def pool(tmp_path, monkeypatch):
 def watch(pool, **confirmed):
     monitor = PoolMonitor(open_pool(str(pool)), lambda: None)
     assert monitor.state.is_unchecked
-    monitor.expect(confirmed, has_unsent=False)
+    monitor.expect(confirmed, {}, has_unsent=False)
     return monitor
 
 
 def test_newest_snapshot_is_known_after_its_deletion(pool):
-    assert read_pool(pool, ["data", "new", "gone"]) == ("", {"data": 10, "new": 0, "gone": NO_DATA})
+    assert read_pool(pool, ["data", "new", "gone"]).newest == {"data": 10, "new": 0, "gone": NO_DATA}
     volume = PoolVolume(pool / "volumes/data")
     volume._record_last()
     (volume.snapshots / "10").rmdir()
@@ -46,7 +55,7 @@ def test_pool_that_takes_no_writes_is_still_compared(pool, monkeypatch, flag, fr
     monkeypatch.setattr(
         os, "statvfs", lambda _: SimpleNamespace(f_flag=flag, f_bavail=free, f_frsize=1 << 20)
     )
-    assert read_pool(pool, ["data"]) == (fault, {"data": 10})
+    assert read_pool(pool, ["data"]) == (fault, {"data": 10}, {"data": (9, 10)})
 
 
 def test_unmounted_pool_starts_nothing(tmp_path):
@@ -69,12 +78,44 @@ def test_hung_pool_is_reported_until_it_responds(monkeypatch):
 
     async def read(_names):
         await reported.wait()
-        return "", {"data": 10}
+        return "", {"data": 10}, {}
 
     monitor = PoolMonitor(read, lambda: (faults.append(monitor.state.fault), reported.set()))
-    monitor.expect({"data": 10}, has_unsent=False)
+    monitor.expect({"data": 10}, {}, has_unsent=False)
     asyncio.run(monitor.check("data"))
     assert faults == [UNREADABLE, ""]
+
+
+def test_received_snapshots_do_not_count_for_a_former_owners_copy(pool, monkeypatch):
+    (pool / "volumes/data/last-snapshot").write_text("4")
+    monkeypatch.setattr(os, "access", lambda path, _mode: path.name != "live")
+    assert read_pool(pool, ["data"]).newest == {"data": 4}
+    monkeypatch.setattr(os, "access", lambda _path, _mode: False)  # the whole pool is read-only
+    assert read_pool(pool, ["data"]).newest == {"data": 10}
+
+
+def test_incomplete_snapshot_is_not_listed(pool):
+    (pool / "volumes/data/receiving-10").touch()
+    assert read_pool(pool, ["data", "gone"]).snapshots == {"data": (9,), "gone": ()}
+
+
+@pytest.mark.parametrize("confirmed", [9, 11])
+def test_unexpected_snapshots_are_reported_and_not_deleted(pool, confirmed):
+    async def main():
+        monitor = watch(pool)
+        monitor.expect(
+            {}, {"data": ExpectedSnapshots(confirmed=confirmed, until=confirmed)}, has_unsent=False
+        )
+        runner = StepRunner(lambda: pytest.fail("it ran"), None, None, None, pool, monitor.check)
+        for action, operation in (("pull", "replicate"), ("prune", "prune")):
+            step = VolumeStep(id="1", action=action, operation=operation, volume="data")
+            assert "other snapshots" in (await runner._attempt(step)).error
+        assert monitor.state.unexpected == {"data": FoundSnapshots(confirmed=confirmed, numbers=(9, 10))}
+        monitor.expect({}, {"data": ExpectedSnapshots(others=(9, 10))}, has_unsent=False)
+        await monitor.check("data")
+        assert monitor.state == PoolState()
+
+    asyncio.run(main())
 
 
 def test_older_volume_is_neither_started_nor_copied(pool):

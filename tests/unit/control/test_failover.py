@@ -3,9 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.control.departures import losses
 from swarm_agent.control.volumes import advice, managed, operations, selection
 from swarm_agent.control.volumes.failover import owners, rules, writes
 from swarm_agent.control.volumes.failover.rules import FailoverVerdict, OutageCause
+from swarm_agent.notifications import events
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec.defaults import SECOND
@@ -190,6 +192,39 @@ def test_writer_without_a_lease_prevents_the_failover_and_has_no_limit(group):
     assert group.loss() == 62
     group.set_task()
     assert group.loss() == 62
+
+
+@pytest.mark.parametrize("is_leased", [True, False])
+def test_stated_loss_has_no_limit_without_a_lease(is_leased):
+    group = Group(AUTOMATIC if is_leased else label("standbys=1"))
+    assert not group.ask(writes.may_continue)
+    group.lose(4)
+    operation = group.planner.plan_failover(group.volume, "", 120 * SECOND, force=True)[0].operation
+    stated = losses.describe_source(losses.estimate(group.store, group.node("n1"), group.volume, operation))
+    notified = str(events._describe_failover(group.store, "id", {"data": operation}))
+    assert ("only cut off" in stated) == ("only cut off" in notified) == (not is_leased)
+
+
+@pytest.mark.parametrize(
+    ("fault", "limit", "lease", "loss"),
+    [(MISSING, 20, {}, 32), (MISSING, 595, {}, 602), (FULL, 20, {}, 602), (MISSING, 20, {"lease": 0}, 602)],
+)
+def test_loss_of_a_broken_owner_ends_with_its_last_possible_lease(group, fault, limit, lease, loss):
+    group.edit(leased_until=at(limit))
+    group.describe(pool=PoolState(fault=fault))
+    group.set_task(TaskState.RUNNING, TaskState.RUNNING, **lease)
+    group.record(600)
+    group.set_task()
+    group.record(601)
+    assert group.loss() == loss
+
+
+def test_standby_without_its_pool_is_passed_over(group):
+    (newest,) = group.volume.standbys
+    group.edit(standbys=(newest, replace(newest, node_id="n3", snapshot=at(-5))))
+    group.describe("n2", volume_tools=())
+    group.lose(4)
+    assert group.fail_over().owner == "n3"
 
 
 def test_clock_that_went_back_hides_no_loss(group):

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.dispatcher.lease_horizon import LeaseHorizon
+from swarm_agent.objects.stored.pool_records import MISSING, PoolState
 from tests.unit.control.test_failover import AUTOMATIC, Group, at
 from tests.unit.control.test_managed_volumes import REPLICATED
 
@@ -24,6 +25,15 @@ def test_limit_is_extended_in_advance_and_never_exceeded():
     assert admit(group, 45) == (both, at(75))
     assert admit(group, 76, ["n2"]) == ({"n2"}, at(75))
     assert admit(group, 76) == ({"n2"}, at(106))
+
+
+def test_lapsed_limit_stays_until_a_broken_owner_can_have_reported_its_writers():
+    group = Group()
+    group.edit(leased_until=at(5))
+    group.describe(pool=PoolState(fault=MISSING))
+    horizon = LeaseHorizon(group.store, None, map(at, (600, 604, 605)).__next__)
+    for is_extended in (False, False, True):
+        assert (horizon.admit(["n1"]), bool(horizon._expiring)) == (set(), is_extended)
 
 
 @pytest.mark.parametrize("case", ["manual", "level 12", "one manager"])

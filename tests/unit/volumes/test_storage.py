@@ -441,23 +441,3 @@ def test_rename_flushes_exactly_its_two_folders(tmp_path, monkeypatch):
     (tmp_path / "old/data").mkdir(parents=True)
     asyncio.run(files.rename(tmp_path / "old/data", tmp_path / "data"))
     assert flushed == [tmp_path.stat().st_ino, (tmp_path / "old").stat().st_ino]
-
-
-def test_survey_reports_a_snapshot_as_missing_only_if_a_mounted_pool_lacks_it(tmp_path, monkeypatch):
-    async def find_missing(node, number):
-        step = VolumeStep(id="1", action="survey", volume="data", snapshot=number)
-        return (await node.executor.execute(step, None)).missing_snapshot
-
-    async def main():
-        node = Node(tmp_path, monkeypatch)
-        assert await find_missing(node, 5) == 5
-        await node.fill(True)
-        # A former owner has taken its snapshot itself, so the survey does not list it.
-        monkeypatch.setattr(btrfs.PoolVolume, "list_snapshots", AsyncMock(return_value={5: "uuid"}))
-        monkeypatch.setattr(btrfs.PoolVolume, "list_foreign_snapshots", AsyncMock(return_value=[]))
-        assert [await find_missing(node, number) for number in (0, 5, 6)] == [0, 0, 6]
-        monkeypatch.setattr(storage, "is_pool_mounted", lambda _: False)
-        with pytest.raises(VolumeError, match="no btrfs pool"):
-            await find_missing(node, 6)
-
-    asyncio.run(main())

@@ -31,8 +31,8 @@ def _get_pool(view: View, volume: ManagedVolume) -> PoolState:
 
 
 def get_confirmed(volume: ManagedVolume) -> int:
-    """Return the newest snapshot of the present ownership that a standby has confirmed, or 0."""
-    return max((s.snapshot for s in volume.standbys if s.epoch == volume.epoch), default=0)
+    """Return the newest snapshot of the present ownership that a standby has ever confirmed, or 0."""
+    return max((s.snapshot or s.lost_snapshot for s in volume.standbys if s.epoch == volume.epoch), default=0)
 
 
 def find_rewind(view: View, volume: ManagedVolume) -> int | None:
@@ -61,6 +61,11 @@ def describe_closed_pool(view: View, volume: ManagedVolume) -> str:
     if pool.fault in (MISSING, UNREADABLE):
         return pool.fault
     return "being checked" if pool.is_unchecked and get_confirmed(volume) else ""
+
+
+def is_out_of_service(view: View, volume: ManagedVolume) -> bool:
+    """Return whether a reachable owner can start no task with the volume: its engine or its pool is gone."""
+    return bool(describe_fault(view, volume)) and not can_send(view, volume)
 
 
 def can_send(view: View, volume: ManagedVolume) -> bool:

@@ -3,7 +3,7 @@
 1. The writes have ended once the owner has reported the end of every writer, or is fenced. The record keeps
    that time until another writer is allowed to start.
 2. Leased writers end one lease after their node was lost, and at most one lease after ``leased_until``.
-   Time without a leader therefore does not count.
+   Time without a leader therefore does not count, even if the owner returns without its pool or engine.
 3. Writers on a reachable owner continue until a failover has stopped them.
 4. A snapshot from after the end lacks nothing. An owner that is broken or shuts down sends one at once.
 """
@@ -37,6 +37,22 @@ def list_writing(view: View, volume: ManagedVolume) -> list[Task]:
     ]
 
 
+def is_leased(view: View, volume: ManagedVolume) -> bool:
+    """Return whether every writer ends with the owner's lease. Only then does the record have a limit."""
+    return all(runs_under_lease(view, task) for task in list_writing(view, volume))
+
+
+def may_continue(view: View, volume: ManagedVolume) -> bool:
+    """Return whether writers keep running if their owner is only cut off, so that the loss has no limit."""
+    is_down = bool(lost_node(view.nodes.get(volume.owner)))
+    return owners.is_tracked(view, volume) and is_down and not is_leased(view, volume)
+
+
+def has_lapsed(view: View, volume: ManagedVolume, now: int) -> bool:
+    """Return whether the last possible lease has ended on an owner that cannot start the writers again."""
+    return 0 < volume.leased_until < now - LEASE and owners.is_out_of_service(view, volume)
+
+
 def record(view: View, volume: ManagedVolume, now: int) -> ManagedVolume:
     """Return the record with the times at which its owner was lost or broke, and its writes ended."""
     is_lost = volume.epoch and managed.is_lost(view, volume)
@@ -48,6 +64,8 @@ def record(view: View, volume: ManagedVolume, now: int) -> ManagedVolume:
     if not owners.is_tracked(view, volume):
         return volume
     writing = list_writing(view, volume)
+    if not is_leased(view, volume):
+        volume = replace(volume, leased_until=0)
     if any(map(live, writing)):
         return replace(volume, written_until=0)
     if lost_node(view.nodes.get(volume.owner)):
@@ -56,6 +74,8 @@ def record(view: View, volume: ManagedVolume, now: int) -> ManagedVolume:
     shutdown = owners.find_shutdown(view, volume)
     if writing or volume.written_until > shutdown:
         return volume
+    if has_lapsed(view, volume, now) and not shutdown:
+        return replace(volume, written_until=max(volume.leased_until, owners.get_confirmed(volume)) + LEASE)
     # It counts as a snapshot's number, so that the order of the two does not depend on the leaders' clocks.
     end = max(now, shutdown, volume.last_snapshot) + 1
     return replace(volume, written_until=end, last_snapshot=end)
@@ -68,8 +88,8 @@ def forget(volume: ManagedVolume) -> ManagedVolume:
 
 def _find_lease_end(view: View, volume: ManagedVolume) -> int:
     """It is after every snapshot, even by the clock of a leader that is behind."""
-    writing, granted_at = list_writing(view, volume), volume.lost_at
-    if volume.leased_until and writing and all(runs_under_lease(view, task) for task in writing):
+    granted_at = volume.lost_at
+    if volume.leased_until and list_writing(view, volume) and is_leased(view, volume):
         granted_at = min(granted_at, volume.leased_until)
     return max(granted_at, owners.get_confirmed(volume)) + LEASE
 

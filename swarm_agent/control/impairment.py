@@ -9,6 +9,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import Mount
 from swarm_agent.objects.stored import conditions
 from swarm_agent.objects.stored.records import Node, Task
+from swarm_agent.objects.volumes import resolve_mounts
 from swarm_agent.store import View
 
 CAUSE: Final = "node impaired"
@@ -64,12 +65,22 @@ def find_hold_time(view: View, node: Node | None, task: Task, now: int) -> int:
     """Return until when a task that does not run waits for the node that has its data; 0 if it does not.
 
     Bind mounts are protected only by this. The scheduler keeps tasks with their named volumes for longer.
+    It also keeps a task with the owner of a replicated volume, whose failover a wait here would delay.
     """
     condition = node.get_condition(conditions.ENGINE_UNAVAILABLE) if node and is_impaired(node) else None
     if condition is None or not any(mount.source for mount in list_writable_mounts(view, task)):
         return 0
+    if not task.preset and _writes_replicated(view, task):
+        return 0
     # Below feature level 6, the start of a condition is not stored.
     return (condition.since or task.updated_at or now) + BRIEF
+
+
+def _writes_replicated(view: View, task: Task) -> bool:
+    revision = view.revisions.get(task.revision_id)
+    mounts = resolve_mounts(revision.template, task) if revision else {}
+    written = (view.volumes.get(name) for name, mount in mounts.items() if not mount.read_only)
+    return any(volume and volume.replicated for volume in written)
 
 
 def may_still_write(view: View, task: Task) -> bool:

@@ -148,6 +148,15 @@ def test_broken_owner_fails_over_after_the_grace_period(fault):
     play(story)
 
 
+def test_tasks_do_not_wait_for_a_dead_engine_after_their_data_has_left():
+    async def story(world, owner, _standby, _third):
+        world.max_loss_s = 7
+        owner.kill_engine()
+        assert await world.measure_outage() < 25
+
+    play(story, {f"{PREFIX}failover.grace-period": "15s"})
+
+
 @slow
 def test_writer_that_outlives_its_engine_is_stopped_only_by_the_command():
     async def story(world, owner, standby, _third):

@@ -209,6 +209,7 @@ LEVELS: dict[int, Level] = {
             "kept snapshots that are newer than the managers' state",
             "the detection of a standby that has lost its snapshot",
             "the label placement.peers",
+            "the account that has made a deployment",
             "the stored evidence that a service has run steadily",
             "the fallbacks of backups in listings and results",
             "plans of restores, and lookups of a folder's backups under each of its names",

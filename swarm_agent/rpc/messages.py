@@ -370,6 +370,7 @@ class Order(msgspec.Struct, frozen=True):
     command: AnyCommand
     by: str
     credential: ClientCredential | None = None  # of an identity (feature level 8); the leader checks it again
+    account: str = ""  # as in ``DeploymentAuthor`` (feature level 13)
 
 
 class CommandReply(msgspec.Struct, frozen=True):

@@ -10,6 +10,7 @@ from typing import Any, cast
 from swarm_agent.access.authentication import authenticate
 from swarm_agent.api.backend import Backend, Leader, Reader
 from swarm_agent.api.full_disk import check_space
+from swarm_agent.api.identities.local_accounts import find_account
 from swarm_agent.api.identities.scoped_backend import ScopedBackend, get_unscoped
 from swarm_agent.api.leader import (
     attachment_writes,
@@ -42,7 +43,7 @@ from swarm_agent.api.restores import writes as restore_writes
 from swarm_agent.api.service_control import writes as control_writes
 from swarm_agent.api.shared_data import SharedDataCheck, list_starting
 from swarm_agent.http.server import Request, Response, error_response
-from swarm_agent.objects import commands
+from swarm_agent.objects import commands, features
 from swarm_agent.objects.commands import AnyCommand
 from swarm_agent.objects.errors import NotLeading, SwarmError
 from swarm_agent.objects.spec.service_control import ControlServices
@@ -140,12 +141,16 @@ EXECUTE: dict[type[Any], Callable[[Leader, Any], Awaitable[Response]]] = {
 class _Acting:
     """A backend that writes on behalf of a client. ``identity``: a deployer; None for any admin."""
 
-    def __init__(self, backend: Backend, by: str, identity: Identity | None = None) -> None:
+    def __init__(
+        self, backend: Backend, by: str, identity: Identity | None = None, account: str = ""
+    ) -> None:
         self.identity = identity
         self._backend = backend
         self._by = by
         self.shared_data = SharedDataCheck(backend)
-        self.author = DeploymentAuthor(client=by, deployer="" if identity is None else identity.id)
+        self.author = DeploymentAuthor(
+            client=by, deployer="" if identity is None else identity.id, account=account
+        )
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._backend, name)
@@ -174,7 +179,7 @@ async def _carry_out(backend: Backend, order: Order) -> Response:
         identity = authenticate(backend.store, order.credential, backend.now())
     check_space(backend.store, command)
     if identity is None or identity.is_admin:
-        return await _Acting(backend, order.by).execute(command)
+        return await _Acting(backend, order.by, account=order.account).execute(command)
     if type(command) in QUESTIONS:
         return await QUESTIONS[type(command)](ScopedBackend(backend, identity), command)
     check_command(backend.store, identity, command)
@@ -195,7 +200,10 @@ async def _send(
 ) -> Response:
     own = backend.store.nodes.get(backend.node_id)
     host = own.description.hostname if own is not None else backend.node_id
-    order = Order(command, f"{client} on {host}", credential)
+    is_deployment = isinstance(command, commands.ApplyStack | commands.RollBackStack)
+    is_recorded = is_deployment and backend.store.feature_level >= features.LEVEL_13
+    account = await find_account(client) if is_recorded else ""
+    order = Order(command, f"{client} on {host}", credential, account and f"{account} on {host}")
     if backend.is_leader:
         with contextlib.suppress(NotLeading):  # nothing was done: ask the new leader
             return await _carry_out(backend, order)

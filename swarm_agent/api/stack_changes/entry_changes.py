@@ -83,8 +83,8 @@ def _list_entries(spec: ServiceSpec) -> _Entries:
     entries = dict(_list_mounts(spec, stack))
     for file in contents.targets(defaults.container(spec.task_template)):
         field, name = f"{_CONTAINER}.{file.kind.title()}s", file.name
-        paths = (field, f"{field}.[{name}]", f"Labels.{PREFIX}{file.kind}.{name}")
-        paths += (format_version_path(file.kind, name),)
+        version = format_version_path(file.kind, name)
+        paths = (field, f"{field}.[{name}]", f"Labels.{PREFIX}{file.kind}.{name}", version)
         part = project_files.parse_part(file.path)
         source = recover_path(stack, name.rpartition(".")[0] if part else name)
         if part or source:

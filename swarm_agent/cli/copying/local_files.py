@@ -37,9 +37,10 @@ def read_tree(root: Path) -> Iterator[Member]:
         pending = [root]
         while pending:
             path = pending.pop()
-            if (info := describer.gettarinfo(path, str(path.relative_to(root)))) is None:
+            if not path.is_symlink() and path.is_socket():
                 print(escape_controls(f"warning: the socket {path} is not copied"), file=sys.stderr)
                 continue
+            info = describer.gettarinfo(path, str(path.relative_to(root)))
             with path.open("rb") if info.isreg() else contextlib.nullcontext() as data:
                 yield info, data
                 if data and data.read(1):

@@ -38,7 +38,7 @@ def _format_row(deployment: Json, stack: str) -> tuple[str, ...]:
             names.setdefault(action, []).append(name.removeprefix(f"{stack}_"))
     short = [f"{', '.join(services)} {action}" for action, services in names.items()]
     changes = _describe_changes({**deployment, "Changes": short or deployment["Changes"]})
-    author = deployment.get("Author", deployment.get("By", ""))  # older agents name a process
+    author = deployment.get("Author") or deployment.get("By", "")  # older agents name a process
     return str(deployment["Number"]), deployment["At"][:16], changes, author, _describe_images(deployment)
 
 

@@ -107,6 +107,22 @@ def restrict(backend):
     )
 
 
+@pytest.mark.parametrize(("level", "is_recorded"), [(12, False), (13, True)])
+def test_account_is_recorded_and_hidden_like_the_client(shop, monkeypatch, level, is_recorded):  # noqa: F811
+    async def story(s):
+        set_level(s.home.backend, level)
+        restrict(s.home.backend)
+        await deploy(s, {"web": {"image": "web:1"}})
+        clients = Clients(s.home.backend)
+        (deployment,) = (await clients.get("admin", STACK))["Deployments"]
+        assert (deployment["Author"] == "alice on host1") == is_recorded
+        assert ["process" in deployment[key] for key in ("By", "Author")] == [True, False]
+        assert "alice" not in json.dumps(await clients.get("viewer", STACK))
+
+    monkeypatch.setattr(pwd, "getpwuid", lambda uid: pwd.struct_passwd(("alice", "", uid, 0, "", "/", "")))
+    shop(story)
+
+
 def test_only_readers_of_the_audit_log_see_clients(shop):  # noqa: F811
     async def story(s):
         backend = s.home.backend

@@ -45,7 +45,7 @@ def test_stack_is_rolled_back_from_its_history(tmp_path):
         page.get_by_role("button", name="Roll back shop to deployment 1").click()
         expect(page.locator("#d-4")).to_contain_text("rollback to deployment 1")
         inspect(page, "stack")
-        page.get_by_role("link", name="shop_web", exact=True).click()
+        page.get_by_role("link", name="shop_web", exact=True).last.click()
         expect(page.locator("#urls a").first).to_have_attribute("href", "https://shop.example.com")
         inspect(page, "stack-service")
         assert not visitor.wrong

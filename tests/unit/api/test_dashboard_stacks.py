@@ -306,3 +306,12 @@ def test_stack_shows_its_data(shop):  # noqa: F811
         )
 
     shop(story)
+
+
+def test_release_that_never_ran_is_shown_as_unproven(shop):  # noqa: F811
+    async def story(s):
+        nowhere = {"mode": "global", "placement": {"constraints": ["node.labels.gpu == yes"]}}
+        await deploy(s, {"web": {"image": "web:1", "deploy": nowhere}})
+        assert '<span class="badge warn">unproven</span>' in find_row(await read(s, PAGE), 1)
+
+    shop(story)

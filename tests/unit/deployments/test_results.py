@@ -1,0 +1,275 @@
+"""What the history keeps about a release, and where a rollback therefore returns."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.deployments import targets
+from swarm_agent.objects.stored.deployment_records import RouteErrors
+from swarm_agent.objects.stored.records import Stack
+from tests.unit.deployments.shop import JOB, Refused, spec
+
+URL = "https://shop.internal"
+
+
+@pytest.fixture(params=[10, 11, 13])
+def level(request, shop):
+    """Below level 12, the results are inferred."""
+    shop.set_level(request.param)
+    return request.param
+
+
+@pytest.fixture
+def with_secret(shop):
+    secret = shop.call("POST", "/secrets/create", {"Name": "key", "Data": "eA=="})
+    mounted = {"Secrets": [{"SecretID": secret["ID"], "SecretName": "key", "File": {"Name": "key"}}]}
+    return lambda image, **labels: spec(image, labels={"secrets": "track", **labels}, Container=mounted)
+
+
+def rotate(shop, image, behaviour):
+    shop.call("POST", "/swarm-agent/secrets/key/versions", {"Data": "eQ=="})
+    shop.sleep(1)
+    shop.behaves_as[image] = behaviour
+
+
+def break_route(shop, errors=5, **more):
+    service = shop.get_service("web")
+    found = RouteErrors(revision_id=service.revision_id, since=shop.now(), url=URL, requests=5, errors=errors)
+    shop.put(replace(service, route_errors=replace(found, **more)))
+
+
+def list_protected(shop):
+    return [one.number for one in targets.list_protected(shop.store.stacks.get("shop"))]
+
+
+def test_failed_deployment_is_skipped_also_where_it_was_inherited(shop, level):
+    shop.release(web="web:1", api="web:1")
+    shop.release(web="crashes:1", api="web:1")
+    shop.release(web="crashes:1", api="web:2")
+    shop.release(web="web:2", api="web:2")
+    assert shop.preview()["Warnings"] == [
+        "deployment 2 is skipped, because it has failed",
+        "deployment 3 is skipped, because it has the shop_web that failed in deployment 2",
+    ]
+    assert shop.preview(To=3)["To"] == 3
+    shop.release(web="web:3", api="web:2")
+    assert (shop.preview()["To"], shop.preview()["Warnings"]) == (4, [])
+
+
+@pytest.mark.parametrize("restart", ["any", "none"])
+def test_later_outage_is_no_failure(shop, level, restart):
+    shop.release(web=spec("web:1", restart=restart))
+    shop.sleep(61)
+    shop.behaves_as["web:1"] = "crashes:1"
+    shop.sleep(12)
+    shop.deploy(web="web:2")
+    assert shop.list_history("State") == ["", ""]
+
+
+@pytest.mark.parametrize(("replicas", "state"), [(1, "failed"), (2, "")])
+def test_replaced_release_has_failed_if_a_task_crashed_and_none_works(shop, level, replicas, state):
+    shop.behaves_as["web:1", 1] = "crashes:1"
+    shop.deploy(web=spec("web:1", replicas=replicas, policy={"Delay": 10**10}))
+    shop.sleep(3)
+    assert shop.list_history("State") == [""]
+    shop.deploy(web="web:2")
+    assert shop.list_history("State")[0] == state
+    assert ("no new task has worked: a task failed" in shop.list_history("Message")[0]) == bool(state)
+
+
+@pytest.mark.parametrize("query", ["", "&rollback=previous"])
+def test_rollback_of_a_service_fails_its_release_but_an_update_does_not(shop, level, query):
+    shop.release(web="web:1")
+    shop.release(web="web:2")
+    shop.update("web", spec("web:1"), query)
+    shop.sleep(2)
+    assert shop.list_history("Message") == ["", query and "service shop_web: it was rolled back on request"]
+
+
+def test_only_the_deployed_run_of_a_job_counts(shop, level):
+    shop.release(job=spec("crashes:1", restart="none", Mode=JOB))
+    shop.release(job=spec("exits:6", restart="none", Mode=JOB))
+    shop.behaves_as["exits:6"] = "crashes:1"
+    shop.call("POST", "/swarm-agent/services/shop_job/run")
+    shop.sleep(8)
+    assert shop.list_history("State") == ["failed", ""]
+
+
+@pytest.mark.parametrize(("image", "state"), [("web:2", ""), ("crashes:1", "failed")])
+def test_failure_after_a_rotation_counts_unless_the_release_had_worked(
+    shop, level, with_secret, image, state
+):
+    shop.release(web=with_secret("web:1"))
+    shop.release(web=with_secret(image))
+    shop.sleep(0 if state else 61)
+    rotate(shop, image, "crashes:1")
+    shop.sleep(4)
+    assert shop.list_history("State") == ["", state]
+
+
+@pytest.mark.parametrize(("image", "state"), [("web:1", "unproven"), ("slow:99", "failed")])
+def test_rotation_that_breaks_a_pending_release(shop, with_secret, image, state):
+    change = shop.deploy(web=with_secret(image))
+    shop.sleep(2)
+    rotate(shop, image, "crashes:1")
+    shop.sleep(10)
+    assert (shop.read(change)["State"], shop.get_result().state) == ("failed", state)
+
+
+def test_repair_by_a_rotation_counts_after_a_minute(shop, with_secret):
+    shop.release(web=with_secret("crashes:1"))
+    rotate(shop, "crashes:1", "web:1")
+    shop.sleep(55)
+    assert shop.list_history() == ["failed"]
+    shop.sleep(15)
+    assert shop.list_history() == ["succeeded"]
+
+
+def test_failed_release_recovers_only_with_evidence_and_only_in_the_latest_deployment(shop):
+    shop.release(web="crashes:1")
+    shop.release(web="crashes:1", api="web:1")
+    shop.scale(web=0)
+    shop.sleep(5)
+    assert shop.list_history() == ["failed", "unproven"]
+    shop.behaves_as["crashes:1"] = "web:1"
+    shop.scale(web=1)
+    shop.sleep(20)
+    assert shop.list_history() == ["failed", "succeeded"]
+
+
+def test_early_crash_withdraws_a_success_from_every_deployment_that_has_it(shop):
+    shop.release(web="web:1")
+    shop.release(web="crashes:20")
+    shop.release(web="crashes:20", api="web:1")
+    shop.sleep(15)
+    assert shop.list_history() == ["succeeded", "unproven", "pending"]
+    shop.behaves_as["crashes:20"] = "crashes:1"
+    shop.sleep(15)
+    assert [shop.get_result(index=n).state for n in range(3)] == ["succeeded", "failed", "failed"]
+
+
+def test_crash_after_a_long_run_withdraws_nothing(shop):
+    shop.release(web="crashes:61")
+    shop.sleep(58)
+    assert shop.list_history() == ["succeeded"]
+
+
+def test_successes_are_one_write(shop):
+    change, writes = shop.deploy(web="web:1", api="slow:20"), []
+    shop.store.watch(lambda index, _changes: writes.append(index), Stack)
+    shop.wait(change)
+    assert len(writes) == 1
+
+
+@pytest.mark.parametrize(("label", "state"), [("fail", "failed"), ("warn", "succeeded")])
+def test_failing_requests_are_stored_with_their_route(shop, label, state):
+    change = shop.deploy(web=spec("web:1", labels={"update.route-errors": label}))
+    break_route(shop, errors=0)
+    shop.sleep(10)
+    assert shop.read(change)["State"] == "pending"
+    break_route(shop)
+    assert shop.wait(change)["State"] == state
+    assert (shop.get_result().cause, shop.get_result().route) == ("route_errors", URL)
+    shop.sleep(61)
+    shop.put(replace(shop.get_service("web"), route_errors=None))
+    assert [(one["State"], one["Route"]) for one in shop.list_history("Results")[0]] == [("succeeded", "")]
+
+
+@pytest.mark.parametrize("level", [11, 13], indirect=True)
+def test_rotation_does_not_repair_failing_requests(shop, level, with_secret):
+    web = with_secret("web:1", **{"update.route-errors": "fail"})
+    shop.deploy(web=web)
+    break_route(shop)
+    shop.sleep(61)
+    assert shop.list_history() == ["failed"]
+    rotate(shop, "web:1", "web:1")
+    break_route(shop, broken_by="outage")
+    shop.sleep(70)
+    shop.deploy(web=web, api="web:1")
+    assert shop.list_history()[0] == "failed"
+    assert level == 11 or shop.get_result().state == "unproven"
+
+
+@pytest.mark.parametrize(("replicas", "state"), [(0, "succeeded"), (1, "unproven")])
+def test_pending_release_that_is_changed_by_hand(shop, replicas, state):
+    shop.deploy(web=spec("web:1", replicas=replicas))
+    shop.update("web", spec("web:2"))
+    shop.sleep(10)
+    assert shop.get_result().state == state
+
+
+def test_rollback_without_a_target_is_refused(shop):
+    shop.release(web="crashes:1")
+    with pytest.raises(Refused, match="has no earlier deployment"):
+        shop.preview()
+    shop.deploy(web="slow:99")
+    with pytest.raises(Refused, match="the previous deployment, 1, has failed: no good earlier"):
+        shop.preview()
+    shop.release(web="web:1")
+    warning = "deployment 2 was replaced before shop_web had worked, but no recent one is better"
+    assert shop.preview()["Warnings"] == [warning]
+    shop.release(web="crashes:1")
+    shop.roll_back()
+    with pytest.raises(Refused, match=r"4, has failed: .* \(restorable: 2, 3\); unproven: 2$"):
+        shop.preview()
+    with pytest.raises(Refused, match="has no deployment 9"):
+        shop.preview(To=9)
+
+
+def test_last_good_deployment_stays_restorable(shop, level):
+    shop.release(web="web:1")
+    shop.release(web="web:2")
+    assert list_protected(shop) == ([2] if level == 13 else [2, 1])
+    shop.sleep(61)
+    for number in range(7):
+        shop.release(web=f"crashes:{1 + number % 2}")
+    assert (shop.preview()["To"], shop.list_history("Restorable")[:4]) == (2, [False, True, False, True])
+    with pytest.raises(Refused, match="deployment 1 of stack shop is no longer kept"):
+        shop.preview(To=1)
+
+
+def test_success_that_may_be_withdrawn_does_not_end_the_protection_of_its_predecessor(shop, with_secret):
+    shop.release(web=with_secret("web:1"))
+    shop.sleep(61)
+    shop.release(web="web:2")
+    shop.deploy(web="slow:99")
+    assert list_protected(shop) == [2, 1]
+    (secret,) = shop.store.secrets.all()
+    needing = [targets.list_needing_stacks(shop.store, one, shop.now()) for one in (secret.id, "0", "z")]
+    assert needing == [{1: {"shop"}}, {}, {}]
+
+
+@pytest.mark.parametrize(("count", "target"), [(6, 1), (7, 8)])
+def test_broken_service_takes_the_others_back_by_at_most_five(shop, count, target):
+    shop.release(web="web:0", api="web:0")
+    for number in range(count + 1):
+        shop.release(web=f"web:{number}", api=spec("crashes:1", restart="none"))
+    assert shop.preview()["To"] == target
+
+
+def test_pending_release_that_stays_is_no_defect(shop):
+    shop.release(web="web:1")
+    shop.deploy(web="slow:99")
+    shop.release(web="slow:99", api="web:1")
+    assert (shop.preview()["To"], shop.preview()["Warnings"]) == (2, [])
+
+
+def test_failed_job_of_an_earlier_deployment_counts_only_if_it_held_a_service(shop):
+    job = spec("crashes:1", restart="none", Mode=JOB)
+    shop.release(job=job)
+    shop.release(job=job, web="web:1")
+    shop.release(job=job, web=spec("web:2", labels={"depends-on": "job:completed"}))
+    shop.deploy(job=job, web="web:3")
+    assert shop.preview()["Warnings"] == ["deployment 3 is skipped, because it never started shop_web"]
+
+
+def test_automatic_rollback_goes_further_only_for_a_bad_release_that_it_would_restore(shop):
+    def find_target(**services):
+        shop.deploy(**services)
+        return shop.store.stacks.get("shop").deployments[-1].returns_to
+
+    shop.release(web="web:1", api="web:1")
+    shop.release(web="crashes:1", api="web:1")
+    assert find_target(web="crashes:1", api="web:2", guarded=True) == 0
+    assert find_target(web="slow:99", api="web:2", guarded=True) == 1
+    assert find_target(web="slow:99", api="web:3", guarded=True) == 1
+    assert find_target(web="web:2", api="web:3") == 0

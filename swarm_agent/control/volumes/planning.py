@@ -284,8 +284,7 @@ class VolumePlanner:
             fields |= operations.plan_set(members, self._now)
         fields["steps"] = (*lookups.list_first_steps(self._view, members), *steps)
         if any(verification.needs_repair(self._view, member, backup) for member in members):
-            middle = ("snapshot",) * ("group" in fields) + steps[1:-1]
-            fields["steps"] = ("check", "repair", *middle, "verify", "forget")
+            fields["steps"] = ("check", "repair", *steps[1:-1], "verify", "forget")
         changed = []
         for member in members:
             self._check_source(member, "restic")

@@ -93,14 +93,14 @@ class Player:
             if not self.ledger.broken or any(map(self.ledger.count_usable, services[service]))
         ]
 
-    def _recover(self, patience_s: float) -> None:
+    def _recover(self, patience_s: float, *, must_return: bool = True) -> None:
         """Wait for the services that can return, and then follow the advice."""
         for _ in range(ROUNDS):
             self.site.wait(lambda: not self._list_recoverable(), patience_s)
             if not any(map(self.operator.revive, self._list_recoverable())):
                 break
             patience_s = 10
-        down = self._list_recoverable()
+        down = self._list_recoverable() if must_return else []
         self.promises.require(not down, RETURNS, f"{down} are down beside a usable copy")
         self.promises.check_ledger()
 
@@ -113,9 +113,12 @@ class Player:
     def _play_start(self, _event: Event, _host: str) -> None:
         for mount in self.story.mounts:
             self.site.toggle(mount)
+        paused = self.site.list_managers() if self.story.has_workers else []
+        self.site.set_availability(paused, "pause")
         self._deploy()
         self.site.wait(lambda: not self.site.list_down(), START_S)
         self.site.sleep(3)
+        self.site.set_availability(paused, "active")
         for name in self.site.list_data() if self.story.has_backups else ():
             if name != PATH:
                 self.site.run(f"volume backup {name}")
@@ -129,9 +132,9 @@ class Player:
         self.site.sleep(4)
 
     def _play_drain(self, _event: Event, host: str) -> None:
-        self.site.sim.run(self.cluster.set_node(host, Availability="drain"))
+        self.site.set_availability([host], "drain")
         self.site.sleep(15)
-        self.site.sim.run(self.cluster.set_node(host, Availability="active"))
+        self.site.set_availability([host], "active")
 
     def _run_planned(self, command: str) -> str:
         """Run a command unless its dry run is refused. Return the output of the dry run, or ""."""
@@ -161,7 +164,8 @@ class Player:
 
     def _play_remove(self, event: Event, host: str) -> None:
         site = self.site
-        site.add_manager()
+        if host in site.list_managers():
+            site.add_manager()
         if event.is_idle:
             self._deploy(replicas=0)
             site.sleep(10)
@@ -187,7 +191,7 @@ class Player:
         for name, place in self.ledger.places.items():
             if place in hosts and name not in self.site.list_data() and not self.ledger.count_usable(name):
                 self.ledger.forget(name)
-        while len(self.site.list_working()) < 3:
+        while len(self.site.list_managers()) < 3:
             self.site.add_manager()
         self._deploy()
         self._recover(START_S)
@@ -207,8 +211,8 @@ class Player:
         self._discard(hosts, result.text)
 
     def _play_two_lost(self, event: Event, host: str) -> None:
-        others = [one for one in self.site.list_working() if one != host]
-        hosts = [host, others[event.ending == "lost"]]
+        first, *others = sorted(self.site.list_managers(), key=lambda one: one != host)
+        hosts = [first, others[event.ending == "lost"]]
         self.ledger.broken.update(hosts)
         for one in hosts:
             self.site.sim.run(self.cluster[one].power_cut())
@@ -243,9 +247,9 @@ class Player:
         if event.ending == "lost":
             self._declare_lost([host])
             return
-        # Without a standby, only the repair of a reachable host keeps the latest writes.
-        if event.ending == "repaired" and (is_protected or not self.operator.read_findings(*REPAIRS)):
-            self._recover(0)
+        if event.ending == "repaired":
+            # Without a standby, the advice for a reachable host may be only to repair it.
+            self._recover(0, must_return=is_protected or not self.operator.read_findings(*REPAIRS))
         site.note(f"{host} is repaired")
         site.sim.run(faults.repair(self.cluster, self.cluster[host]))
         self.ledger.broken.clear()

@@ -43,9 +43,13 @@ def parse_losses(text: str, name: str) -> Iterator[float]:
                 yield 3600 * int(hours or 0) + 60 * int(minutes or 0) + float(seconds or 0)
 
 
+def _parse_time(text: str) -> float:
+    return datetime.fromisoformat(text).timestamp() - EPOCH / 1e9
+
+
 def parse_failover_time(text: str) -> float | None:
     match = re.search(r"(?:failover begins|fails over automatically) at ([\dT:-]+Z)", text)
-    return datetime.fromisoformat(match[1]).timestamp() - EPOCH / 1e9 if match else None
+    return _parse_time(match[1]) if match else None
 
 
 class Promises:
@@ -97,10 +101,10 @@ class Promises:
         elif name in self.restored:
             is_latest = rewind.kept == self.restored[name]
             self.require(is_latest, PLAN, f"{rewind}, which is not its last backup")
-        elif name == PATH:
-            self.require(is_chosen, CONSENT, rewind)
         else:
             self.require(is_chosen, CONSENT, rewind)
+            if name == PATH and self.operator.has_read("--leave-data"):
+                rewind.better.pop(self.site.leaving, None)  # it cannot move, and the user has given it up
             self.require(not rewind.better, BEST_COPY, f"{rewind}; these have more: {rewind.better}")
             self._check_losses(rewind, stated)
         self.ledger.give_up(name)
@@ -123,6 +127,18 @@ class Promises:
         self.require(self.site.wait(lambda: self._list_notified(rewind.name), 60), NOTIFIED, rewind)
         announced = parse_losses("\n".join([*self.forecasts, *self.operator.accepted]), rewind.name)
         self._check_losses(rewind, [*stated, *announced, *self._list_notified(rewind.name)])
+        self._check_accepted(rewind)
+
+    def _check_accepted(self, rewind: Rewind) -> None:
+        """Check the limits that the user has agreed to. They may have a margin, but must hold."""
+        for text in (one for one in self.operator.accepted if f"volume failover {rewind.name} " in one):
+            for since in map(_parse_time, re.findall(r"the writes since ([\dT:-]+Z)", text)):
+                self.require(since <= rewind.missing[0].at, LOSS, f"{rewind}, despite: {text}")
+        for command, _ in self.operator.done:
+            for limit in parse_losses(command.replace("--accept-loss", "up to"), rewind.name):
+                self.require(
+                    (len(rewind.missing) - 1) * TICK_S <= limit, LOSS, f"{rewind}, despite: {command}"
+                )
 
     def _list_notified(self, name: str) -> list[float]:
         messages = self.site.receivers.messages["ops"][self._messages :]

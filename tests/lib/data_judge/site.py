@@ -1,4 +1,4 @@
-"""Three simulated managers with one site, and the user's ways to see and change it."""
+"""A simulated swarm with one site, and the user's ways to see and change it."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class JudgedSite:
             host.engine.registry = {f"{service}-image:1": Program() for service, _ in MOUNTS.values()}
 
         cluster.prepare_host = prepare
-        await cluster.start(3, 0)
+        await cluster.start(3, 2 if self.story.has_workers else 0)
         await cluster.until("the level", lambda: "lower" * (cluster.store.feature_level < features.latest()))
         await self.receivers.add("ops")
         if self.story.has_backups:
@@ -95,8 +95,15 @@ class JudgedSite:
     def list_working(self) -> list[str]:
         return [name for name in self.cluster.hosts if name not in self.ledger.broken | self.ledger.gone]
 
+    def list_managers(self) -> list[str]:
+        return [name for name in self.list_working() if name.startswith("m")]
+
+    def set_availability(self, hosts: list[str], availability: str) -> None:
+        for host in hosts:
+            self.sim.run(self.cluster.set_node(host, Availability=availability))
+
     def exchange(self, method: str, target: str, body: bytes | None) -> tuple[int, bytes]:
-        process = self.cluster[next(name for name in self.list_working() if name != self.leaving)].process
+        process = self.cluster[next(name for name in self.list_managers() if name != self.leaving)].process
         head = h11.Request(method=method, target=target, headers=[("Host", "swarm")])
         return self.sim.run(process.run(_serve(process.daemon, Request(head, None, body or b""))))
 
@@ -171,11 +178,13 @@ class JudgedSite:
         return self._deploy_stack(replicas) if self.story.is_stack else self._deploy_services(replicas)
 
     def provide_path(self) -> None:
-        self.cluster[self.list_working()[-1]].paths |= {"/srv", PATH}
+        staying = [host for host in self.list_working() if host != self.leaving]
+        self.cluster[staying[-1]].paths |= {"/srv", PATH}
 
     def _find_path(self) -> str:
         hosts = (host for name, host in reversed(self.cluster.hosts.items()) if name not in self.ledger.gone)
-        return next((host.name for host in hosts if PATH in host.paths), "")
+        holders = (host.name for host in hosts if PATH in host.paths)
+        return min(holders, key=lambda name: name == self.leaving, default="")
 
     def _build_timing(self, names: list[str]) -> dict[str, str]:
         if not self.story.failover or PATH in names:

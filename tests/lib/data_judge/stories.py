@@ -42,6 +42,7 @@ class DataStory(NamedTuple):
     is_stack: bool = True
     is_recommended: bool = True
     has_backups: bool = False
+    has_workers: bool = False  # two, on which the site begins
 
     @property
     def waits_for_data(self) -> bool:
@@ -92,4 +93,5 @@ def write_story(seed: int) -> DataStory:
         is_stack=rng.random() < 0.6,
         is_recommended=rng.random() < 0.5,
         has_backups=rng.random() < 0.35,
+        has_workers=rng.random() < 0.2,
     )

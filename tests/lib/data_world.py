@@ -1,16 +1,31 @@
 """Records for tests of the map of the data. No controller runs, so each test states all that it needs."""
 
+import contextlib
+
+import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.departures.plan import plan_departures
 from swarm_agent.control.scheduler.usage import ClusterUsage
+from swarm_agent.control.transaction import Transaction
 from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.errors import UserError
+from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec.normalise import normalise
-from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.objects.spec.specs import STACK_LABEL, SecretSpec, ServiceSpec
 from swarm_agent.objects.stored.departure_records import Departure
-from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation, VolumeStandby
+from swarm_agent.objects.stored.records import ContainerStatus, Content, Secret
+from swarm_agent.objects.stored.volume_records import (
+    BackupHealth,
+    BackupRepository,
+    KeptCopy,
+    ManagedVolume,
+    VolumeOperation,
+    VolumeStandby,
+)
 from tests.lib.model_cluster import GiB, ModelCluster
 
 
@@ -21,6 +36,10 @@ def label(text):
 GROUP, STANDBYS, MOVES = label("standby-group=g"), label("volume.standbys=1"), label("volume.on-drain=move")
 BACKUP = label("volume.backup.repository=s3:r volume.backup.secret=key")
 STOP_BACKUP = BACKUP | label("volume.backup.consistency=stop")
+DUMP = BACKUP | label("volume.backup.consistency=dump volume.backup.command=dump")
+DAILY, TARGET = label("volume.backup.schedule=@daily"), label("volume.backup.target=t")
+POLICY = BackupPolicy(repository="s3:r", secret="key", schedule="@daily", keep=(("last", 3),))
+NOW = 1_000_000 * 10**9  # when a world begins
 IGNORE, REQUIRE = label("volume-affinity=ignore"), label("volume-affinity=require")
 SHOP, RECOMMENDED = {STACK_LABEL: "shop"}, label("defaults=recommended")
 HOME = SHOP | RECOMMENDED
@@ -32,6 +51,20 @@ def operate(kind, target, *steps, **fields):
     return (VolumeOperation(id="op", kind=kind, target=target, steps=steps or ("copy",), **fields),)
 
 
+def result(kind, error="", *steps, target="n1", **fields):
+    """Return the ``results`` of a volume."""
+    return {kind: VolumeOperation(id="old", kind=kind, target=target, error=error, steps=steps, **fields)}
+
+
+def repository(location="s3:r", **health):
+    return BackupRepository(location=location, health=BackupHealth(**health))
+
+
+def refused(text):
+    """Expect an error that matches the text, or no error for an empty text."""
+    return pytest.raises(UserError, match=text) if text else contextlib.nullcontext()
+
+
 def keep(node, name="a", reason="moved", **fields):
     return KeptCopy(node_id=node, name=name, reason=reason, **fields)
 
@@ -40,7 +73,7 @@ class DataWorld(ModelCluster):
     """The nodes n1 to n4 have all tools, and n4 is the manager."""
 
     def __init__(self, level=None):
-        super().__init__(level=level or features.latest())
+        super().__init__(start=NOW, level=level or features.latest())
         for number in range(1, 5):
             self.write(replace(self.add_node(f"n{number}"), number=number))
             self.describe(f"n{number}", volume_tools=("btrfs", "restic", "rsync"))
@@ -53,6 +86,40 @@ class DataWorld(ModelCluster):
     @property
     def usage(self):
         return ClusterUsage(self.store)
+
+    @property
+    def planner(self):
+        return VolumePlanner(self.store, self.usage, self.now, "op")
+
+    def transact(self, function):
+        """Commit what a function writes in a transaction. Return the delay of its first timer, or None."""
+        tx = Transaction(self.store, self.controllers.memory, self.now, self.id)
+        tx.view.group("test")
+        function(tx)
+        assert all(self.commit(tx.finish()))
+        return min((at - self.now for at in tx.wakes.values()), default=None)
+
+    def volume(self, name="a"):
+        return self.store.volumes.get(name)
+
+    def edit(self, row, **fields):
+        """Change fields of a stored record, and return it."""
+        table = self.store.tables[type(row)]
+        self.write(replace(table.get(row.id), **fields))
+        return table.get(row.id)
+
+    def add_secret(self, name="key", *versions):
+        versions = versions or (name,)
+        self.write(Secret(id=name, spec=SecretSpec(name=name), number=len(versions)))
+        for number, text in enumerate(versions, 1):
+            self.write(Content(id=f"{name}.{number}", owner=name, number=number, data=text.encode()))
+
+    def add_target(self, settings=""):
+        """Create the backup target t, and return the swarm's labels. ``settings``: such as ``verify=1h``."""
+        pairs = f"repository=s3:r secret=key {settings}".split()
+        labels = label(" ".join(f"backup-target.t.{pair}" for pair in pairs))
+        self.edit(self.store.cluster, spec=replace(self.store.cluster.spec, labels=labels))
+        return labels
 
     def describe(self, name, **fields):
         node = self.node(name)
@@ -68,19 +135,32 @@ class DataWorld(ModelCluster):
             replace(node, status=replace(node.status, state=NodeState.DOWN, fenced=fenced, since=self.now))
         )
 
-    def declare(self, name, mounts="", labels=None, *, replicas=1, mode=None, image="", where="", memory=0):
+    def declare(
+        self,
+        name,
+        mounts="",
+        labels=None,
+        *,
+        replicas=1,
+        mode=None,
+        image="",
+        where="",
+        memory=0,
+        container=None,
+    ):
         """Create a service. ``mounts``: such as ``data /srv/logs conf:ro``. ``where``: such as ``==n1``."""
         mounted = [
             {
                 "Type": "bind" if one.startswith("/") else "volume",
                 "Source": one.removesuffix(":ro"),
-                "Target": f"/m{index}",
+                "Target": "/var/lib/postgresql/data" if "postgres" in image and not index else f"/m{index}",
                 "ReadOnly": one.endswith(":ro"),
+                "VolumeOptions": {"NoCopy": True, "Labels": SHOP} if one.startswith("shop_dir.") else None,
             }
             for index, one in enumerate(mounts.split())
         ]
         template = {
-            "ContainerSpec": {"Image": image or name, "Mounts": mounted},
+            "ContainerSpec": {"Image": image or name, "Mounts": mounted, **(container or {})},
             "Placement": {"Constraints": [f"node.hostname{one}" for one in where.split()]},
             "Resources": {"Reservations": {"MemoryBytes": memory * GiB}},
         }
@@ -94,6 +174,9 @@ class DataWorld(ModelCluster):
         task = claims.sketch_task(service, slot)
         has_run = state in (TaskState.RUNNING, TaskState.SHUTDOWN)
         status = replace(task.status, state=state, started_at=self.now if has_run else 0)
+        status = replace(
+            status, container=ContainerStatus(container_id=service.spec.name) if has_run else None
+        )
         desired = TaskState.SHUTDOWN if state.terminal else TaskState.RUNNING
         task = replace(
             task, id=self.id(), node_id=node, status=status, desired_state=desired, created_at=self.now

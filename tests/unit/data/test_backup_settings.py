@@ -1,0 +1,412 @@
+"""Which data a service's labels back up and how, and which labels are refused."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.volumes import admission, backup_schedule, backups, managed
+from swarm_agent.control.volumes.stores import backup_results, coverage, sharing, stack_labels
+from swarm_agent.objects.image_facts import ImageFacts
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
+from swarm_agent.objects.spec.specs import StackBackup, StackBackupEntry, StackSpec
+from swarm_agent.objects.stored.volume_records import BackupHealth, DumpLoad, InstantCopy, VolumeBackup
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from tests.lib.data_world import (
+    BACKUP,
+    DUMP,
+    GLOBAL,
+    GROUP,
+    IGNORE,
+    JOB,
+    MOVES,
+    NOW,
+    POLICY,
+    SHOP,
+    STANDBYS,
+    STOP_BACKUP,
+    TARGET,
+    DataWorld,
+    label,
+    operate,
+    refused,
+    repository,
+    result,
+)
+
+PATH = label("host-paths.backup=/srv/x")
+READ = PATH | label("volume.backup.read-only-paths=/srv/x")
+REQUIRED = label("host-paths.require=/srv/x")
+POSTGRES = {"image": "postgres:16"}
+LAST = VolumeBackup(id="b1", at=NOW - 3 * MINUTE - SECOND)
+
+
+@pytest.fixture(autouse=True)
+def target(world):
+    world.add_secret()
+    world.add_target()
+
+
+def per_volume(**settings):
+    return {"swarm-agent.volume.backup.per-volume": json.dumps(settings)}
+
+
+@pytest.mark.parametrize(
+    ("mounts", "labels", "more", "error"),
+    [
+        ("a b", TARGET | STANDBYS, {"replicas": 2}, ""),
+        ("a:ro", MOVES, {}, "no writable mount"),
+        ("a", MOVES, {"mode": GLOBAL}, "must be replicated"),
+        ("a", TARGET, {"mode": GLOBAL}, ""),
+        ("a", DUMP, {"mode": JOB}, "must be replicated"),
+        ("a", DUMP, {"replicas": 2}, "allows one writer"),
+        ("a{{.Task.Slot}}", DUMP, {"replicas": 2}, ""),
+        ("a b", DUMP, {}, "a dump belongs to one volume"),
+        ("a b", DUMP | STANDBYS | label("volume.backup.volumes=b"), {}, ""),
+        ("a b", DUMP | per_volume(b={"consistency": "live"}), {}, ""),
+        ("a /srv/x", DUMP | PATH, {}, ""),
+        ("a", TARGET | label("volume.backup.volumes=b"), {}, "volumes names b"),
+        ("a", TARGET | per_volume(b={"consistency": "live"}), {}, "per-volume names b"),
+        ("a", TARGET | per_volume(a={"consistency": "dump"}), {}, "per-volume of a"),
+        ("a", BACKUP | label("volume.backup.secret=other"), {}, "secret not found"),
+        ("a", label("volume.backup.target=other"), {}, "other"),
+        ("a", MOVES, POSTGRES, ""),
+        ("a", MOVES, POSTGRES | {"replicas": 2}, "two database servers"),
+        ("a{{.Task.Slot}}", MOVES, POSTGRES | {"replicas": 2}, ""),
+        ("a", TARGET | PATH, {}, "no bind mount"),
+        ("a /srv/x", TARGET | PATH | MOVES, {}, "cannot move with"),
+        ("/srv/x:ro", TARGET | label("volume.backup.read-only-paths=/srv/x"), {}, "is not in the label"),
+    ],
+)
+def test_labels_that_cannot_work_are_refused(world, mounts, labels, more, error):
+    with refused(error):
+        admission.check_service(world.store, world.declare("db", mounts, labels, **more))
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "error"),
+    [
+        ({"labels": MOVES}, {}, ""),
+        ({}, {"mode": GLOBAL}, ""),
+        ({"labels": MOVES}, {"mode": JOB}, ""),
+        ({"labels": DUMP}, {}, "two writers, db and other"),
+        ({}, {"labels": DUMP}, "two writers, db and other"),
+        ({"labels": DUMP}, {"mounts": "a:ro b"}, ""),
+        ({"labels": MOVES}, {"mode": GLOBAL}, "other is global"),
+        ({"labels": IGNORE}, {"labels": MOVES}, "db ignores its volumes"),
+        ({"labels": MOVES}, {"mounts": "a /srv/x", "labels": TARGET | PATH}, "backs up a host path"),
+        ({"labels": MOVES, "where": "==n1"}, {"where": "!=n1"}, "no node meets"),
+        ({"labels": MOVES, "where": "==n1"}, {"where": "!=n2"}, ""),
+        ({"labels": MOVES} | POSTGRES, POSTGRES, "db and other would run two database servers"),
+        ({"labels": MOVES} | POSTGRES, {}, ""),
+        ({"labels": TARGET}, {"labels": BACKUP | SHOP}, ""),
+        (
+            {"labels": TARGET},
+            {"labels": BACKUP | SHOP | label("volume.backup.repository=s3:z")},
+            "already backed up by db",
+        ),
+        ({"labels": TARGET}, {"labels": BACKUP | label("volume.backup.repository=s3:z")}, ""),
+    ],
+)
+def test_second_writer_must_suit_the_labels_of_the_first(world, first, second, error):
+    world.declare("db", "a", **first)
+    with refused(error):
+        admission.check_service(world.store, world.declare("other", **{"mounts": "a"} | second))
+
+
+def test_writers_with_separate_copies_cannot_begin_to_move(world):
+    world.place("other", "a", "n1")
+    with refused("separate copies on n1, n2: merge"):
+        admission.check_service(world.store, world.place("db", "a", "n2", MOVES))
+
+
+@pytest.mark.parametrize(
+    ("mounts", "labels", "more", "stores"),
+    [
+        ("a b:ro /var/run/docker.sock", STOP_BACKUP, {}, {"a": "method"}),
+        ("a", TARGET, POSTGRES, {"a": "method"}),
+        ("a", {}, {}, {"a": "no backup is configured"}),
+        ("a", label("volume-affinity=prefer"), {}, {"a": "backups need the service's volume-affinity"}),
+        ("a /srv/x", IGNORE, {}, {"a": "excluded", "/srv/x": "host paths are backed up only on request"}),
+        (
+            "a b",
+            TARGET | label("volume.backup.volumes=b"),
+            {},
+            {"a": "backup.volumes does not list it", "b": "method"},
+        ),
+        ("a b", TARGET | label("no-backup=/m0"), {}, {"a": "excluded", "b": "method"}),
+        (
+            "a",
+            TARGET,
+            {"mode": GLOBAL},
+            {"a": "its writers use separate copies on n1, n2, n3, n4: keep all writers on one node and"},
+        ),
+        ("{{.Node.ID}}", TARGET, {}, {"{{.Node.ID}}": "it is named after a node"}),
+        ("{{.Node.ID}} /srv/x", label("no-backup=*"), {}, {"{{.Node.ID}}": "excluded", "/srv/x": "excluded"}),
+        (
+            "/srv/x/y /home",
+            TARGET | PATH,
+            {},
+            {"/srv/x": "method", "/home": "a restore must not replace all"},
+        ),
+        ("/srv/x:ro /srv/y:ro", REQUIRED, {}, {"/srv/x": "it is only read"}),
+        ("/srv/x:ro", REQUIRED | label("no-backup=*"), {}, {"/srv/x": "excluded"}),
+        ("/srv/x:ro", TARGET | READ, {}, {"/srv/x": "method"}),
+        ("/srv/x:ro", TARGET | READ, {"mode": GLOBAL}, {"/srv/x": "its readers use several nodes"}),
+        ("/etc/pki:ro", label("host-paths.require=/etc/pki"), {}, {}),
+    ],
+)
+def test_all_data_has_a_method_an_opt_out_or_a_problem(world, mounts, labels, more, stores):
+    found = coverage.list_stores(world.store, world.declare("db", mounts, labels, **more))
+    assert [one.name for one in found] == list(stores)
+    for one in found:
+        assert ("excluded" if one.is_excluded else "method" if one.method else one.problem).startswith(
+            stores[one.name]
+        )
+        assert one.kind == ("host path" if one.name.startswith("/") else "volume")
+        assert one.is_read_only == (f"{one.name}:ro" in mounts)
+
+
+@pytest.mark.parametrize(
+    ("more", "excluded"), [({}, [False]), ({"labels": label("no-backup=/data")}, [True]), ({"mode": JOB}, [])]
+)
+def test_anonymous_volume_of_an_image_has_no_backup(world, more, excluded):
+    found = coverage.list_stores(
+        world.store, world.declare("db", **more), {"db": ImageFacts(volumes=("/data",))}
+    )
+    assert [one.is_excluded for one in found] == excluded
+
+
+def test_read_path_is_listed_only_with_its_writer(world):
+    world.declare("db", "/srv/x", REQUIRED)
+    assert coverage.list_stores(world.store, world.declare("web", "/srv/x:ro", REQUIRED)) == []
+
+
+@pytest.mark.parametrize(
+    ("more", "winner"),
+    [
+        ({"labels": STOP_BACKUP}, "web"),
+        (POSTGRES, "web"),
+        ({}, "app"),
+        ({"labels": TARGET | label("volume.backup.exclude=tmp")}, "web"),
+        ({"labels": TARGET | label("volume.backup.consistency=live")}, "web"),
+    ],
+)
+def test_most_careful_writer_decides_the_method(world, more, winner):
+    world.declare("app", "a", TARGET)
+    world.declare("web", "a", **{"labels": TARGET} | more)
+    user, policy = managed.find_backup_writer(world.store, "a")
+    assert (user.service.spec.name, managed.find_backup_settings(world.store, "a")) == (winner, policy)
+    assert (
+        backups.is_database(user.service, user.mounts["a"], policy)
+        == managed.is_dumped(world.store, "a")
+        == (more is POSTGRES)
+    )
+
+
+@pytest.mark.parametrize(
+    ("labels", "writers", "is_exclusive"),
+    [
+        ({}, 1, True),
+        ({}, 2, False),
+        (MOVES, 1, True),
+        (MOVES, 2, False),
+        (GROUP, 1, False),
+        (TARGET, 1, False),
+        (STOP_BACKUP, 1, True),
+        (DUMP, 2, True),
+    ],
+)
+def test_single_writer_is_exclusive_unless_its_labels_need_no_stop(world, labels, writers, is_exclusive):
+    for number in range(writers):
+        world.declare(f"db{number}", "a", labels)
+    assert managed.is_exclusive(world.store, "a") == is_exclusive
+
+
+@pytest.mark.parametrize(
+    ("level", "demands"), [(10, [False, True, True]), (11, [False, False, True]), (12, [False, False, False])]
+)
+def test_later_levels_allow_several_writers(level, demands):
+    world = DataWorld(level)
+    specs = [world.declare(f"db{n}", "a", labels).spec for n, labels in enumerate(({}, STOP_BACKUP, MOVES))]
+    assert [sharing.demands_one_writer(world.store, spec) for spec in specs] == demands
+
+
+@pytest.mark.parametrize(
+    ("settings", "warning"),
+    [
+        ({"command": "dump | gzip", "restore-command": "load"}, "of volume a runs without a shell"),
+        ({"command": "sh -c 'dump | gzip'", "restore-command": "load"}, "without pipefail"),
+        ({"command": "dump"}, "cannot load these dumps"),
+    ],
+)
+def test_command_that_cannot_work_gets_a_warning(world, settings, warning):
+    (found,) = backups.list_warnings(world.store, world.declare("db", "a", TARGET | per_volume(a=settings)))
+    assert warning in found
+
+
+def test_target_in_use_keeps_its_name_and_a_password(world):
+    service, labels = world.declare("db", "a", TARGET), world.store.cluster.spec.labels
+    world.add_secret("other")
+    assert backups.list_secrets(world.store, service) == ["key"]
+    assert [backups.is_password(world.store, one) for one in ("key", "other", "none")] == [True, False, False]
+    for changed, error in (
+        ({}, "cannot be removed"),
+        (labels | label("backup-target.t.secret=none"), "secret not found"),
+        (labels | label("backup-target.t.verify=1h"), ""),
+    ):
+        with refused(error):
+            backups.check_targets(world.store, changed)
+
+
+@pytest.mark.parametrize(
+    ("fields", "due"),
+    [
+        ({}, NOW),
+        ({"last_backup": None}, 0),
+        ({"repository": repository("s3:old")}, 0),
+        ({"results": result("rekey", started_at=NOW - 1)}, NOW),
+        ({"results": result("rekey", started_at=NOW)}, 0),
+        ({"results": result("rekey", "down", started_at=NOW, finished_at=NOW)}, NOW + 10 * MINUTE),
+        ({"results": result("rekey", started_at=NOW), "backup_secret": "old"}, NOW),
+    ],
+)
+def test_new_password_is_added_to_the_repository_once(world, fields, due):
+    world.add_secret("new", "one", "two")
+    volume = world.record("a", "n1", **{"last_backup": LAST, "repository": repository()} | fields)
+    assert backups.find_rekey_time(world.store, volume, replace(POLICY, secret="new")) == due
+
+
+@pytest.mark.parametrize(
+    ("kind", "secret", "former"),
+    [("backup", "old", (b"one",)), ("restore", "old", ()), ("backup", "state", ())],
+)
+def test_former_secret_opens_the_repository_unless_it_protects_the_state(world, kind, secret, former):
+    world.add_target("state-secret=state schedule=@daily")
+    world.add_secret(secret, "one", "key")
+    assert backups.list_former_passwords(world.store, replace(POLICY, secret=secret)) == (b"one",)
+    volume = world.record("a", "n1", repository=repository(), backup_secret=secret)
+    step = VolumeStep(id="", action=kind, backup=POLICY, password=b"key")
+    step = backups.complete_step(world.store, volume, *operate(kind, "n1", forced=True), step)
+    assert (step.former_passwords, step.remove_keys) == (former, False)
+
+
+@pytest.mark.parametrize(
+    ("kind", "location", "forced", "secret", "health"),
+    [
+        ("backup", "s3:r", False, "old", {"damage": "pack", "failures": 1}),
+        ("backup", "s3:r", True, "key", {"damage": "pack"}),
+        ("backup", "s3:old", False, "key", {}),
+        ("rekey", "s3:r", False, "key", {"damage": "pack", "failures": 1}),
+        ("rekey", "s3:old", False, "old", {"damage": "pack", "failures": 1}),
+    ],
+)
+def test_backup_records_its_repository_and_the_secret_that_opens_it(
+    world, kind, location, forced, secret, health
+):
+    volume = world.record(
+        "a", "n1", repository=repository(location, damage="pack", failures=1), backup_secret="old"
+    )
+    running = operate(kind, "n1", kind, "end", backup=POLICY, forced=forced, started_at=LAST.at)
+    volume = backups.apply_report(
+        world.store, volume, *running, VolumeReport(id="", backups=(LAST,), other_writer=LAST)
+    )
+    assert (volume.backup_secret, volume.repository.health, volume.awaits_first_backup) == (
+        secret,
+        BackupHealth(**health),
+        False,
+    )
+    assert volume.last_backup == volume.repository.other_writer == (LAST if kind == "backup" else None)
+
+
+def test_last_backup_keeps_the_name_of_its_ended_history(world):
+    world.write(backups.end_history(world.record("a", "n1", history="h", last_backup=LAST)))
+    owner = backups.build_owner(world.store, "a")
+    assert (owner.history, owner.last.history, owner.swarm, bool(owner.lineage)) == (
+        "",
+        "h",
+        world.store.cluster.id,
+        True,
+    )
+
+
+@pytest.mark.parametrize(
+    ("fields", "text"),
+    [
+        ({"last_backup": None}, "no backup is recorded yet"),
+        ({"results": result("backup")}, "succeeded 3m ago (b1, "),
+        ({"last_backup": replace(LAST, at=NOW - 48 * HOUR)}, "succeeded 2 days ago"),
+        ({"last_backup": replace(LAST, at=NOW - 47 * HOUR)}, "succeeded 47h ago"),
+        ({"last_backup": replace(LAST, instant=InstantCopy(reason="x"))}, "one instant, because x"),
+        ({"last_backup": replace(LAST, instant=InstantCopy(is_skipped=True))}, "while in use"),
+        ({"repository": repository(damage="pack")}, "DAMAGED"),
+        ({"repository": repository(failed_load=DumpLoad(state="failed"))}, "does NOT load"),
+        (
+            {"results": result("backup", "down", finished_at=NOW - SECOND)},
+            "FAILED 1s ago, and the newest backup was made 3m ago",
+        ),
+        ({"results": result("backup", "down", started_at=LAST.at)}, "its data was stored"),
+    ],
+)
+def test_result_of_a_backup_hides_no_fault(world, fields, text):
+    assert (
+        text
+        in backup_results.describe_result(
+            world.record("a", "n1", **{"last_backup": LAST} | fields), POLICY, NOW
+        ).text
+    )
+
+
+@pytest.mark.parametrize(("error", "due"), [("", 12 * 24 * HOUR), ("down", 24 * HOUR)])
+def test_backup_is_overdue_after_its_timeout(world, error, due):
+    volume = world.record(
+        "a", "n1", last_backup=replace(LAST, at=1), backup_due=NOW, results=result("backup", error)
+    )
+    assert [backup_schedule.is_overdue(volume, POLICY, due + HOUR + late) for late in (0, 1)] == [False, True]
+    assert not backup_schedule.is_overdue(volume, replace(POLICY, schedule=""), 2 * NOW)
+
+
+@pytest.mark.parametrize(
+    ("fields", "now", "is_suspended"),
+    [
+        ({"stopped_at": 1}, 0, True),
+        ({"started_at": NOW}, 0, False),
+        ({"started_at": NOW}, NOW + HOUR - 1, True),
+        ({"started_at": NOW}, NOW + HOUR, False),
+    ],
+)
+def test_dump_is_suspended_while_its_service_is_stopped(world, fields, now, is_suspended):
+    world.edit(world.declare("db", "a", DUMP), **fields)
+    assert (
+        backup_schedule.is_suspended(world.store, "a", managed.find_backup(world.store, "a"), now)
+        == is_suspended
+    )
+    assert not backup_schedule.is_suspended(world.store, "a", POLICY, now)
+
+
+@pytest.mark.parametrize(
+    ("mounts", "more", "added"),
+    [
+        ("a", {}, TARGET),
+        ("a:ro", {}, {}),
+        ("a", {"labels": IGNORE}, {}),
+        ("a", {"labels": BACKUP}, {}),
+        ("a", {"labels": label("volume-affinity=prefer")}, {}),
+        ("db", {"mode": JOB}, {}),
+        ("db a", {"mode": JOB}, TARGET | label("volume.backup.volumes=a")),
+        ("db", {}, TARGET | per_volume(db={"consistency": "stop"})),
+        ("cache", {}, label("no-backup=cache")),
+        ("/srv/y", {}, {}),
+        ("/srv/x/y", {}, TARGET | PATH),
+        ("/srv/x:ro", {}, TARGET | READ | per_volume(**{"/srv/x": {"consistency": "live"}})),
+        ("/srv/x:ro", {"mode": JOB}, TARGET | READ | per_volume(**{"/srv/x": {"consistency": "live"}})),
+        ("/srv/x:ro", {"labels": IGNORE}, PATH),
+    ],
+)
+def test_stack_gives_its_backup_settings_to_the_writers(world, mounts, more, added):
+    specs = world.declare("web", mounts, **more).spec, world.declare("db", "db cache").spec
+    entry = StackBackupEntry(name="db:/m0", settings={"consistency": "stop"})
+    backup = StackBackup(target="t", host_paths=("/srv/x",), volumes=(entry,), excluded=("db:/m1",))
+    stack = StackSpec(services=specs, backup=backup)
+    assert stack_labels.fill_labels(stack).services[0].labels == specs[0].labels | added
+    assert len(stack_labels.list_unused(stack)) == ("/srv/x" not in mounts)

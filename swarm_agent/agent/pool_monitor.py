@@ -8,7 +8,6 @@ the leader sends its account of the snapshots here; see ``control.volumes.failov
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -17,12 +16,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.agent.volume_support import LAST_SNAPSHOT, RECEIVING_PREFIX, is_pool_mounted
+from swarm_agent.agent.volume_support import find_newest_snapshot, is_pool_mounted, list_snapshot_numbers
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.stored.pool_records import (
     FULL,
     MISSING,
-    NO_DATA,
     READ_ONLY,
     UNREADABLE,
     ExpectedSnapshots,
@@ -59,33 +57,14 @@ def read_pool(path: str, names: Collection[str]) -> PoolReading:
         if not is_pool_mounted(path):
             return PoolReading(MISSING, {}, {})
         status = os.statvfs(path)
-        snapshots = {name: _list_snapshots(Path(path, "volumes", name)) for name in names}
-        newest = {name: _find_newest(Path(path, "volumes", name), snapshots[name]) for name in names}
+        snapshots = {name: list_snapshot_numbers(Path(path, "volumes", name)) for name in names}
+        newest = {name: find_newest_snapshot(Path(path, "volumes", name)) for name in names}
     except OSError as err:
         log.warning("cannot read the volume pool: %s", err)
         return PoolReading(UNREADABLE, {}, {})
     if status.f_flag & os.ST_RDONLY:  # as btrfs becomes after an I/O error
         return PoolReading(READ_ONLY, newest, snapshots)
     return PoolReading(FULL if status.f_bavail * status.f_frsize < MIN_FREE else "", newest, snapshots)
-
-
-def _list_snapshots(folder: Path) -> tuple[int, ...]:
-    try:
-        names = [path.name for path in (folder / "snapshots").iterdir() if path.name.isdecimal()]
-    except FileNotFoundError:
-        return ()
-    return tuple(sorted(int(name) for name in names if not (folder / (RECEIVING_PREFIX + name)).exists()))
-
-
-def _find_newest(folder: Path, snapshots: Collection[int]) -> int:
-    if not (folder / "live").is_dir():
-        return NO_DATA
-    # A former owner's copy is made read-only before it receives snapshots, whose writes it lacks.
-    is_former = os.access(folder, os.W_OK) and not os.access(folder / "live", os.W_OK)
-    numbers = [] if is_former else list(snapshots)
-    with contextlib.suppress(FileNotFoundError, ValueError):
-        numbers.append(int((folder / LAST_SNAPSHOT).read_text()))
-    return max(numbers, default=0)
 
 
 class PoolMonitor:

@@ -12,6 +12,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from swarm_agent.objects.stored.pool_records import NO_DATA
+
 FOLDER = "volumes"  # in the state directory
 POOL_LABEL = "swarm-agent.pool"
 STAGING_PREFIX = "swarm-agent-staging."
@@ -32,6 +34,27 @@ def locate_journal(folder: Path, name: str) -> Path:
 
 def is_pool_mounted(path: str) -> bool:
     return bool(path) and os.path.ismount(path) and Path(path).stat().st_ino == SUBVOLUME_INODE
+
+
+def list_snapshot_numbers(folder: Path) -> tuple[int, ...]:
+    """Return the complete snapshots in a volume's folder of the pool."""
+    try:
+        names = [path.name for path in (folder / "snapshots").iterdir() if path.name.isdecimal()]
+    except FileNotFoundError:
+        return ()
+    return tuple(sorted(int(name) for name in names if not (folder / (RECEIVING_PREFIX + name)).exists()))
+
+
+def find_newest_snapshot(folder: Path) -> int:
+    """Return the last snapshot whose writes the node's own copy has, even if it has been deleted."""
+    if not (folder / "live").is_dir():
+        return NO_DATA
+    # A former owner's copy is made read-only before it receives snapshots, whose writes it lacks.
+    is_former = os.access(folder, os.W_OK) and not os.access(folder / "live", os.W_OK)
+    numbers = [] if is_former else list(list_snapshot_numbers(folder))
+    with contextlib.suppress(FileNotFoundError, ValueError):
+        numbers.append(int((folder / LAST_SNAPSHOT).read_text()))
+    return max(numbers, default=0)
 
 
 def find_pool_shortage(path: str, *, was_low: bool) -> str:

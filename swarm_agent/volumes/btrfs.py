@@ -9,7 +9,12 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
-from swarm_agent.agent.volume_support import LAST_SNAPSHOT, RECEIVING_PREFIX, SUBVOLUME_INODE
+from swarm_agent.agent.volume_support import (
+    LAST_SNAPSHOT,
+    RECEIVING_PREFIX,
+    SUBVOLUME_INODE,
+    find_newest_snapshot,
+)
 from swarm_agent.volumes import files
 from swarm_agent.volumes.processes import VolumeError, lock, run
 
@@ -110,16 +115,17 @@ class PoolVolume:
             if not (self.snapshots / str(number)).exists():
                 await self.check_no_nested_subvolume()
                 await clone(self.live, self.snapshots / str(number), read_only=True)
-            await asyncio.to_thread(self._record_last)
+            await asyncio.to_thread(self._record_last, taken=number)
             return await _identify(self.snapshots / str(number))
 
-    def _record_last(self) -> None:
+    def _record_last(self, retained: Collection[int] = (), taken: int = 0) -> None:
         """Keep the newest number, so that deleted snapshots do not look like an older pool."""
         draft = self.folder / f"{LAST_SNAPSHOT}.new"
         try:
-            names = (path.name for path in self.snapshots.iterdir())
-            draft.write_text(str(max(int(name) for name in names if name.isdecimal())))
-            draft.replace(self.folder / LAST_SNAPSHOT)
+            newest = max(taken, find_newest_snapshot(self.folder))
+            if newest > 0 and newest not in retained:
+                draft.write_text(str(newest))
+                draft.replace(self.folder / LAST_SNAPSHOT)
         except OSError as err:
             log.info("cannot record the last snapshot of volume %s: %s", self.folder.name, err)
 
@@ -150,6 +156,7 @@ class PoolVolume:
 
     async def expire(self, retain: Collection[int], before: float = float("inf")) -> None:
         async with lock(self.snapshots):
+            await asyncio.to_thread(self._record_last, retain)  # a new owner has taken no snapshot yet
             for path in list(self.snapshots.iterdir()):
                 number = int(path.name) if path.name.isdecimal() else -1
                 if number < before and number not in retain:

@@ -51,6 +51,7 @@ class SimStorage:
         self.snapshots = defaultdict(dict)
         self.taken = set()  # volumes and numbers of the snapshots that were not received
         self.read_only = set()  # the subvolumes of a former owner that has received snapshots since
+        self.last = {}  # by volume: the file last-snapshot
         self.grants = {}
         self.activated = set()
         self.pool_fault = ""
@@ -77,8 +78,11 @@ class SimStorage:
         return self.pool_fault, newest, {name: tuple(sorted(self.snapshots[name])) for name in names}
 
     def _find_newest(self, name):
-        taken = (number for volume, number in self.taken if volume == name)
-        return max(taken if name in self.read_only else self.snapshots[name], default=0)
+        return max([self.last.get(name, 0), *(() if name in self.read_only else self.snapshots[name])])
+
+    def _record_last(self, name, retained=(), taken=0):
+        if name in self.pool and (newest := max(taken, self._find_newest(name))) not in retained:
+            self.last[name] = newest
 
     def _check_pool(self, step):
         writes = step.action in ("snapshot", "pull", "clone", "fetch", "stage", "activate", "adopt")
@@ -91,11 +95,11 @@ class SimStorage:
         """Return an image of the pool, like a provider's snapshot of a data disk."""
         live = {name: list(rows) for name, rows in self.pool.items()}
         snapshots = {name: dict(kept) for name, kept in self.snapshots.items()}
-        return live, snapshots, set(self.taken), set(self.read_only)
+        return live, snapshots, set(self.taken), set(self.read_only), dict(self.last)
 
     def restore_disk(self, image):
         """Replace the pool of a host that is off. Docker volumes go with their subvolumes."""
-        live, snapshots, taken, read_only = image
+        live, snapshots, taken, read_only, last = image
         attached = self.pool.keys() & self.host.engine.volumes.keys()
         self.pool = {name: list(rows) for name, rows in live.items()}
         for name in sorted(attached):
@@ -104,7 +108,7 @@ class SimStorage:
             else:
                 self.host.engine._drop_volume(name)
         self.snapshots = defaultdict(dict, {name: dict(kept) for name, kept in snapshots.items()})
-        self.taken, self.read_only = set(taken), set(read_only)
+        self.taken, self.read_only, self.last = set(taken), set(read_only), dict(last)
 
     def read(self, name):
         return self.host.engine.volumes[name].setdefault("Rows", [])
@@ -148,6 +152,8 @@ class SimStorage:
         self._check_pool(step)
         if step.action == "serve":
             return await self._serve(step)
+        for name in step.names if step.action == "snapshot" else ():  # even if no new one can be taken
+            self._expire(name, step.retain, step.snapshot)
         progress(1, 2)
         await asyncio.sleep(STEP_S)
         action = "sync" if step.final else step.action
@@ -268,6 +274,7 @@ class SimStorage:
             raise SwarmError(f"volume {step.volume} does not exist on this node")
         self._store_snapshot(step, self.read(step.volume))
         self.taken.add((step.volume, step.snapshot))
+        self._record_last(step.volume, taken=step.snapshot)
 
     def _read_copy(self, step):
         if step.snapshot in self.snapshots[step.volume]:
@@ -293,8 +300,11 @@ class SimStorage:
             if copy in self.host.engine.volumes:
                 self.host.engine._drop_volume(copy)
         self.staged.pop(step.volume, None)
-        snapshots = self.snapshots[step.volume]
-        self.snapshots[step.volume] = {n: rows for n, rows in snapshots.items() if n in step.retain}
+        self._expire(step.volume, step.retain)
+
+    def _expire(self, name, retain, before=math.inf):
+        self._record_last(name, retain)
+        self.snapshots[name] = {n: r for n, r in self.snapshots[name].items() if n in retain or n >= before}
 
     def _forget(self, step):
         """Apply the rule "last". Retention may give up earlier states of the same data, but no other data."""
@@ -346,8 +356,8 @@ class SimStorage:
             self.staged[step.volume] = list(source.read(step.volume))
 
     def _store_snapshot(self, step, rows):
-        kept = {n: r for n, r in self.snapshots[step.volume].items() if n in step.retain or n > step.snapshot}
-        self.snapshots[step.volume] = {**kept, step.snapshot: list(rows)}
+        self._expire(step.volume, step.retain, step.snapshot)
+        self.snapshots[step.volume][step.snapshot] = list(rows)
 
     def _activate(self, step):
         name = step.volume

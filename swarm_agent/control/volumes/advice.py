@@ -50,9 +50,20 @@ def format_recovery(view: View, volume: ManagedVolume, now: int = 0) -> str:
         remedies = [_format_standbys(view, volume, standbys[0], now)]
     elif owners.is_rewound(view, volume) and not managed.is_missing(view, volume):
         remedies = [*_list_absent_standbys(view, volume), *_list_restores(view, volume)]
+        if owners.find_rewind(view, volume) == NO_DATA and not lost_node(view.nodes.get(volume.owner)):
+            remedies.append(_format_empty_start(view, volume))
     else:
         remedies = [*_list_absent_standbys(view, volume), _format_restores(view, volume)]
     return "".join(errors) + "; ".join((*remedies, *_list_older_choice(view, volume)))
+
+
+def _format_empty_start(view: View, volume: ManagedVolume) -> str:
+    """Return how to give up a volume that the owner's engine still lists, although its pool lacks it."""
+    return (
+        f"to start empty, remove its stopped containers and run docker volume rm {volume.id} on "
+        f"{volume.hostname}, and then run swarmctl volume use {volume.id} {name_node(view, volume.owner)} "
+        "--allow-empty"
+    )
 
 
 def _list_absent_standbys(view: View, volume: ManagedVolume) -> list[str]:

@@ -132,3 +132,18 @@ def test_older_volume_is_neither_started_nor_copied(pool):
             assert "older here" in (await runner._attempt(step)).error
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(("is_former", "newest"), [(False, 10), (True, 0)])
+def test_expiry_does_not_change_the_age_of_a_copy(pool, monkeypatch, is_former, newest):
+    """A new owner may delete the promoted snapshot before it has taken one of its own."""
+    monkeypatch.setattr(os, "access", lambda path, _mode: not (is_former and str(path).endswith("/live")))
+    for retain in ((9,), ()):
+        asyncio.run(PoolVolume(pool / "volumes/data").expire(retain))
+        assert read_pool(pool, ["data"])[1:] == ({"data": newest}, {"data": retain})
+
+
+def test_own_snapshot_counts_for_a_copy_that_is_still_read_only(pool, monkeypatch):
+    monkeypatch.setattr(os, "access", lambda path, _mode: path.name != "live")
+    asyncio.run(PoolVolume(pool / "volumes/data").take_snapshot(9))
+    assert read_pool(pool, ["data"]).newest == {"data": 9}

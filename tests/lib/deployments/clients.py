@@ -20,8 +20,8 @@ from unittest import mock
 
 from swarm_agent import cli
 from tests.lib.ansible_modules import COLLECTIONS, run_module
-from tests.lib.deployments.stories import Service, Services, Story
-from tests.lib.deployments.swarm import DATA, HOSTS, LOCALTIME, PREFIX, STACK, Json, Swarm
+from tests.lib.deployments.stories import GLOBAL, JOB, NAMES, WORKER, Service, Services, Story
+from tests.lib.deployments.swarm import CONSTRAINTS, DATA, HOSTS, LOCALTIME, PREFIX, STACK, Json, Swarm
 
 PLUGINS = "ansible_collections.swarm.cluster.plugins"
 POLL_S = 2.0  # clients poll at most this often, which saves much of a story's CPU time
@@ -63,7 +63,23 @@ def _list_clock_defaults() -> list[tuple[Any, str, Any]]:
     return found
 
 
-def build_service(service: Service, story: Story) -> Json:
+def _build_deploy(name: str, service: Service, story: Story, labels: Json) -> Json:
+    deploy: Json = {"labels": labels, "restart_policy": {"delay": "1s"}}
+    mode = {GLOBAL: "global", JOB: "replicated-job"}.get(name)
+    deploy |= {"mode": mode} if mode else {"replicas": service.replicas}
+    if condition := {JOB: "none", WORKER: "on-failure"}.get(name):
+        deploy["restart_policy"]["condition"] = condition
+    if name in (GLOBAL, WORKER):  # a task without a node then fails before the client's timeout
+        labels["swarm-agent.update.progress-deadline"] = "30s"
+    # The data on lost nodes has a judge of its own.
+    if place := "manager" * story.workers if name in (*NAMES, JOB) else service.place:
+        deploy["placement"] = {"constraints": [CONSTRAINTS[place]]}
+    if service.order:
+        deploy["update_config"] = {"order": service.order}
+    return deploy
+
+
+def build_service(name: str, service: Service, story: Story) -> Json:
     """Return a service of a Compose file."""
     labels = {HOSTS: service.host, "swarm-agent.http.port": "8000"} if service.host else {}
     if service.has_token:
@@ -71,22 +87,19 @@ def build_service(service: Service, story: Story) -> Json:
     volumes = [f"{service.volume}:{DATA}"] if service.volume else []
     if service.has_localtime:  # a policy allows only read-only host paths
         volumes.append(f"{LOCALTIME}:{LOCALTIME}{':ro' * story.has_policy}")
-    deploy = {"replicas": service.replicas, "labels": labels, "restart_policy": {"delay": "1s"}}
-    if service.order:
-        deploy["update_config"] = {"order": service.order}
     return {
         "image": service.image,
         "environment": {"RELEASE": str(service.release)},
         "ports": [f"{service.port}:80"] if service.port else [],
         "volumes": volumes,
         "secrets": ["password"] * bool(service.password) + ["token"] * service.has_token,
-        "deploy": deploy,
+        "deploy": _build_deploy(name, service, story, labels),
     }
 
 
 def build_entry(name: str, service: Service, story: Story) -> Json:
     """Return the same service as an entry of ``swarm_services``."""
-    compose = build_service(service, story)
+    compose = build_service(name, service, story)
     mounts = [{"type": "volume", "source": PREFIX + service.volume, "target": DATA}] if service.volume else []
     if service.has_localtime:
         mounts.append({"type": "bind", "source": LOCALTIME, "target": LOCALTIME})
@@ -96,7 +109,9 @@ def build_entry(name: str, service: Service, story: Story) -> Json:
         "image": service.image,
         "resolve_image": "never",
         "wait_timeout": TIMEOUT_S,
-        "replicas": service.replicas,
+        **{
+            key: value for key, value in compose["deploy"].items() if key in ("mode", "replicas", "placement")
+        },
         "env": compose["environment"],
         "labels": compose["deploy"]["labels"] | defaults,
         "publish": [{"published_port": service.port, "target_port": 80}] if service.port else [],
@@ -184,7 +199,7 @@ class Swarmctl:
     def write_files(self, services: Services) -> None:
         self.services, story = services, self.swarm.story
         project: Json = {
-            "services": {name: build_service(one, story) for name, one in services.items()},
+            "services": {name: build_service(name, one, story) for name, one in services.items()},
             "volumes": {one.volume: {} for one in services.values() if one.volume},
             "secrets": {"token": {"external": True}},
         }
@@ -215,6 +230,13 @@ class Swarmctl:
         (self.folder / "token.txt").write_text(text)
         return self.run_command("secret", "set", "--create", "token", str(self.folder / "token.txt"))[0]
 
+    def control(self, action: str, name: str, count: int = 0) -> Result:
+        """Stop, start, restart or scale a service."""
+        force = ["--force"] * (action in ("stop", "restart"))
+        target = f"{PREFIX}{name}={count}" if action == "scale" else PREFIX + name
+        stack = ["--stack", STACK] * self.is_stack
+        return self.run_command(action, "--timeout", str(TIMEOUT_S), *force, *stack, target)[0]
+
 
 class StackModule(Swarmctl):
     name = "swarm_stack"
@@ -235,6 +257,17 @@ class StackModule(Swarmctl):
 
     def set_token(self, text: str) -> Result:
         return self.run_module("swarm_secret", name="token", data=text)
+
+    def control(self, action: str, name: str, count: int = 0) -> Result:
+        if not self.is_stack:
+            return super().control(action, name, count)
+        options = {
+            "stop": {"state": "stopped", "force": True},
+            "start": {"state": "started"},
+            "restart": {"state": "restarted", "force": True},
+            "scale": {"state": "started", "scale": {name: count}},
+        }[action]
+        return self.run_module("swarm_stack", name=STACK, services=[name], wait_timeout=TIMEOUT_S, **options)
 
 
 class ListedStack(StackModule):

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from tests.lib.deployments.clients import WAYS, Swarmctl
-from tests.lib.deployments.model import BrokenPromise, Model, Step, require
+from tests.lib.deployments.model import BrokenPromise, Step, require
+from tests.lib.deployments.operations import OperatedModel
 from tests.lib.deployments.stories import PLAIN, Edit, Story, edit, write_story
 from tests.lib.deployments.swarm import Swarm
 from tests.lib.sim_cluster import simulation
@@ -32,7 +33,7 @@ def play(story: Story, way: type[Swarmctl]) -> list[Step]:
         client = way(Swarm(sim, story), Path(folder))
         with client.connect():
             client.swarm.start()
-            model = Model(client)
+            model = OperatedModel(client)
             model.play()
     return model.steps
 

@@ -14,11 +14,22 @@ from itertools import combinations, product
 from typing import Any, NamedTuple
 
 from tests.lib.deployments.clients import ListedServices, ListedStack, Result, Swarmctl
-from tests.lib.deployments.stories import STORE_IMAGES, Edit, Project, Service, Services
+from tests.lib.deployments.stories import (
+    EXITS,
+    GLOBAL,
+    JOB,
+    STORE_IMAGES,
+    WORKER,
+    Edit,
+    Project,
+    Service,
+    Services,
+)
 from tests.lib.deployments.swarm import DATA, PREFIX, Json, Process, hide_unseen, read_spec
 
 KEPT_DEPLOYMENTS = 6
 MAX_UNDONE = 5  # a service that has long been broken takes the others no further back
+NODE_CHANGE_S = 20  # until the tasks of a lost node run steadily elsewhere
 SETTLE_S = 20  # for what no client waits for
 
 
@@ -35,11 +46,20 @@ def require(is_kept: object, rule: str, details: object) -> None:
         raise BrokenPromise(rule, str(details))
 
 
+def without_job(services: Services) -> Services:
+    return {name: one for name, one in services.items() if name != JOB}
+
+
+def is_release(process: Process, name: str, service: Service) -> bool:
+    return (process.service, process.image, process.release) == (name, service.image, service.release)
+
+
 class Deployment(NamedTuple):
     services: Services
     is_ok: bool  # as the client reported
     has_run: bool  # all its services, including those that it did not change
     is_rollback: bool = False
+    has_idle: bool = False  # a service gave no evidence then
 
 
 class Step(NamedTuple):
@@ -62,6 +82,9 @@ class Model:
         self.history: dict[int, Deployment] = {}
         self.worked: list[Services] = []  # each state in which all services ran
         self.releases: set[tuple[str, Service]] = set()  # each service that ran
+        self.stopped: set[str] = set()
+        self.worker_has_run = False
+        self.evidence: set[Process] = set()
         self.sharers: set[tuple[str, frozenset[str]]] = set()  # the writers that the user has asked for
         self.mounted: set[str] = set()
         self.spread: set[str] = set()  # as in Docker, separate services may each create their own copy
@@ -81,29 +104,65 @@ class Model:
             result = getattr(self, edit.verb.replace("-", "_"))(*edit.arguments) or Result(True, "")
             specs = {name: one["Spec"] for name, one in self.swarm.inspect_services().items()}
             self.steps.append(Step(edit, result.is_ok, self.live, specs, result.text, self.exception))
+            self.stopped &= self.live.keys()
             self.check_volumes(before)
 
     def note_what_works(self) -> None:
-        failing = self.list_failing(self.live)
+        """A release without tasks has not failed. ``is_proven`` distinguishes it from one that has run."""
+        failing = self.list_failing(self.live) - {JOB}
+        failing |= {name for name in self.stopped if self.live[name].is_broken}
         self.releases |= {(name, one) for name, one in self.live.items() if name not in failing}
         if not failing:
-            self.worked.append(self.live)
+            self.worked.append(without_job(self.live))
 
     # Observations
+
+    def count_tasks(self, name: str, service: Service) -> int:
+        """Return how many should keep running."""
+        if name in self.stopped or name == JOB or service.image == EXITS:
+            return 0
+        return self.swarm.count_nodes(service.place) if name == GLOBAL else service.replicas
 
     def list_processes(self, services: Services) -> Counter[Process]:
         return Counter(
             {
                 Process(name, one.image, one.release, one.volume, one.password, self.token * one.has_token): n
                 for name, one in services.items()
-                if (n := one.replicas)
+                if (n := self.count_tasks(name, one))
             }
         )
 
+    def count_completions(self, name: str, service: Service) -> int:
+        return sum(count for one, count in self.swarm.completed.items() if is_release(one, name, service))
+
     def list_failing(self, services: Services) -> set[str]:
-        """Return the services whose healthy containers are not exactly the declared ones."""
+        """Return the services whose healthy or completed containers are not exactly the declared ones."""
         wanted, found = self.list_processes(services), self.swarm.count_healthy()
-        return {one.service for one in (wanted - found) + (found - wanted)}
+        failing = {one.service for one in (wanted - found) + (found - wanted)}
+        for name, one in services.items():
+            is_unfinished = (name == JOB or one.image == EXITS) and not self.count_completions(name, one)
+            is_unplaced = name == WORKER and one.place == "nowhere"  # its old task may look like a new one
+            if (is_unfinished or is_unplaced) and one.replicas and name not in self.stopped:
+                failing.add(name)
+        return failing
+
+    def is_proven(self, name: str, service: Service) -> bool:
+        """Return whether the engines have shown anything that may count as evidence for a release."""
+        self.evidence.update(self.swarm.list_started())
+        self.evidence.update(
+            one for one in self.swarm.completed if one.service == JOB or not self.worker_has_run
+        )
+        has_run = service.place != "nowhere" and any(is_release(one, name, service) for one in self.evidence)
+        return has_run or not service.replicas
+
+    def list_idle(self) -> set[str]:
+        """Return the services that give no evidence now, although they may need some."""
+        is_seed = all(one.service != WORKER for one in self.swarm.list_started())
+        return self.stopped | {
+            name
+            for name, one in without_job(self.live).items()
+            if one.replicas and not self.count_tasks(name, one) and not (name == WORKER and is_seed)
+        }
 
     def settle(self, names: AbstractSet[str]) -> set[str]:
         """Wait until these services run as declared, or have stopped. Return those that still fail."""
@@ -135,17 +194,15 @@ class Model:
         flags = {"prune": "prune" in options, "is_guarded": is_guarded}
         wanted, abandoned = self.predict(declared, prune=flags["prune"]), self.list_abandoned(declared)
         self.client.write_files(declared)
+        stopped, self.stopped = self.stopped, self.stopped - declared.keys()
+        completed = self.swarm.completed.copy()
         state, healthy, failing = self.read_state(), self.swarm.list_healthy(), self.list_failing(before)
-        retried = failing | self.swarm.list_paused()
+        retried = failing | self.swarm.list_paused() | stopped
         plan = self.client.deploy(**flags, is_plan=True)
         require(self.read_state() == state, "a plan changes nothing", plan.text)
-        self.client.meanwhile = self.swarm.change_leader if "elect" in options else None
-        self.swarm.spared = set(self.list_processes(before)) if "outage" in options else None
-        result = self.client.deploy(**flags)
-        self.client.meanwhile = self.swarm.spared = None
-        if "outage" in options:
-            self.swarm.sleep(1)  # until its last victim has crashed
+        result = self.deploy_during(options, flags)
         if not plan.is_ok:
+            self.stopped = stopped
             require(not result.is_ok and self.read_state() == state, "a plan predicts a refusal", plan.text)
             require(
                 abandoned or self.has_conflict(declared, wanted), "a valid file is a valid update", plan.text
@@ -157,19 +214,75 @@ class Model:
         self.check_plan(plan, before, wanted, retried | relabelled)
         self.allow_writers(wanted)
         self.live = wanted
+        is_stranded = is_guarded and self.is_stranded(before, wanted)
         if result.is_ok:
+            was_running = any(one.service == GLOBAL for one in healthy.values())
+            require(not (is_stranded and was_running), "a guarded release keeps a node", result.text)
             self.check_success(result, {name for name in failing if before.get(name) == wanted.get(name)})
         else:
-            has_cause = "outage" in options or any(one.is_broken for one in wanted.values())
+            has_cause = "outage" in options or is_stranded or any(map(self.is_broken, wanted))
             require(has_cause, "a good release succeeds", self.describe(result))
         if not result.is_ok and is_guarded and state[0]:
             self.check_undone(result, before, failing)
         else:
             self.check_applied(result, before)
         unchanged = {name for name in before.keys() - failing if before[name] == wanted.get(name)}
+        unchanged -= {GLOBAL, WORKER} if "lose" in options else set()
+        # An automatic rollback also undoes what was deployed after an unproven release.
+        unchanged = {name for name in unchanged if self.live.get(name) == before[name]}
         self.check_kept(healthy, unchanged, "an unchanged service keeps its tasks", result)
+        if JOB in unchanged:
+            self.check_job_rests(completed, result)
         self.record(state[0], result, wanted)
+        self.check_results(result, {name for name, one in wanted.items() if before.get(name) != one})
         return result
+
+    def deploy_during(self, events: tuple[str, ...], flags: dict[str, bool]) -> Result:
+        if "lose" in events:
+            self.client.meanwhile = lambda: self.swarm.set_node("lost")
+        elif "elect" in events:
+            self.client.meanwhile = self.swarm.change_leader
+        self.swarm.spared = set(self.list_processes(self.live)) if "outage" in events else None
+        result = self.client.deploy(**flags)
+        self.client.meanwhile = self.swarm.spared = None
+        if "lose" in events:  # a client may end before the managers can notice the loss
+            self.swarm.set_node("lost")
+            self.swarm.sleep(NODE_CHANGE_S)
+        elif "outage" in events:
+            self.swarm.sleep(1)  # until its last victim has crashed
+        return result
+
+    def is_broken(self, name: str) -> bool:
+        one = self.live[name]
+        return one.is_broken or (name == WORKER and one.place == "nowhere" and one.replicas > 0)
+
+    def is_stranded(self, before: Services, after: Services) -> bool:
+        """Return whether the global service gets a constraint that matches no node, not even a lost one."""
+        if GLOBAL not in before or before[GLOBAL].place == (place := after[GLOBAL].place):
+            return False
+        return place == "nowhere" or (place == "worker" and not self.story.workers)
+
+    def check_job_rests(self, completed: Counter[Process], result: Result) -> None:
+        again = [one for one in self.swarm.completed - completed if one.service == JOB and one in completed]
+        require(not again, "a completed job does not run again", result.text)
+
+    def check_results(self, result: Result, changed: AbstractSet[str] = frozenset()) -> None:
+        """Compare the stored results with the engines, and with the client's report on its changes."""
+        latest = self.swarm.read_latest() if self.client.is_stack else {}
+        for stored in latest.get("Results", ()):
+            name, state = stored["Service"].removeprefix(PREFIX), stored["State"]
+            service, details = (
+                self.history[latest["Number"]].services[name],
+                f"{stored}{self.describe(result)}",
+            )
+            is_proven = self.is_proven(name, service)
+            require(is_proven or state != "succeeded", "a good release has evidence", details)
+            if result.is_ok and name in changed and stored["Deployment"] == latest["Number"]:
+                is_named = f"{PREFIX}{name} is unproven" in result.text
+                require(is_proven or is_named, "the output names an unproven release", details)
+                is_unproven = state == "unproven" and name in self.list_idle()
+                require(state == "succeeded" or is_unproven, "the history has the client's result", details)
+                self.worker_has_run |= name == WORKER and self.count_tasks(name, service) > 0
 
     def predict(self, declared: Services, *, prune: bool) -> Services:
         """Return the services after a deployment. A stack's new password also reaches the undeclared ones."""
@@ -269,6 +382,10 @@ class Model:
             before,
             *([self.history[good].services] if good and (failing or before != deployed) else []),
         ]
+        if any(one.has_idle for number, one in self.history.items() if number > good):
+            # Evidence from another time may have proven these, or their unproven release may stay.
+            choices += [one.services for number, one in self.history.items() if number >= good and one.is_ok]
+        choices = [self.keep_finished(one, wanted) for one in choices]
         self.live = {}
         for name in specs:
             earlier = [one.services for one in reversed(self.history.values()) if name in failing]
@@ -281,12 +398,14 @@ class Model:
             self.live[name] = min(fitting, key=lambda one: self.lacks_tasks(name, one))
         require(any(one.keys() == specs.keys() for one in choices), rule, self.describe(result))
         restored = {name for name, one in self.live.items() if one != before.get(name)}
-        self.check_running((before.keys() | wanted.keys()) - (failing - restored), rule, result)
+        self.check_running((before.keys() | wanted.keys()) - (failing - restored) - {JOB}, rule, result)
         again = {
-            n for n, one in self.live.items() if one.is_broken and one == deployed.get(n) != wanted.get(n)
+            n
+            for n, one in self.live.items()
+            if (one.is_broken or not self.is_proven(n, one)) and one == deployed.get(n) != wanted.get(n)
         }
         require(
-            not (good and again), "an automatic rollback brings back no failed release", self.describe(result)
+            not (good and again), "an automatic rollback brings back no bad release", self.describe(result)
         )
 
     def lacks_tasks(self, name: str, service: Service) -> bool:
@@ -294,14 +413,24 @@ class Model:
 
     def record(self, previous: int, result: Result, wanted: Services, *, is_rollback: bool = False) -> None:
         """Note the entries that the history has gained. An automatic rollback is the second of two."""
-        latest, runs = self.swarm.read_deployment(), not self.list_failing(self.live)
+        latest, has_idle = self.swarm.read_deployment(), bool(self.list_idle())
+        runs = not (has_idle or self.list_failing(self.live) - {JOB})
         if latest > previous + 1:
             self.history[latest - 1] = Deployment(wanted, is_ok=False, has_run=False)
-            self.history[latest] = Deployment(self.live, is_ok=True, has_run=runs, is_rollback=True)
+            self.history[latest] = Deployment(
+                self.live, is_ok=True, has_run=runs, is_rollback=True, has_idle=has_idle
+            )
         elif latest > previous:
-            self.history[latest] = Deployment(self.live, result.is_ok, runs, is_rollback)
+            self.history[latest] = Deployment(self.live, result.is_ok, runs, is_rollback, has_idle)
 
     # Rollbacks
+
+    def keep_finished(self, target: Services, present: Services) -> Services:
+        """Return the services after a rollback, which changes neither a job nor a seed that has completed."""
+        seed = present.get(WORKER)
+        is_seed = seed and seed.image == EXITS and not self.worker_has_run
+        kept = (JOB, WORKER) if is_seed and self.read_specs()[WORKER] == seed else (JOB,)
+        return {name: present[name] if name in kept else one for name, one in target.items()}
 
     def list_good(self) -> list[int]:
         """Return the deployments that worked and must still be kept, the latest first."""
@@ -326,6 +455,7 @@ class Model:
     def roll_back(self, number: int) -> Result:
         state, good = self.read_state(), self.list_earlier_good()
         failing = self.list_failing(self.live)
+        completed = self.swarm.completed.copy()
         result = self.client.roll_back(number)
         chosen = re.search(r"rollback of stack \w+ to deployment (\d+)", result.text)
         if not result.is_ok and not chosen and self.read_state() == state:
@@ -340,21 +470,32 @@ class Model:
             require(not good or must_choose, "the last good deployment can be restored", details)
             return result
         target = number or int(chosen[1])
-        before, self.live = self.live, self.history[target].services
+        before, self.live = self.live, self.keep_finished(self.history[target].services, self.live)
         details, staying = f"to deployment {target}{self.describe(result)}", set()
+        services = without_job(self.history[target].services)
         if not (number or self.find_recent_good(good)):  # it may then leave a failing service as it is
-            staying = {name for name, one in self.live.items() if one == before.get(name)} & failing
-            restored = [item for item in self.live.items() if item[0] not in staying]
-            has_worked = all(item in self.releases for item in restored)
+            staying = {name for name, one in services.items() if one == before.get(name)} & failing
+            has_worked = all(item in self.releases for item in services.items() if item[0] not in staying)
             require(has_worked, "a rollback brings back no failed release", details)
         else:
-            require(self.live in self.worked, "a rollback chooses a state that once worked", details)
-            is_latest = number or target >= good[0] or self.live == self.history[good[0]].services
+            require(services in self.worked, "a rollback chooses a state that once worked", details)
+            is_latest = number or target >= good[0] or services == without_job(self.history[good[0]].services)
             require(is_latest, "a rollback skips no good deployment", details)
+            last = self.history[state[0]]  # a second rollback undoes the first
+            is_proven = all(self.is_proven(*item) for item in services.items() - last.services.items())
+            require(is_proven or last.is_rollback, "a rollback prefers no unproven release", details)
+        # An unproven release that it may choose can turn out to be broken.
+        staying |= {
+            n for n, one in without_job(self.live).items() if self.is_broken(n) and (n, one) in self.releases
+        }
         require(self.has_specs(self.live), "a rollback restores its target exactly", details)
         require(result.is_ok or staying, "a rollback succeeds", details)
-        self.check_running((self.live.keys() | before.keys()) - staying, "a rollback's services run", result)
+        self.check_running(
+            (self.live.keys() | before.keys()) - staying - {JOB}, "a rollback's services run", result
+        )
         self.record(state[0], result, self.live, is_rollback=True)
+        self.check_job_rests(completed, result)
+        self.check_results(result)
         return result
 
     # Changes outside deployments
@@ -368,7 +509,7 @@ class Model:
     def rotate(self, text: str) -> Result:
         running = self.live.keys() - self.list_failing(self.live)
         result = self.set_token(text)
-        if any(one.has_token and not one.replicas for one in self.live.values()):
+        if any(one.has_token and not self.count_tasks(name, one) for name, one in self.live.items()):
             self.swarm.sleep(1)  # no task shows when the rotation has reached such a service
         require(not self.settle(running), "a rotation reaches the tasks", self.describe(result))
         return result
@@ -394,6 +535,7 @@ class Model:
         target = f"/services/{found['ID']}/update?version={found['Version']['Index']}"
         result = Result(True, "\n".join(self.swarm.call("POST", target, spec)["Warnings"] or ()))
         self.live = self.live | {name: service}
+        self.stopped.discard(name)
         self.allow_writers(self.live)
         if service.is_broken:
             self.swarm.sleep(10)

@@ -9,6 +9,10 @@ import random
 from typing import Any, NamedTuple
 
 NAMES = ("web", "api", "db", "site", "jobs")
+# A service cannot change its mode, so these names decide it. They have no data.
+GLOBAL, JOB, WORKER = "agent", "migrate", "queue"  # the last is restarted only after a failure
+EXITS = "exits:1"  # with 0, after a second
+FIRST_FULL_SEED = 1000  # lower seeds keep the stories with which they once found faults
 GOOD_IMAGES = ("app:1", "app:2", "app:3", "other:1")
 STORE_IMAGES = ("store:1", "store:2")  # these have a VOLUME
 BAD_IMAGES = ("crash:1", "late-crash:1", "missing:1")
@@ -27,6 +31,7 @@ class Service(NamedTuple):
     has_localtime: bool = False  # a bind mount that holds no data
     has_token: bool = False  # an external secret, which is rotated outside deployments
     password: str = ""  # the content of the project's secret, if the service mounts it
+    place: str = ""  # its constraint: manager, worker or nowhere
 
     def __repr__(self) -> str:
         stated = (f"{key}={value!r}" for key, value in self._asdict().items() if value != getattr(PLAIN, key))
@@ -53,11 +58,14 @@ class Edit(NamedTuple):
     ``password TEXT``.
 
     In the swarm: ``deploy OPTION...``, ``rollback``, ``rollback-to AGE``, ``rotate TEXT``, ``elect``
-    and ``docker-update NAME FIELD VALUE``.
+    and ``docker-update NAME FIELD VALUE``. The daily commands are ``stop NAME``, ``start NAME``,
+    ``restart NAME``, ``scale NAME COUNT``, ``run`` for the job, and ``look`` for those that only read.
+    ``abandon`` deploys the worker without waiting, and scales it to 0. ``node STATE`` makes the worker node
+    ``lost``, ``drained`` or ``active``.
 
-    The options of ``deploy`` are ``prune``, ``rollback-on-failure``, ``elect`` for a change of leader
-    while the client waits, and ``outage`` for an external cause that crashes the new release until the
-    client has ended. ``AGE`` counts the earlier deployments that worked, from the latest.
+    The options of ``deploy`` are ``prune``, ``rollback-on-failure``, ``elect`` or ``lose`` for a change of
+    leader or a lost node while the client waits, and ``outage`` for an external cause that crashes the new
+    release until the client has ended. ``AGE`` counts the earlier deployments that worked, from the latest.
     """
 
     verb: str
@@ -78,6 +86,10 @@ class Story(NamedTuple):
     is_recommended: bool = False
     has_policy: bool = False
     prunes_all_lists: bool = False  # with the option of the lists, instead of the entry's
+
+    @property
+    def workers(self) -> int:
+        return int(any(one.verb == "node" or "lose" in one.arguments for one in self.edits))
 
 
 class Project:
@@ -102,7 +114,7 @@ class Project:
                 services.setdefault(name, service)
             case Edit("set", (name, field, value)) if name in services:
                 services[name] = services[name].change(field, value)
-            case Edit("drop", (name,)) if len(services) > 1:
+            case Edit("drop", (name,)) if len(services.keys() & NAMES) > 1:
                 services.pop(name, None)
             case Edit("rename", (name, new)) if name in services and new not in services:
                 services[new] = services.pop(name)
@@ -143,8 +155,11 @@ class Author:
     def choose_some(self, choices: tuple[Any, ...]) -> list[Any]:
         return [one for one in choices if self.happens(0.5)]
 
+    def list_names(self) -> list[str]:
+        return [name for name in self.project.services if name in NAMES]
+
     def choose_name(self) -> str:
-        return self.rng.choice(list(self.project.services))
+        return self.rng.choice(self.list_names())
 
     def choose_new_name(self) -> str:
         return self.rng.choice([name for name in NAMES if name not in self.project.services])
@@ -191,14 +206,14 @@ class Author:
     def release(self) -> None:
         """Several services often get the same image, as when they are built from one repository."""
         image = self.choose_image()
-        for name in list(self.project.services) if self.happens(0.4) else [self.choose_name()]:
+        for name in self.list_names() if self.happens(0.4) else [self.choose_name()]:
             is_new = image != self.project.services[name].image
             self.write("set", name, *(("image", image) if is_new else ("release", self.count())))
         self.deploy()
 
     def repair(self, name: str) -> None:
         if self.project.services[name].image in BAD_IMAGES:
-            self.write("set", name, "image", self.rng.choice(self.images))
+            self.write("set", name, "image", self.rng.choice(self.images if name in NAMES else GOOD_IMAGES))
         else:
             self.write("password", f"right-{self.count()}")
         self.deploy()
@@ -229,7 +244,7 @@ class Author:
     def add_or_drop(self) -> None:
         if self.happens(0.6):
             self.write("drop", self.choose_name())
-        if self.happens(0.6) and len(self.project.services) < 3:
+        if self.happens(0.6) and len(self.list_names()) < 3:
             self.add(self.choose_image())
         self.deploy()
 
@@ -279,5 +294,53 @@ class Author:
         )
 
 
+class FullAuthor(Author):
+    """Also writes daily commands, constraints, global services, jobs, workers that exit, and lost nodes."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self.others = [name for name in (GLOBAL, JOB, WORKER) if self.happens(0.4)]
+        for name in self.others:
+            self.write("add", name, Service(EXITS if name == WORKER and self.happens(0.15) else "app:1"))
+        self.actions += [self.release_other] * 2 * len(self.others) + [self.control] * 2 * self.happens(0.6)
+        if self.others and self.happens(0.4):
+            self.actions += [self.change_node] * 2
+            self.rates["lose"] = self.rng.choice((0.0, 0.2))
+
+    def release_other(self) -> None:
+        name = self.rng.choice(self.others)
+        if name != JOB and self.happens(0.6 if name == GLOBAL else 0.25):
+            places = {"", "manager", "nowhere"} | ({"worker"} if name == GLOBAL else set())
+            self.write(
+                "set", name, "place", self.rng.choice(sorted(places - {self.project.services[name].place}))
+            )
+            if self.happens(0.5):
+                self.deploy()
+                return
+        image = self.rng.choice(BAD_IMAGES if self.happens(self.mistakes) else GOOD_IMAGES)
+        self.write("set", name, "image", EXITS if name == WORKER and self.happens(0.4) else image)
+        self.write("set", name, "release", self.count())
+        if name == WORKER and self.happens(0.25):
+            self.write("abandon")
+        else:
+            self.deploy()
+
+    def control(self) -> None:
+        name = self.rng.choice(list(self.project.services))
+        verb = self.rng.choice(("stop", "restart", "scale", "look"))
+        if verb == "look" or name == JOB:
+            self.write(verb if verb == "look" else "run")
+        elif verb == "scale":
+            self.write(verb, name, self.rng.choice((0, 0, 1, 2)))
+        else:
+            self.write(verb, name)
+            if verb == "stop" and self.happens(0.4):
+                self.write("start", name)
+
+    def change_node(self) -> None:
+        last = next((one.arguments[0] for one in reversed(self.edits) if one.verb == "node"), "active")
+        self.write("node", self.rng.choice(("lost", "lost", "drained")) if last == "active" else "active")
+
+
 def write_story(seed: int) -> Story:
-    return Author(seed).write_story(seed)
+    return (FullAuthor if seed >= FIRST_FULL_SEED else Author)(seed).write_story(seed)

@@ -12,7 +12,17 @@ from typing import Any, NamedTuple
 import h11
 
 from swarm_agent.http.server import Request
-from tests.lib.deployments.stories import BAD_IMAGES, GOOD_IMAGES, STORE_IMAGES, WRONG, Service, Story
+from tests.lib.deployments.stories import (
+    BAD_IMAGES,
+    EXITS,
+    GOOD_IMAGES,
+    JOB,
+    NAMES,
+    STORE_IMAGES,
+    WRONG,
+    Service,
+    Story,
+)
 from tests.lib.fake_engine import Container, Program
 from tests.lib.sim_cluster import Simulation
 from tests.lib.sim_host import SimHost, _serve
@@ -22,8 +32,15 @@ PREFIX = f"{STACK}_"
 DATA, STORE, LOCALTIME = "/data", "/var/lib/store", "/etc/localtime"
 HOSTS = "swarm-agent.http.hosts"
 PORTS = (8080, 8081, 8082)
+CONSTRAINTS = {
+    "manager": "node.role==manager",
+    "worker": "node.role==worker",
+    "nowhere": "node.hostname==none",
+}
 POLICY = {
-    "images": sorted({image.partition(":")[0] for image in (*GOOD_IMAGES, *STORE_IMAGES, *BAD_IMAGES)}),
+    "images": sorted(
+        {image.partition(":")[0] for image in (*GOOD_IMAGES, *STORE_IMAGES, *BAD_IMAGES, EXITS)}
+    ),
     "hosts": ["*.shop.internal"],
     "ports": list(map(str, PORTS)),
     "secrets": ["token"],
@@ -31,7 +48,7 @@ POLICY = {
 }
 # A slow stop gives a successor the time to become a second writer.
 PROGRAMS = {
-    **dict.fromkeys((*GOOD_IMAGES, "crash:1", "late-crash:1"), Program(stop_s=1.0)),
+    **dict.fromkeys((*GOOD_IMAGES, EXITS, "crash:1", "late-crash:1"), Program(stop_s=1.0)),
     **dict.fromkeys(STORE_IMAGES, Program(stop_s=1.0, config={"Volumes": {STORE: {}}})),
 }
 Json = dict[str, Any]
@@ -64,12 +81,14 @@ class Swarm:
         self.stores: dict[str, set[str]] = {}  # the named volumes at the image's path, by service
         self.unkept: set[str] = set()  # the services that have written to an anonymous volume
         self.spared: set[Process] | None = None  # during an outage, all other processes crash
+        self.completed: Counter[Process] = Counter()  # exits with 0, counted at the start
+        self.node_state = "active"  # of the worker node
         self._healthy: dict[Container, Process] = {}
         self._services: dict[str, Json] | None = None  # valid until the simulation runs again
 
     def start(self) -> None:
         self.cluster.prepare_host = self._prepare
-        self.sim.run(self.cluster.start(self.story.managers, 0))
+        self.sim.run(self.cluster.start(self.story.managers, self.story.workers))
         self.sleep(2)
         if self.story.has_policy:
             self.call("POST", "/swarm-agent/policies", {"Policies": {STACK: POLICY}})
@@ -98,6 +117,9 @@ class Swarm:
         if is_hit or process.image in BAD_IMAGES or process.password.startswith(WRONG):
             lifetime = 3.0 if process.image == "late-crash:1" else 0.5
             self.sim.loop.call_later(lifetime, host.engine.fail, container, 3, context=contextvars.Context())
+        elif process.service == JOB or process.image == EXITS:
+            self.completed[process] += 1
+            self.sim.loop.call_later(1.0, host.engine.fail, container, 0, context=contextvars.Context())
         else:
             self._healthy[container] = process
 
@@ -118,6 +140,29 @@ class Swarm:
 
         self._services = None
         self.sim.run(restart())
+
+    def set_node(self, state: str) -> None:
+        """Make the worker node lost, drained or active. Only an active one is lost or drained."""
+
+        async def change() -> None:
+            if state == "lost":
+                await self.cluster["w1"].power_cut()
+            elif self.node_state == "lost":
+                self.cluster["w1"].start()
+            else:
+                await self.cluster.set_node("w1", Availability=state.removesuffix("ed"))
+
+        if (state == "active") != (self.node_state == "active"):
+            self.sim.run(change())
+            self.node_state = state
+
+    def count_nodes(self, place: str) -> int:
+        """Return the number of available nodes that match a constraint."""
+        counts = {
+            "manager": self.story.managers,
+            "worker": self.story.workers * (self.node_state == "active"),
+        }
+        return counts.get(place, 0) if place else sum(counts.values())
 
     def exchange(self, method: str, target: str, body: bytes | None) -> tuple[int, bytes]:
         self._services = None
@@ -144,11 +189,19 @@ class Swarm:
             self._services = {one["Spec"]["Name"].removeprefix(PREFIX): one for one in found}
         return self._services
 
-    def read_deployment(self) -> int:
-        """Return the number of the latest deployment, or 0."""
+    def read_latest(self) -> Json:
+        """Return the last entry of the stack's history, or {}."""
         status, content = self.exchange("GET", f"/swarm-agent/stacks/{STACK}", None)
         deployments = json.loads(content)["Deployments"] if status == 200 else []
-        return deployments[-1]["Number"] if deployments else 0
+        return deployments[-1] if deployments else {}
+
+    def read_deployment(self) -> int:
+        """Return the number of the latest deployment, or 0."""
+        return self.read_latest().get("Number", 0)
+
+    def list_started(self) -> list[Process]:
+        """Return all that has ever run without ending by itself, oldest first."""
+        return list(self._healthy.values())
 
     def list_healthy(self) -> dict[str, Process]:
         """Return the running containers that are not about to crash, by their ids."""
@@ -215,10 +268,13 @@ def read_spec(spec: Json) -> Service:
     container = spec["TaskTemplate"]["ContainerSpec"]
     mounts = container.get("Mounts") or []
     secrets = {one["File"]["Name"].rpartition("/")[2] for one in container.get("Secrets") or ()}
+    stated = (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ()
+    place = "".join(place for place, constraint in CONSTRAINTS.items() if constraint in stated)
     return Service(
+        place="" if spec["Name"].removeprefix(PREFIX) in (*NAMES, JOB) else place,
         image=container["Image"],
         release=_read_release(container.get("Env")),
-        replicas=spec["Mode"]["Replicated"]["Replicas"],
+        replicas=spec["Mode"].get("Replicated", {}).get("Replicas", 1),
         port=sum(one["PublishedPort"] for one in (spec.get("EndpointSpec") or {}).get("Ports") or ()),
         host=spec["Labels"].get(HOSTS, ""),
         volume=_read_volume(mounts),

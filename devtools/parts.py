@@ -144,8 +144,8 @@ _WITHOUT_HOSTS = (
         "optional",
         20,
         command="devtools.mutation",
-        covers="devtools/mutation. tests/unit/data/ "
-        + _daemon("control/data/ control/departures/ control/restore/ control/volumes/"),
+        covers="devtools/mutation. tests/unit/data/ tests/unit/deployments/ "
+        + _daemon("control/data/ control/departures/ control/deployments/ control/restore/ control/volumes/"),
     ),
     Part("browser-long", "long", 4, BROWSER, covers=_DASHBOARD),
     Part(

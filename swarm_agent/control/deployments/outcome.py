@@ -36,11 +36,9 @@ from swarm_agent.control.diagnostics.service_state import (
     has_rolled_itself_back,
 )
 from swarm_agent.control.diagnostics.slots import StateReason
-from swarm_agent.control.names import meant
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import going
 from swarm_agent.objects import features
-from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.deployment_records import FAILED, PENDING, UNPROVEN, Deployment, ServiceResult
 from swarm_agent.objects.stored.records import Service, Stack, Task
@@ -83,7 +81,7 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
         outcome = _supersede(subject, by)
     else:
         repeated = _list_repeated(stack, deployment, present)
-        released = _list_released(view, deployment, present) + repeated
+        released = results.list_released(view, deployment, present) + repeated
         judged = released if is_watched and deployment.state == "succeeded" else [*names, *released]
         own = [present[name] for name in judged if name in present]
         names += released
@@ -139,24 +137,6 @@ def judge_run(view: View, service: Service, iteration: int, now: int) -> ChangeO
 def get_revision_number(view: View, service: Service) -> int:
     revision = view.revisions.get(service.revision_id)
     return revision.number if revision is not None else 0
-
-
-def _list_released(view: View, deployment: Deployment, present: dict[str, Service]) -> list[str]:
-    """Return the unchanged services that had never run, because they waited for one that it changed."""
-    changed = set(list_changed(deployment))
-    released: list[str] = []
-    waiting = {
-        name: {other for one in wanted for other in meant(service, one.service)}
-        for name, service in sorted(present.items())
-        if name not in changed
-        and (wanted := options(service.spec.labels).depends_on)
-        and not any(0 < t.status.started_at < deployment.at for t in view.tasks.by("service", service.id))
-        and service.created_at < deployment.at
-    }
-    while found := [name for name, needs in waiting.items() if name not in changed and needs & changed]:
-        changed.update(found)
-        released += found
-    return released
 
 
 def _list_repeated(stack: Stack, deployment: Deployment, present: dict[str, Service]) -> list[str]:

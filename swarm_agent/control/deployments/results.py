@@ -19,6 +19,7 @@ because a later change of another service may have brought it about.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain
 
 from msgspec.structs import replace
 
@@ -37,10 +38,12 @@ from swarm_agent.control.deployments.verdict import (
     was_undone,
 )
 from swarm_agent.control.diagnostics.slots import StateReason
+from swarm_agent.control.names import meant
 from swarm_agent.control.orchestrator.restart import STABLE, ended_at, ran_long
 from swarm_agent.objects import features
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.spec.specs import ServiceSpec
@@ -80,6 +83,24 @@ def may_recover(result: ServiceResult) -> bool:
 
 def has_no_replicas(spec: ServiceSpec) -> bool:
     return defaults.is_replicated(spec) and not defaults.replicas(spec)
+
+
+def list_released(view: View, deployment: Deployment, present: dict[str, Service]) -> list[str]:
+    """Return the unchanged services that had never run, because they waited for one that it changed."""
+    changed = set(list_changed(deployment))
+    released: list[str] = []
+    waiting = {
+        name: {other for one in wanted for other in meant(service, one.service)}
+        for name, service in sorted(present.items())
+        if name not in changed
+        and (wanted := options(service.spec.labels).depends_on)
+        and not any(0 < t.status.started_at < deployment.at for t in view.tasks.by("service", service.id))
+        and service.created_at < deployment.at
+    }
+    while found := [name for name, needs in waiting.items() if name not in changed and needs & changed]:
+        changed.update(found)
+        released += found
+    return released
 
 
 def review(view: View, stack: Stack, now: int) -> Stack:
@@ -168,19 +189,22 @@ def _judge(view: View, stack: Stack, now: int) -> Iterator[tuple[str, ServiceRes
     stored = get_results(last)
     present = _map_services(view, stack) if stored else {}
     awaited = list_awaited(stack.id, (service.spec for service in present.values()))
-    judged: list[tuple[Service, int]] = []
+    # A service that is starting excuses crashes only in the deployment whose client waits for it.
+    groups: dict[int, list[tuple[Service, int]]] = {}
+    released = list_released(view, last, present)
     for name, result in stored.items():
         service = present.get(name)
         if service is not None and history.runs_release(view, service, last.services[name]):
             if may_recover(result) or is_open(result, now):
-                judged.append((service, result.since))
+                number = last.number if name in released else result.deployment
+                groups.setdefault(number, []).append((service, result.since))
             elif result.state == SUCCEEDED and result.route:
                 yield name, _note_route(result, service)
         else:
             yield name, _judge_replaced(view, stack, name, service, now)
     # A service that runs its release has not undone it, so any rollback of its own concerned a later change.
-    verdicts = {one.service: one for one in judge_each(view, judged, awaited, now, now + 1)}
-    for service, _ in judged:
+    verdicts = {v.service: v for one in groups.values() for v in judge_each(view, one, awaited, now, now + 1)}
+    for service, _ in chain.from_iterable(groups.values()):
         name = service.spec.name or ""
         verdict = verdicts.get(name, DeploymentVerdict())  # a job with a schedule has none
         if history.get_level(view) < features.LEVEL_13:  # which stores it

@@ -207,3 +207,20 @@ def test_success_does_not_wait_for_another_deployment_or_a_stopped_service(shop)
     shop.release(web="web:3", api="web:3")
     shop.control("stop", Services=["shop_api"])
     assert (shop.roll_back(), shop.list_running()) == ("succeeded", ["web:2"])
+
+
+@pytest.mark.parametrize("order", ["earlier", "later"])
+def test_slow_start_in_another_deployment_does_not_delay_a_failure(shop, order):
+    first = shop.deploy(api="slow:999") if order == "earlier" else shop.deploy(web="crashes:1")
+    second = shop.deploy(api="slow:999", web="crashes:1")
+    assert shop.wait(second if order == "earlier" else first)["State"] == "failed"
+
+
+def test_service_that_waited_for_a_deployment_excuses_its_crashes(shop):
+    api = spec("slow:40", labels={"depends-on": "db"})
+    shop.deploy(db=spec("web:1", where=NOWHERE), api=api)
+    change = shop.deploy(db="web:1", api=api, web="crashes:1")
+    shop.sleep(30)
+    assert shop.read(change)["State"] == "pending"
+    shop.behaves_as["crashes:1"] = "web:1"
+    assert shop.wait(change)["State"] == "succeeded"

@@ -81,6 +81,8 @@ def _choose_tasks(path: str, wanted: str, *, needs_all: bool) -> list[CopyTask]:
     if running:
         return running if needs_all else running[:1]
     _report(f"note: {wanted} is not running, so a one-off task with its volumes is used")
+    if needs_all and any(mode.startswith("Global") for mode in service["Spec"]["Mode"]):
+        _report(f"warning: {name} is global, but the copy goes to only one node: repeat it once {name} runs")
     return [CopyTask(name, slot, "", volumes)]
 
 

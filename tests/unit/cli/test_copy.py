@@ -27,13 +27,13 @@ class LocalService:
     """The service web, whose tasks are processes with the programs in ``folder``."""
 
     def __init__(self, folder, capsys):
-        self.folder, self.capsys = folder, capsys
+        self.folder, self.capsys, self.mode = folder, capsys, "Replicated"
         self.status, self.slots, self.used = {"State": "healthy", "Total": 1}, [1], []
 
     def call(self, path, method, target):
         if target.startswith("/tasks"):
             return [{"ID": f"t{n}", "Slot": n, "Status": {"State": "running"}} for n in self.slots]
-        spec = {"Name": "web", "Mode": {"Replicated": {}}, "TaskTemplate": {"ContainerSpec": {}}}
+        spec = {"Name": "web", "Mode": {self.mode: {}}, "TaskTemplate": {"ContainerSpec": {}}}
         return [] if "?" in target else {"ID": "id", "Spec": spec}
 
     @contextlib.contextmanager
@@ -268,6 +268,13 @@ def test_one_off_task_is_read_but_not_written_outside_its_volumes(web, state, sl
     assert Path("dst/a").read_text() == "old"
     assert not web.copy("out", "src/a", "dst")
     assert web.used == ["web", "web"]
+
+
+def test_copy_to_a_stopped_global_service_warns_of_the_other_nodes(web, monkeypatch):
+    monkeypatch.setattr(TaskMounts, "is_lasting", lambda *_: True)
+    web.mode, web.status, web.slots = "Global", {"State": "stopped", "Total": 0}, []
+    assert not web.copy("in", "src/a", "dst")
+    assert b"goes to only one node" in web.capsys.readouterr().err
 
 
 def test_nearest_mount_decides():

@@ -25,6 +25,7 @@ from swarm_agent.cli.terminal import escape_controls, print_table, wrap
 from swarm_agent.cli.watching import add_wait, patience
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import hidden_values
+from swarm_agent.objects.spec.compose_words import format_variables
 
 
 # --- plan ----------------------------------------------------------------------------------------------------------------
@@ -102,25 +103,13 @@ def print_fields(change: Json, *, show_values: bool) -> None:
         path, before, after = field["Path"], field["Before"], field["After"]
         if hidden_values.is_environment(path):
             lines = format_variables(path, before or [], after or [], show_values=show_values)
+            lines = list(map(escape_controls, lines))
         else:
             if not show_values:
                 before, after = hidden_values.hide_change(path, before, after)
             lines = [f"{path}: {_shown(before)} -> {_shown(after)}"]
         for line in lines:
             print(wrap(f"  {line}", "  "))
-
-
-def format_variables(path: str, before: list[str], after: list[str], *, show_values: bool) -> list[str]:
-    lines = []
-    for name, old, new in hidden_values.compare_variables(before, after):
-        if show_values:
-            change = f"{_shown(old)} -> {_shown(new)}"
-        elif old is None and new is None:
-            change = "changed"
-        else:
-            change = "added" if old is None else "removed" if new is None else "changed"
-        lines.append(escape_controls(f"{path}.{name}: {change}"))
-    return lines or [f"{path}: the same variables in another order"]
 
 
 def add_show_values(command: argparse.ArgumentParser) -> None:

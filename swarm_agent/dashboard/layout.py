@@ -14,6 +14,7 @@ from swarm_agent.manager.overview import SwarmFacts
 from swarm_agent.objects.causes.manual_sections import get_section
 from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.labels.handover import DOCKER_NODE_ID
+from swarm_agent.objects.spec.compose_words import describe_change
 from swarm_agent.objects.units import format_bytes, format_cores, format_rate
 
 T = TypeVar("T")
@@ -103,6 +104,7 @@ _ENVIRONMENT.filters.update(
     age=age,
     bytes=format_bytes,
     cores=format_cores,
+    describe_change=describe_change,
     manual_section=get_section,
     moment=moment,
     node_state=status.get_node_state,

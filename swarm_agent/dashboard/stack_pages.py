@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -13,9 +12,7 @@ from swarm_agent.dashboard.pages import summarize_health
 from swarm_agent.dashboard.status import find_stack, get_volume, is_healthy
 from swarm_agent.manager.overview import SwarmFacts
 from swarm_agent.objects.findings import INFO
-from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
-from swarm_agent.objects.spec import hidden_values
 
 
 class StackDataRow(NamedTuple):
@@ -51,22 +48,3 @@ def summarize_stack(own: SwarmFacts, stack: Json) -> str:
         return f"{stack['Name']} was removed"
     health = summarize_health(own)
     return f"{stack['Name']}: {health[0].lower()}{health[1:]}{', with drift' if stack['Drift'] else ''}"
-
-
-def describe_fields(change: Json) -> Iterator[str]:
-    """Yield a line for each changed field of a plan's object, without the values that may be secret."""
-    for field in change.get("Changes") or ():
-        path, before, after = field["Path"], field["Before"], field["After"]
-        label = path.removeprefix("TaskTemplate.").removeprefix("ContainerSpec.")
-        if hidden_values.is_environment(path):
-            names = [name for name, _, _ in hidden_values.compare_variables(before, after)]
-            yield f"{label}: {', '.join(names) or 'the same variables in another order'}"
-        else:
-            old, new = map(_format_value, hidden_values.hide_change(path, before, after))
-            yield f"{label}: {old} → {new}"
-
-
-def _format_value(value: object) -> str:
-    if value is None:
-        return "none"
-    return shorten_digest(value) if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

@@ -13,6 +13,7 @@ from tests.lib.sim_project import Terminal, open_project
 WEB = {"image": "web:1"}
 RECOMMENDED = {"x-swarm-defaults": "recommended"}
 DEPLOY = "deploy --resolve-image never"
+PLAN = "stack plan --resolve-image never"
 
 
 @pytest.fixture
@@ -48,9 +49,7 @@ def test_change_of_two_mounts_takes_at_most_15_lines(project, show):
     volumes = {"config": {}, "data": {}}
     project.up({"web": {**WEB, "volumes": ["config:/etc/app", "data:/data"]}}, volumes=volumes, **RECOMMENDED)
     project.write({"web": {**WEB, "volumes": ["./config:/etc/app", "./data:/data"]}}, **RECOMMENDED)
-    assert (
-        "TaskTemplate.ContainerSpec.Mounts.[/data]" in project.succeed("stack plan --resolve-image never").out
-    )
+    assert "TaskTemplate.ContainerSpec.Mounts.[/data]" in project.succeed(PLAN).out
     lines = show(DEPLOY)
     assert "  volumes: data:/data -> ./data:/data" in lines
     assert "  volumes: config:/etc/app -> ./config:/etc/app" in lines
@@ -82,6 +81,24 @@ def test_changes_have_the_keys_and_units_of_the_file(project, show):
     assert {"127.0.0.1:8080:80", "web:2"} <= set(" ".join(show("ps")).replace(",", "").split())
     assert project.succeed("ps").out.split()[:6] == ["SERVICE", "STATE", "TASKS", "NODES", "URLS", "shop_web"]
     assert len(show("stack history")) <= 5
+
+
+def test_entry_stands_only_for_its_own_change(project, show):
+    project.up({"web": {**WEB, "ports": ["53:53", "53:53/udp"], "volumes": ["a:/a"]}}, volumes={"a": {}})
+    project.write({"web": {**WEB, "ports": ["53:53/udp"], "volumes": ["a:/a:ro,nocopy"]}}, volumes={"a": {}})
+    assert [line.strip() for line in show(PLAN) if line.startswith(("  ports", "  volumes"))] == [
+        "volumes[/a].volume.nocopy: - -> true",
+        "ports: 53:53 (removed)",
+        "volumes: a:/a -> a:/a:ro",
+    ]
+
+
+def test_credential_in_the_name_of_a_volume_is_shown_only_on_request(project, show):
+    project.up({"web": WEB})
+    volume = {"driver": "plugin", "name": "name=a,secret_key=hush"}
+    project.write({"web": {**WEB, "volumes": ["a:/a"]}}, volumes={"a": volume})
+    assert "hush" not in project.succeed(f"{PLAN} --json").out + "".join(show(PLAN))
+    assert "hush" in "".join(show(f"{PLAN} --show-values"))
 
 
 def test_restored_files_replace_no_task_after_a_rollback(project):

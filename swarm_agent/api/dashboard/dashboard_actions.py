@@ -23,7 +23,6 @@ from swarm_agent.api.leader.revision_writes import check_overlap
 from swarm_agent.api.leader.service_writes import list_rollback_warnings
 from swarm_agent.api.resolve import resolve
 from swarm_agent.dashboard.layout import PATH, build_url, count, render, slot
-from swarm_agent.dashboard.stack_pages import describe_fields
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.manager.overview import SwarmFacts, node_name
 from swarm_agent.objects.causes import decoder
@@ -40,6 +39,7 @@ from swarm_agent.objects.commands import (
 )
 from swarm_agent.objects.errors import SwarmError, strip_rpc_prefix
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.spec.compose_words import describe_change
 from swarm_agent.objects.spec.specs import Replicated, ServiceMode, ServiceSpec
 from swarm_agent.objects.stored.records import Node, Service
 
@@ -263,7 +263,7 @@ async def _plan_stack_rollback(backend: Reader, request: Request, form: Form) ->
                 f"{one['Kind']} {one['Name']}",
                 one["Action"],
                 _count_tasks(one.get("Tasks") or {}),
-                tuple(describe_fields(one)),
+                tuple(describe_change(one)),
             )
             for one in changes
         ),

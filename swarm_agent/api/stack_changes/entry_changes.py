@@ -17,7 +17,8 @@ from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels import host_paths, port_addresses
 from swarm_agent.objects.labels.options import PREFIX, PROJECT_FILES
 from swarm_agent.objects.spec import contents, defaults, project_files
-from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.objects.spec.hidden_values import hide_credentials
+from swarm_agent.objects.spec.specs import STACK_LABEL, PortConfig, ServiceSpec
 
 _CONTAINER = "TaskTemplate.ContainerSpec"
 _VERSION = "version of "
@@ -54,7 +55,8 @@ def format_version_path(kind: str, name: str) -> str:
 
 def compare_entries(before: ServiceSpec, after: ServiceSpec, fields: Sequence[Json]) -> list[Json]:
     """Return each ``EntryChange`` as JSON. The specs have the names of their networks."""
-    old, new = _list_entries(before), _list_entries(after)
+    old = _list_entries(before) | _list_ports(before, after)
+    new = _list_entries(after) | _list_ports(after, before)
     changed: dict[str, list[str]] = {}  # by the path of a list's item
     for field in fields:
         item, bracket, _ = field["Path"].partition("]")
@@ -71,7 +73,10 @@ def compare_entries(before: ServiceSpec, after: ServiceSpec, fields: Sequence[Js
         if key[0] == "networks" and not is_same:  # their fields have ids
             moved = (one for item, one in changed.items() if ".Networks." in item and f"{item}.Target" in one)
             own = [path for one in moved for path in one]
-        if own:
+        elif not any(path.endswith(("].Source", "].Target")) for path in own):  # it is the same mount
+            own = [path for path in own if "Options." not in path.partition("]")[2]]
+        # Clients hide credentials only in fields, unless the user asks for them.
+        if own and all(hide_credentials(one.text) == one.text for one in (left, right)):
             found.append(
                 EntryChange(key[0], left.text, right.text, own, sorted({*left.configs, *right.configs}))
             )
@@ -97,12 +102,24 @@ def _list_entries(spec: ServiceSpec) -> _Entries:
             )
     for network in spec.task_template.networks or ():
         entries["networks", network.target or ""] = _Entry((network.target or "").removeprefix(f"{stack}_"))
-    ports = (spec.endpoint_spec and spec.endpoint_spec.ports) or ()
-    for port, text in zip(ports, port_addresses.format_ports(ports, spec.labels), strict=True):
-        item = f"EndpointSpec.Ports.[{port.name or port.target_port}]"
-        key = ("ports", text if ("ports", item) in entries else item)
-        entries[key] = _Entry(text, ("EndpointSpec.Ports", item, f"Labels.{port_addresses.LABEL}"))
     return entries
+
+
+def _list_ports(spec: ServiceSpec, other: ServiceSpec) -> _Entries:
+    """Leave out the ports that ``other`` has too, because several ports can have the same target."""
+    entries: _Entries = {}
+    unchanged = _map_ports(other)
+    for text, port in _map_ports(spec).items():
+        if text not in unchanged:
+            item = f"EndpointSpec.Ports.[{port.name or port.target_port}]"
+            key = ("ports", text if ("ports", item) in entries else item)
+            entries[key] = _Entry(text, ("EndpointSpec.Ports", item, f"Labels.{port_addresses.LABEL}"))
+    return entries
+
+
+def _map_ports(spec: ServiceSpec) -> dict[str, PortConfig]:
+    ports = (spec.endpoint_spec and spec.endpoint_spec.ports) or ()
+    return dict(zip(port_addresses.format_ports(ports, spec.labels), ports, strict=True))
 
 
 def _list_mounts(spec: ServiceSpec, stack: str) -> Iterator[tuple[tuple[str, str], _Entry]]:

@@ -6,10 +6,10 @@ import sys
 from collections.abc import Container
 
 from swarm_agent.cli.services import print_fields
-from swarm_agent.cli.stacks.compose_words import describe_change
 from swarm_agent.cli.terminal import escape_controls, plain, wrap
 from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.spec.compose_words import describe_change
 
 
 def print_changes(
@@ -46,7 +46,7 @@ def print_changes(
 
 def print_details(change: Json, *, show_values: bool, brief: bool) -> None:
     """People get the words of the Compose file, and scripts the fields of Docker's API."""
-    if brief and change.get("Kind", "service") == "service":
+    if brief:
         for line in describe_change(change, show_values=show_values):
             print(wrap(f"  {escape_controls(line)}", "  "))
     else:

@@ -44,7 +44,7 @@ def test_pages_show_authors_builds_and_addresses(shop):  # noqa: F811
         await deploy_builds(s)
         assert f'href="{PAGES}/{PAGE}"' in await read(s, "stacks")
         assert KNOWN.fullmatch(f"{PAGES}/{PAGE}")
-        text, by = await read(s, PAGE), (await s.home.get(STACK))["Deployments"][0]["By"]
+        text, by = await read(s, PAGE), (await s.home.get(STACK))["Deployments"][0]["Author"]
         for number, image in enumerate(SHORT, 1):
             row = find_row(text, number)
             assert (f">{by}<" in row, image.removeprefix("web:latest") + "<" in row, "Roll back" in row) == (
@@ -67,14 +67,18 @@ def test_rollback_is_previewed_applied_and_audited(shop, tmp_path):  # noqa: F81
         audit = AuditLog(s.home.backend.store, tmp_path)
         summary, form = await planned(s.home, **ROLLBACK)
         assert summary == "Roll back shop to deployment 1 (1 change)"
-        assert f"Image: {SHORT[1]} → {SHORT[0]}" in await read(s, PREVIEW)
+        assert f"image: {SHORT[1]} -> {SHORT[0]}" in await read(s, PREVIEW)
         assert (list_images(s)["web"], list(audit.entries)) == (BUILDS[1], [])
         assert await done(s.home, form) == PAGE
         assert list_images(s)["web"] == BUILDS[0]
         (entry,) = audit.entries
         assert {change.kind for change in entry.changes} == {"service", "stack"}
         row = find_row(await read(s, PAGE), 3)
-        assert (entry.by in row, "rollback to deployment 1" in row) == (True, True)
+        assert ("process " in row, " on host1" in row, "rollback to deployment 1" in row) == (
+            False,
+            True,
+            True,
+        )
         assert await planned(s.home, **ROLLBACK) == (
             "Roll back shop to deployment 1 (nothing would change)",
             {},
@@ -106,7 +110,7 @@ def test_preview_hides_values_and_escapes_text(shop):  # noqa: F811
             web = {"image": "web:1", "environment": {"PASSWORD": value, "SAME": "x"}, "command": [value]}
             await deploy(s, {"web": {**web, "labels": {"note": f"{HOSTILE}{number}"}}})
         status, text = await Clients(s.home.backend).call("admin", "GET", f"{PAGES}/{PREVIEW}")
-        assert (status, "Env: PASSWORD<" in text, "&lt;img" in text) == (200, True, True)
+        assert (status, "environment.PASSWORD: changed<" in text, "&lt;img" in text) == (200, True, True)
         assert ("pw-7f3a" in text, "<img" in text) == (False, False)
 
     shop(story)
@@ -211,6 +215,20 @@ def test_stack_of_the_docker_cli_has_no_history(shop):  # noqa: F811
         await create(s.home, {**SPEC, "Labels": {"com.docker.stack.namespace": "shop"}})
         assert "record deployments" in await read(s, PAGE)
         assert "stack gone not found" in await read(s, "stacks?stack=gone", 404)
+
+    shop(story)
+
+
+def test_drift_has_the_keys_of_the_file_and_hides_values(shop):  # noqa: F811
+    async def story(s):
+        await deploy(s, {"web": {"image": "web:1"}})
+        mount = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
+        edit = {"Env": ["KEY=hush"], "Args": ["hush"], "Mounts": [mount]}
+        await update(s, "web", lambda spec: spec["TaskTemplate"]["ContainerSpec"].update(edit))
+        for role in ("admin", "viewer"):
+            _, text = await Clients(s.home.backend).call(role, "GET", f"{PAGES}/{PAGE}")
+            assert "environment.KEY: added; volumes: data:/data (added)" in text
+            assert "hush" not in text
 
     shop(story)
 

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from swarm_agent.cli.services import format_variables
 from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import hidden_values
 from swarm_agent.objects.spec.specs import IMAGE_LABEL
@@ -71,7 +71,7 @@ _PATH = re.compile(
 _DURATIONS = ("Delay", "Interval", "Monitor", "Period", "Timeout", "Window")
 
 
-def describe_change(change: Json, *, show_values: bool) -> Iterator[str]:
+def describe_change(change: Json, *, show_values: bool = False) -> Iterator[str]:
     """Yield a line for each changed entry of a list, and for each field that no entry stands for."""
     entries, fields = change.get("Entries", ()), change.get("Changes") or ()  # older agents send no entries
     covered = {path for entry in entries for path in entry["Fields"]}
@@ -82,10 +82,24 @@ def describe_change(change: Json, *, show_values: bool) -> Iterator[str]:
             yield from format_variables("environment", before or [], after or [], show_values=show_values)
         elif path not in covered:
             values = (before, after) if show_values else hidden_values.hide_change(path, before, after)
-            yield f"{translate_path(path)}: {' -> '.join(_format_value(path, one) for one in values)}"
+            key = translate_path(path) if change.get("Kind", "service") == "service" else path
+            yield f"{key}: {' -> '.join(_format_value(path, one) for one in values)}"
     for entry in entries:
-        text = _describe_entry(entry["Before"], entry["After"])
-        yield f"{entry['Key']}: {text if show_values else hidden_values.hide_credentials(text)}"
+        yield f"{entry['Key']}: {_describe_entry(entry['Before'], entry['After'])}"
+
+
+def format_variables(path: str, before: list[str], after: list[str], *, show_values: bool) -> list[str]:
+    """Return a line for each changed variable, whose name follows ``path``."""
+    lines = []
+    for name, old, new in hidden_values.compare_variables(before, after):
+        if show_values:
+            change = f"{_format_value(path, old)} -> {_format_value(path, new)}"
+        elif old is None and new is None:
+            change = "changed"
+        else:
+            change = "added" if old is None else "removed" if new is None else "changed"
+        lines.append(f"{path}.{name}: {change}")
+    return lines or [f"{path}: the same variables in another order"]
 
 
 def _describe_entry(before: str, after: str) -> str:
@@ -117,6 +131,8 @@ def _format_value(path: str, value: Any) -> str:
         return f"[{', '.join(_format_value(path, one) for one in value)}]"
     if isinstance(value, dict) and path.endswith("Platforms"):
         return "/".join(filter(None, (value.get("OS"), value.get("Architecture"))))
+    if isinstance(value, str) and path in (f"{_CONTAINER}Image", f"Labels.{IMAGE_LABEL}"):
+        return shorten_digest(value)
     if type(value) is int and value > 0:
         return _format_number(path, value)
     return "-" if value is None else value if isinstance(value, str) else json.dumps(value)

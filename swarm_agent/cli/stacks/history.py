@@ -46,18 +46,19 @@ def _describe_changes(deployment: Json) -> str:
     changes = ", ".join(deployment["Changes"]) or "nothing had to be changed"
     state, message = deployment.get("State"), deployment.get("Message")
     result = message if state == "rollback" else ": ".join(filter(None, (state, message)))
-    if _is_unproven(deployment) and is_terminal():  # scripts read the other form
-        result = f"{result}; unproven" if result and state != "succeeded" else "unproven"
+    summary = _get_summary(deployment) if is_terminal() else ""  # scripts read the other form
+    if summary in ("unproven", "failed") and summary not in (result or ""):
+        result = f"{result}; {summary}" if result and state != "succeeded" else summary
     if warning := deployment.get("Warning"):
         result = "; ".join(filter(None, (result, f"warning: {warning}")))
     return f"{changes} ({result})" if result else changes
 
 
-def _is_unproven(deployment: Json) -> bool:
+def _get_summary(deployment: Json) -> str:
     if "Result" in deployment:
-        return bool(deployment["Result"] == "unproven")
+        return str(deployment["Result"])
     states = {one["State"] for one in deployment.get("Results", ())}  # of an older agent
-    return not deployment.get("State") and bool(states & {"unproven", "failed"})
+    return "unproven" if not deployment.get("State") and states & {"unproven", "failed"} else ""
 
 
 def _describe_images(deployment: Json) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Container, Iterable, Iterator
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.control.deployments.texts import list_service_changes
+from swarm_agent.control.deployments.texts import list_changed, list_service_changes
 from swarm_agent.control.diagnostics.service_state import classify_update
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
@@ -186,16 +186,21 @@ def has_failed(deployment: Deployment) -> bool:
 def summarize(deployment: Deployment) -> str:
     """Return ``rolled back``, or the state of a ``ServiceResult`` for the whole deployment; "" if unknown.
 
-    It is also unproven if it has kept an earlier release that does not work.
+    It is also unproven if it has kept an earlier release that does not work. A release that waits for a
+    person has failed it, as its client reports, unless the deployment rolls back on failure.
     """
     if has_failed(deployment):
         return deployment.state if deployment.state == "rolled back" else FAILED
-    states = {one.result.state for one in deployment.services.values() if one.result is not None}
-    if PENDING in states or deployment.state == "running":
+    results = {name: one.result for name, one in deployment.services.items() if one.result is not None}
+    doubtful = {name: one for name, one in results.items() if one.state != SUCCEEDED}
+    own = (doubtful[name] for name in list_changed(deployment) if name in doubtful)
+    if deployment.state in ("", "rollback") and any(one.cause for one in own):
+        return FAILED
+    if deployment.state == "running" or any(r.state == PENDING and not r.message for r in doubtful.values()):
         return PENDING
-    if not states:
+    if not results:
         return deployment.summary
-    return SUCCEEDED if states == {SUCCEEDED} else UNPROVEN
+    return UNPROVEN if doubtful else SUCCEEDED
 
 
 def list_later(stack: Stack, target: Deployment) -> list[Deployment]:

@@ -34,6 +34,7 @@ from swarm_agent.control.deployments.verdict import (
     explain_stranded,
     explain_undone,
     explain_unfinished,
+    get_cause,
     judge_each,
     was_undone,
 )
@@ -257,7 +258,7 @@ def _decide(
         if not verdict.failure and verdict.doubt != EXITED:
             return blank if _has_exited_early(verdict) else _note_route(result, service)
     if not verdict.failure:
-        return result if verdict.pending else passed
+        return _note_obstacle(result, service, verdict) if verdict.pending else passed
     if is_rotated and deployed.revision_id not in service.unproven_revisions:
         return replace(blank, state=UNPROVEN)
     return _fail(blank, verdict, now)
@@ -272,6 +273,16 @@ def _has_recovered(result: ServiceResult, verdict: DeploymentVerdict, now: int, 
     if verdict.pending or verdict.failure or verdict.doubt:
         return False
     return not is_rotated or (result.cause != Cause.ROUTE_ERRORS and verdict.started_at <= now - PROBATION)
+
+
+def _note_obstacle(result: ServiceResult, service: Service, verdict: DeploymentVerdict) -> ServiceResult:
+    """Add what keeps a release pending until a person acts, and the cause if that fails its client."""
+    if result.state != PENDING:
+        return result
+    is_failure = verdict.obstacle and not 0 < service.stopped_at <= result.since
+    return replace(
+        result, message=verdict.obstacle, cause=str(get_cause(verdict.reason)) if is_failure else ""
+    )
 
 
 def _note_route(result: ServiceResult, service: Service) -> ServiceResult:

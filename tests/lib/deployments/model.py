@@ -484,6 +484,7 @@ class Model:
             last = self.history[state[0]]  # a second rollback undoes the first
             is_proven = all(self.is_proven(*item) for item in services.items() - last.services.items())
             require(is_proven or last.is_rollback, "a rollback prefers no unproven release", details)
+        staying |= {name for name, one in services.items() if one != self.live[name]} & failing  # a seed
         # An unproven release that it may choose can turn out to be broken.
         staying |= {
             n for n, one in without_job(self.live).items() if self.is_broken(n) and (n, one) in self.releases

@@ -207,6 +207,7 @@ def test_success_does_not_wait_for_another_deployment_or_a_stopped_service(shop)
     shop.release(web="web:3", api="web:3")
     shop.control("stop", Services=["shop_api"])
     assert (shop.roll_back(), shop.list_running()) == ("succeeded", ["web:2"])
+    assert shop.list_history()[-1] == "unproven"
 
 
 @pytest.mark.parametrize("order", ["earlier", "later"])

@@ -185,17 +185,20 @@ def test_delay_names_the_job_instead_of_its_dependent(shop):
     assert pick(shop.read(change), "State Service") == ("pending", "shop_job")
 
 
-def test_pause_on_request_ends_the_wait_but_is_no_result(shop):
+def test_pause_on_request_fails_the_deployment_until_it_is_resumed(shop, level):
     shop.release(web="web:1")
     change = shop.deploy(web="slow:30", api="slow:30")
     shop.sleep(2)
     shop.call("POST", "/swarm-agent/services/shop_web/pause")
     shop.sleep(2)
     assert pick(shop.read(change), "State Cause Service") == ("failed", "requested", "shop_web")
-    assert shop.list_history()[-1] in ("", "pending")
+    assert shop.list_history()[-1] == ("failed" if level == 13 else "")
+    shop.update("web", spec("slow:30"))
+    shop.sleep(1)
+    assert shop.list_history()[-1] == ("pending" if level == 13 else "")
 
 
-def test_stop_ends_the_wait_but_causes_no_rollback(shop):
+def test_stop_ends_the_wait_but_causes_no_rollback(shop, level):
     shop.release(web="web:1")
     change = shop.deploy(web="slow:30")
     shop.sleep(2)
@@ -206,6 +209,7 @@ def test_stop_ends_the_wait_but_causes_no_rollback(shop):
     shop.put(replace(shop.get_service("web"), stopped_at=shop.now()))
     shop.sleep(5)
     assert shop.list_history("State")[-1] == "succeeded"
+    assert level == 11 or shop.list_history() == ["succeeded", "failed", "unproven"]
 
 
 @pytest.mark.parametrize("guarded", [False, True])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from datetime import datetime
+from typing import NamedTuple
 
 from tests.lib.data_judge.ledger import REPOSITORY, TICK_S, Rewind
 from tests.lib.data_judge.operator import Operator
@@ -33,14 +34,21 @@ LATE_S = 20  # after a forecast's time
 UNKNOWN_S = 35
 UNKNOWN_IN_BLACKOUT_S = 43  # the log allows leases 30 s in advance, and each lasts 12 s
 _LOSS = re.compile(r"up to (?=\d+[hms])(?:(\d+)h)?(?:(\d+)m)?(?:([\d.]+)s)?")
+_CUT_OFF = "only cut off"
 
 
-def parse_losses(text: str, name: str) -> Iterator[float]:
-    """Yield the seconds of each loss that a message states for a volume. One without a name is the line's."""
+class StatedLoss(NamedTuple):
+    seconds: float
+    is_conditional: bool = False  # the same message warns that a host that is cut off loses more
+
+
+def parse_losses(text: str, name: str) -> Iterator[StatedLoss]:
+    """Yield each loss that a message states for a volume. One without a name is the line's."""
     for line in (line for line in text.splitlines() if name in line):
         for clause in (one for one in line.split("; ") if name in one or "shop_" not in one):
             for hours, minutes, seconds in _LOSS.findall(clause):
-                yield 3600 * int(hours or 0) + 60 * int(minutes or 0) + float(seconds or 0)
+                total = 3600 * int(hours or 0) + 60 * int(minutes or 0) + float(seconds or 0)
+                yield StatedLoss(total, _CUT_OFF in clause)
 
 
 def _parse_time(text: str) -> float:
@@ -113,7 +121,7 @@ class Promises:
         """Return whether an advised command has named the volume as one of those that it replaces."""
         return any(name in text for command, text in self.operator.done if not command.startswith("node"))
 
-    def _check_failover(self, rewind: Rewind, stated: list[float], *, is_chosen: bool) -> None:
+    def _check_failover(self, rewind: Rewind, stated: list[StatedLoss], *, is_chosen: bool) -> None:
         is_allowed = self.site.story.failover == "auto" and len(rewind.missing) * TICK_S <= MAX_LOSS_S
         self.require(is_chosen or is_allowed, CONSENT, rewind)
         self.require(rewind.name not in self.lossless, CLEAN, rewind)
@@ -134,28 +142,27 @@ class Promises:
         for text in (one for one in self.operator.accepted if f"volume failover {rewind.name} " in one):
             for since in map(_parse_time, re.findall(r"the writes since ([\dT:-]+Z)", text)):
                 self.require(since <= rewind.missing[0].at, LOSS, f"{rewind}, despite: {text}")
-        for command, _ in self.operator.done:
-            for limit in parse_losses(command.replace("--accept-loss", "up to"), rewind.name):
-                self.require(
-                    (len(rewind.missing) - 1) * TICK_S <= limit, LOSS, f"{rewind}, despite: {command}"
-                )
+            for limit in parse_losses(text.replace("--accept-loss", "up to"), rewind.name):
+                self.require(self._covers(limit, rewind), LOSS, f"{rewind}, despite: {text}")
 
-    def _list_notified(self, name: str) -> list[float]:
+    def _covers(self, loss: StatedLoss, rewind: Rewind) -> bool:
+        is_exempt = loss.is_conditional and self.fault == "partition"
+        return is_exempt or (len(rewind.missing) - 1) * TICK_S <= loss.seconds
+
+    def _list_notified(self, name: str) -> list[StatedLoss]:
         messages = self.site.receivers.messages["ops"][self._messages :]
         texts = (one.body.replace("no writes", "up to 0s") for one in messages if "Failover" in one.title)
         return [loss for text in texts for loss in parse_losses(text, name)]
 
-    def _check_losses(self, rewind: Rewind, stated: list[float]) -> None:
-        least, most = (len(rewind.missing) - 1) * TICK_S, rewind.period_s
-        most += UNKNOWN_IN_BLACKOUT_S if self.fault == "blackout" else UNKNOWN_S
+    def _check_losses(self, rewind: Rewind, stated: list[StatedLoss]) -> None:
+        most = rewind.period_s + (UNKNOWN_IN_BLACKOUT_S if self.fault == "blackout" else UNKNOWN_S)
         # Without a lease, a silent node may still write. Two lost managers may have renewed a lease,
         # and tasks keep restarting on a full pool.
         if self.site.story.failover != "auto" or self.fault in ("two_lost", "full_pool"):
             most += rewind.at - rewind.missing[-1].at
-        if self.fault == "partition" and self.operator.has_read("only cut off"):
-            least = 0
         for loss in stated:
-            self.require(least <= loss <= most, LOSS, f"{rewind}, but a message states {loss:g} s")
+            is_true = self._covers(loss, rewind) and loss.seconds <= most
+            self.require(is_true, LOSS, f"{rewind}, but a message states {loss.seconds:g} s")
 
     def check_forecast(self, forecast: Json, began: float) -> None:
         """Wait for what ``whatif`` has forecast for the loss of a host."""
@@ -172,7 +179,7 @@ class Promises:
         for rewind in self.ledger.unjudged:
             self.require(rewind.name in losses, FORECAST, f"{rewind}: {forecast}")
             if losses.get(rewind.name) is not None:
-                self._check_losses(rewind, [losses[rewind.name]])
+                self._check_losses(rewind, [StatedLoss(losses[rewind.name])])
 
     def check_transfers(self, plan: str) -> None:
         """Check that the volumes are where a removal or a choice between copies has put them."""

@@ -123,18 +123,37 @@ def test_traefik_is_mentioned_only_when_routes_change(project):
         assert ("ignores the traefik" in output.err) == is_mentioned
 
 
+def delete_volume(project):
+    for host in project.cluster.hosts.values():
+        del host.engine.volumes["shop_data"]
+    project.sleep(60)
+
+
 @pytest.mark.parametrize("command", ["start", DEPLOY])
 def test_deleted_volume_ends_the_wait_with_its_remedy(project, command):
     for image in ("web:1", "web:2"):
         project.up({"db": {"image": image, "volumes": ["data:/data"]}}, volumes={"data": {}}, **RECOMMENDED)
     project.succeed("stop")
-    for host in project.cluster.hosts.values():
-        del host.engine.volumes["shop_data"]
-    project.sleep(60)
+    delete_volume(project)
     failed = project.run(f"{command} --timeout 10")
     assert failed.code == 2, failed
     project.succeed(failed.err.rpartition("to start empty, run swarmctl ")[2].partition(";")[0])
     project.succeed(DEPLOY)
+    assert project.list_states() == {"db": "healthy 1/1"}
+
+
+def test_deleted_volume_with_a_backup_ends_the_wait_and_is_restored(project):
+    settings = {"repository": "/repository", "secret": "password"}
+    labels = {f"swarm-agent.volume.backup.{key}": value for key, value in settings.items()}
+    project.call("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
+    project.up({"db": {**WEB, "volumes": ["data:/data"], "deploy": {"labels": labels}}}, volumes={"data": {}})
+    project.succeed("stack backup")
+    project.succeed("stop")
+    delete_volume(project)
+    failed = project.run("start --timeout 10")
+    assert failed.code == 2, failed
+    assert "run swarmctl stack restore shop --lost" in failed.err
+    project.succeed("stack restore shop --lost")
     assert project.list_states() == {"db": "healthy 1/1"}
 
 

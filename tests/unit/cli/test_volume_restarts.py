@@ -39,3 +39,11 @@ def test_backup_waits_only_for_a_service_that_it_has_stopped(monkeypatch, consis
     monkeypatch.setattr(restarts, "wait_for_services", lambda *_: waited.append(1))
     operations.run_operation("", Namespace(volume="data", dry_run=False, detach=False), "backup", {})
     assert bool(waited) == waits
+
+
+def test_other_service_that_is_down_is_named(monkeypatch, capsys):
+    services = [STARTING, CRASHING | {"Name": "web"}, STARTING | {"Name": "cache", "Running": 1}]
+    monkeypatch.setattr(restarts, "call", lambda *_: {"Services": services})
+    restarts.warn_of_others("", "shop", {"Claims": [{"Service": "db"}]})
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert warning.endswith("see swarmctl why web")

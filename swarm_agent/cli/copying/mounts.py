@@ -29,7 +29,10 @@ class TaskMounts:
                 f"wait until the service runs{choice}"
             )
         if "ro" in self._options.get(self._find_mount(path), ()):
-            raise Failed(f"{path} is read-only in the task: if it comes from the project, edit it and deploy")
+            advice = "if it comes from the project, edit it and deploy"
+            if is_one_off:
+                advice = "if its volume allows only one writer, first run swarmctl stop SERVICE"
+            raise Failed(f"{path} is read-only in the task: {advice}")
 
     def check_entry(self, path: str, *, is_folder: bool) -> None:
         """Raise Failed for a mount point, because a file can be renamed only within one mount."""

@@ -241,7 +241,7 @@ def _finish_restores(
     sys.stdout.flush()
     claims = [claim for volume in restored.values() for claim in volume["Claims"]]
     restarts.wait_for_services(path, {"Claims": claims})
-    restarts.warn_of_others(path, arguments.stack, {"Claims": claims})
+    restarts.warn_of_others(lambda: call(path, "GET", to_stack_path(arguments.stack)), {"Claims": claims})
     return list(restored)
 
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Callable
 from typing import Final
-from urllib.parse import quote
 
-from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.client import Failed
 from swarm_agent.cli.progress import progress, step_of
 from swarm_agent.cli.terminal import plain
 from swarm_agent.cli.watching import EVERY_S
@@ -32,10 +32,10 @@ def wait_for_services(path: str, volume: Json) -> None:
             print(f"warning: {plain(problem)}", file=sys.stderr)
 
 
-def warn_of_others(path: str, stack: str, volume: Json) -> None:
+def warn_of_others(read_stack: Callable[[], Json], volume: Json) -> None:
     """Name the stack's other services that are down, such as one whose health check needs the database."""
     try:
-        services = call(path, "GET", f"/swarm-agent/stacks/{quote(stack, safe='')}")["Services"]
+        services = read_stack()["Services"]
     except Failed as err:
         print(plain(f"warning: cannot check whether the other services run: {err}"), file=sys.stderr)
         return

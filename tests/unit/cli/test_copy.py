@@ -285,3 +285,8 @@ def test_nearest_mount_decides():
         mounts.check_target("/etc/a", is_one_off=False)
     with pytest.raises(Failed, match="a mount of its own"):
         mounts.check_entry("/my data/tmp", is_folder=True)
+
+
+def test_volume_that_a_crashing_service_holds_needs_a_stop():
+    with pytest.raises(Failed, match="swarmctl stop"):
+        TaskMounts("sda /data ext4 ro 0 0", ["/data"]).check_target("/data/a", is_one_off=True)

@@ -41,9 +41,8 @@ def test_backup_waits_only_for_a_service_that_it_has_stopped(monkeypatch, consis
     assert bool(waited) == waits
 
 
-def test_other_service_that_is_down_is_named(monkeypatch, capsys):
+def test_other_service_that_is_down_is_named(capsys):
     services = [STARTING, CRASHING | {"Name": "web"}, STARTING | {"Name": "cache", "Running": 1}]
-    monkeypatch.setattr(restarts, "call", lambda *_: {"Services": services})
-    restarts.warn_of_others("", "shop", {"Claims": [{"Service": "db"}]})
+    restarts.warn_of_others(lambda: {"Services": services}, {"Claims": [{"Service": "db"}]})
     (warning,) = capsys.readouterr().err.splitlines()
     assert warning.endswith("see swarmctl why web")

@@ -16,11 +16,17 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.agent.volume_support import find_newest_snapshot, is_pool_mounted, list_snapshot_numbers
+from swarm_agent.agent.volume_support import (
+    SUBVOLUME_INODE,
+    find_newest_snapshot,
+    is_pool_mounted,
+    list_snapshot_numbers,
+)
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.stored.pool_records import (
     FULL,
     MISSING,
+    NO_DATA,
     READ_ONLY,
     UNREADABLE,
     ExpectedSnapshots,
@@ -57,7 +63,7 @@ def read_pool(path: str, names: Collection[str]) -> PoolReading:
         if not is_pool_mounted(path):
             return PoolReading(MISSING, {}, {})
         status = os.statvfs(path)
-        snapshots = {name: list_snapshot_numbers(Path(path, "volumes", name)) for name in names}
+        snapshots = {name: _list_usable(Path(path, "volumes", name)) for name in names}
         newest = {name: find_newest_snapshot(Path(path, "volumes", name)) for name in names}
     except OSError as err:
         log.warning("cannot read the volume pool: %s", err)
@@ -65,6 +71,18 @@ def read_pool(path: str, names: Collection[str]) -> PoolReading:
     if status.f_flag & os.ST_RDONLY:  # as btrfs becomes after an I/O error
         return PoolReading(READ_ONLY, newest, snapshots)
     return PoolReading(FULL if status.f_bavail * status.f_frsize < MIN_FREE else "", newest, snapshots)
+
+
+def _list_usable(folder: Path) -> tuple[int, ...]:
+    return tuple(n for n in list_snapshot_numbers(folder) if _is_snapshot(folder / "snapshots" / str(n)))
+
+
+def _is_snapshot(path: Path) -> bool:
+    """Return whether it is a read-only subvolume. A pool that was restored as files has plain directories."""
+    try:
+        return not os.access(path, os.W_OK) and path.lstat().st_ino == SUBVOLUME_INODE
+    except FileNotFoundError:  # it has just expired
+        return False
 
 
 class PoolMonitor:
@@ -75,19 +93,30 @@ class PoolMonitor:
         self._changed = changed
         self._confirmed: Mapping[str, int] | None = None
         self._expected: Mapping[str, ExpectedSnapshots] = {}
+        self._kept: Collection[tuple[str, int]] = ()
+        self._bound: Collection[str] = ()
         self._due = asyncio.Event()
         self._reading = asyncio.Lock()
         self.state = PoolState(is_unchecked=True) if read else None
         self.has_unsent = False  # as in ``VolumeSteps``
 
     def expect(
-        self, confirmed: Mapping[str, int], expected: Mapping[str, ExpectedSnapshots], *, has_unsent: bool
+        self,
+        confirmed: Mapping[str, int],
+        expected: Mapping[str, ExpectedSnapshots],
+        *,
+        has_unsent: bool,
+        kept: Collection[tuple[str, int]] = (),
     ) -> None:
         """Take over the leader's record of the standbys."""
-        self.has_unsent = has_unsent
+        self.has_unsent, self._kept = has_unsent, kept
         if (confirmed, expected) != (self._confirmed, self._expected):
             self._confirmed, self._expected = confirmed, expected
             self._due.set()
+
+    def set_volumes(self, names: Collection[str]) -> None:
+        """Note the Docker volumes that are bound to the pool. The engine lists them even without data."""
+        self._bound = names
 
     async def run(self) -> None:
         while True:
@@ -113,9 +142,10 @@ class PoolMonitor:
                 return PoolState()
             confirmed, is_unchecked = self._confirmed or {}, self._confirmed is None
             expected, hung = self._expected, replace(self.state, fault=UNREADABLE)
+            names = sorted({*confirmed, *expected, *self._bound, *(name for name, _ in self._kept)})
             timer = asyncio.get_running_loop().call_later(HUNG_S, self._report, hung)
             try:
-                fault, newest, snapshots = await self._read([*confirmed, *expected])
+                fault, newest, snapshots = await self._read(names)
             finally:
                 timer.cancel()
             older = {name: n for name, n in newest.items() if name in confirmed and n < confirmed[name]}
@@ -124,8 +154,14 @@ class PoolMonitor:
                 for name, numbers in snapshots.items()
                 if name in expected and not expected[name].fits(numbers)
             }
+            absent = (
+                *((name, 0) for name in self._bound if newest.get(name) == NO_DATA),
+                *((name, n) for name, n in self._kept if name in snapshots and n not in snapshots[name]),
+            )
             self._report(
-                PoolState(fault=fault, older=older, unexpected=unexpected, is_unchecked=is_unchecked)
+                PoolState(
+                    fault=fault, older=older, unexpected=unexpected, absent=absent, is_unchecked=is_unchecked
+                )
             )
             return self.state
 

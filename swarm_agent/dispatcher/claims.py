@@ -92,7 +92,10 @@ def _bound_pool(pool: PoolState) -> PoolState:
         )
         for name, found in _kept("unexpected", pool.unexpected).items()
     }
-    return msgspec.structs.replace(pool, fault=line(pool.fault), older=older, unexpected=unexpected)
+    absent = tuple((line(name), number) for name, number in _kept("absent", pool.absent))
+    return msgspec.structs.replace(
+        pool, fault=line(pool.fault), older=older, unexpected=unexpected, absent=absent
+    )
 
 
 def _kept(name: str, value: Any) -> Any:

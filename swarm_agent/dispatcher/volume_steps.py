@@ -385,7 +385,14 @@ class VolumeDispatcher:
         own = [one for one in volumes if one.owner == session.node_id and owners.is_tracked(store, one)]
         confirmed = {one.id: number for one in own if (number := owners.get_confirmed(one))}
         expected = {v.id: one for v in volumes if (one := standby_pools.find_expected(v, session.node_id))}
-        return VolumeSteps((), confirmed, any(writes.delays_shutdown(store, one) for one in own), expected)
+        kept = (
+            (v.id, c.snapshot)
+            for v in volumes
+            for c in v.copies
+            if c.snapshot and c.node_id == session.node_id
+        )
+        has_unsent = any(writes.delays_shutdown(store, one) for one in own)
+        return VolumeSteps((), confirmed, has_unsent, expected, tuple(kept))
 
     async def receive(self, session: NodeSession, reports: Iterable[VolumeReport]) -> None:
         level = self._store.feature_level

@@ -93,6 +93,7 @@ class NodeDescriber:
             self._host_net,
             self._node_files.membership.data_addr,
             self._record_info,
+            self.pool.set_volumes,
         )
         port = self._config.volume_port
         tools = self._environment.volume_tools(port, self._config.volume_pool)

@@ -112,7 +112,9 @@ class MemberOrders:
             log.error("cannot save the new root certificate: %s", err)
 
     def assign_volume_steps(self, message: VolumeSteps) -> None:
-        self._pool.expect(message.confirmed, message.expected, has_unsent=message.has_unsent)
+        self._pool.expect(
+            message.confirmed, message.expected, kept=message.kept, has_unsent=message.has_unsent
+        )
         with self._supervisor.contain("volume steps"):
             self._volume_steps.assign(message.steps)
 

@@ -280,6 +280,7 @@ class VolumeSteps(msgspec.Struct, frozen=True, omit_defaults=True, tag="volume-s
     confirmed: dict[str, int] = {}
     has_unsent: bool = False  # a standby may lack writes, so a shutdown should wait for a last snapshot
     expected: dict[str, ExpectedSnapshots] = {}  # of the volumes that other nodes own
+    kept: tuple[tuple[str, int], ...] = ()  # the volumes and numbers of the snapshots that the node keeps
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.agent.volume_support import POOL_LABEL
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.volume_records import DumpLoad, VolumeBackup
@@ -115,6 +116,7 @@ class SimStorage:
 
     def write(self, name, rows, *, pooled=False):
         self.host.engine._make_volume(name)["Rows"] = rows = list(rows)
+        self.host.engine.volumes[name]["Labels"] = {POOL_LABEL: "true"} if pooled else {}
         self.ever.add(name)
         self.read_only.discard(name)
         self.pool.pop(name, None)

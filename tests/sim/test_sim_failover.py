@@ -292,6 +292,26 @@ def test_owner_waits_on_a_pool_from_when_it_was_the_standby():
     play(story)
 
 
+def test_kept_copies_are_offered_only_while_their_pool_has_them():
+    async def story(world, former, owner, third):
+        third.volumes.hangs.add("pull")
+        assert not await world.run("move", Node=owner.name)
+        image = former.volumes.copy_disk()
+        await asyncio.sleep(12)
+        await owner.power_cut()
+        for is_wiped in (False, True, False):
+            await former.power_cut()
+            former.volumes.restore_disk(image)
+            if is_wiped:  # the engine still lists its volumes
+                former.volumes.pool.clear()
+                former.volumes.snapshots.clear()
+            former.start()
+            await asyncio.sleep(15)
+            assert ("--copy" in await world.read_advice()) == (not is_wiped)
+
+    play(story)
+
+
 def play_with_one_manager(story, names=("data",)):
     """The manager owns the volumes, and a worker is their standby."""
 

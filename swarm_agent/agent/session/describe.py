@@ -81,9 +81,10 @@ async def describe(
     host_net: HostNet = _NO_NET,
     data_addr: str = "",
     on_info: Callable[[dict[str, Any]], None] = lambda _: None,
+    on_pooled: Callable[[list[str]], None] = lambda _: None,
 ) -> NodeDescription:
     """The node's description. ``configured``: generic resources from the agent's configuration; ``host_net``: the host's own
-    networks. Raises the errors of the engine client."""
+    networks; ``on_pooled`` gets the volumes that are bound to the pool. Raises the errors of the engine client."""
     info: dict[str, Any] = await engine.call("GET", "/info")
     on_info(info)
     plugins = [
@@ -98,7 +99,7 @@ async def describe(
     if host_net.source_guard:
         plugins.append(GUARD_PLUGIN)
     labels = dict(label.partition("=")[::2] for label in info.get("Labels") or ())
-    volumes, volume_details = await _volumes(engine, plugins)
+    volumes, volume_details = await _volumes(engine, plugins, on_pooled)
     return NodeDescription(
         hostname=info.get("Name", ""),
         architecture=info.get("Architecture", ""),
@@ -146,7 +147,7 @@ async def _list_managed_plugins(engine: Engine) -> list[EnginePlugin]:
 
 
 async def _volumes(
-    engine: Engine, plugins: list[EnginePlugin]
+    engine: Engine, plugins: list[EnginePlugin], on_pooled: Callable[[list[str]], None]
 ) -> tuple[tuple[str, ...], dict[str, VolumeDetails]]:
     """Names of the local driver's volumes, and details of all that are not plain. Omits anonymous ones."""
     found = await engine.call("GET", "/volumes", query={"filters": '{"driver":["local"]}'})
@@ -157,6 +158,7 @@ async def _volumes(
         except (TimeoutError, EngineError) as err:
             log.debug("cannot list the volumes of plugins: %r", err)
     named = {v["Name"]: v for v in found.get("Volumes") or () if not _ANONYMOUS.fullmatch(v["Name"])}
+    on_pooled(sorted(name for name, volume in named.items() if is_in_pool(volume)))
     details = {
         name: classify(v["Driver"], {} if is_in_pool(v) else v.get("Options") or {})
         for name, v in sorted(named.items())

@@ -93,6 +93,13 @@ def list_on_node(view: View, node: Node) -> list[str]:
     return sorted(name for name in names if not is_shared(node, name))
 
 
+def is_absent(view: View, name: str, copy: KeptCopy) -> bool:
+    """Return whether a pool lacks a copy of this volume. The record keeps it, because the disk may return."""
+    node = view.nodes.get(copy.node_id)
+    pool = node.description.pool if node else None
+    return pool is not None and (copy.name or name, copy.snapshot) in pool.absent
+
+
 def get_saved_at(copy: KeptCopy) -> int:
     """Return the time up to which a copy may have writes; 0 if that is unknown."""
     return copy.snapshot or copy.at
@@ -133,7 +140,11 @@ def list_snapshots(view: View, volumes: Sequence[ManagedVolume]) -> list[KeptCop
 def list_unrecorded(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     """Return the reachable copies that the record lacks."""
     found = (one.source for one in list_all(view, volume.id) if not one.is_recorded)
-    return [copy for copy in found if not lost_node(view.nodes.get(copy.node_id))]
+    return [copy for copy in found if is_reachable(view, volume.id, copy)]
+
+
+def is_reachable(view: View, name: str, copy: KeptCopy) -> bool:
+    return not lost_node(view.nodes.get(copy.node_id)) and not is_absent(view, name, copy)
 
 
 def find_partner(view: View, volume: ManagedVolume, copy: KeptCopy, other: ManagedVolume) -> KeptCopy | None:

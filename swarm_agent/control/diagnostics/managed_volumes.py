@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.backup_methods.instant_limits import describe_approach
 from swarm_agent.control import leasing, rehearsal
-from swarm_agent.control.data import data_map
+from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.scheduler.feasibility import state_of
 from swarm_agent.control.tasks import live, lost_node
@@ -279,7 +279,8 @@ def _list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     failover = volume.results.get("failover")
     given_up = [c for c in diverged if failover and c.at >= (volume.diverged_since or failover.snapshot)]
     restored_at = max((end for _, end in volume.gaps), default=0)  # then the user has chosen the data
-    return given_up + [copy for copy in volume.copies if copy.is_ahead and copy.at > restored_at]
+    ahead = [copy for copy in volume.copies if copy.is_ahead and copy.at > restored_at]
+    return [copy for copy in given_up + ahead if not other_copies.is_absent(view, volume.id, copy)]
 
 
 def _format_diverged(view: View, volume: ManagedVolume) -> str:

@@ -312,7 +312,7 @@ def _may_be_newer(view: View, volume: ManagedVolume, copy: KeptCopy) -> bool:
 
 def _list_reachable(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     complete = (one.source for one in other_copies.list_all(view, volume.id) if one.kind != "partial")
-    return [copy for copy in complete if not lost_node(view.nodes.get(copy.node_id))]
+    return [copy for copy in complete if other_copies.is_reachable(view, volume.id, copy)]
 
 
 def _list_offered(view: View, volume: ManagedVolume) -> list[KeptCopy]:
@@ -329,7 +329,7 @@ def _list_offered(view: View, volume: ManagedVolume) -> list[KeptCopy]:
 def _choose_copy(view: View, volume: ManagedVolume, copies: list[KeptCopy]) -> KeptCopy | None:
     """Return the newest reachable copy, but prefer one that has the task's other volumes beside it."""
     return max(
-        (c for c in copies if managed.has_level_7(view) and not lost_node(view.nodes.get(c.node_id))),
+        (c for c in copies if managed.has_level_7(view) and other_copies.is_reachable(view, volume.id, c)),
         key=lambda c: (
             _may_be_newer(view, volume, c),
             bool(_list_partners(view, volume, c)),

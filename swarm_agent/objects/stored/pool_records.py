@@ -43,4 +43,6 @@ class PoolState(Part, frozen=True, kw_only=True):
     # The node's own volumes that are older than a standby's snapshot, with their newest snapshot or 0.
     older: dict[str, int] = {}
     unexpected: dict[str, FoundSnapshots] = {}  # other volumes, whose snapshots do not fit their account
+    # What the pool lacks: kept snapshots by volume and number, and with 0 the data of a Docker volume.
+    absent: tuple[tuple[str, int], ...] = ()
     is_unchecked: bool = False  # the agent has started, and has not compared the snapshots yet

@@ -28,6 +28,7 @@ from swarm_agent.volumes.btrfs import PoolVolume
 @pytest.fixture
 def pool(tmp_path, monkeypatch):
     monkeypatch.setattr(pool_monitor, "is_pool_mounted", lambda _path: True)
+    monkeypatch.setattr(pool_monitor, "_is_snapshot", lambda _path: True)
     for name in ("data/live", "data/snapshots/9", "data/snapshots/10", "data/snapshots/other", "new/live"):
         (tmp_path / "volumes" / name).mkdir(parents=True)
     return tmp_path
@@ -92,6 +93,14 @@ def test_received_snapshots_do_not_count_for_a_former_owners_copy(pool, monkeypa
     assert read_pool(pool, ["data"]).newest == {"data": 4}
     monkeypatch.setattr(os, "access", lambda _path, _mode: False)  # the whole pool is read-only
     assert read_pool(pool, ["data"]).newest == {"data": 10}
+
+
+@pytest.mark.parametrize(("is_writable", "usable"), [(False, (9,)), (True, ())])
+def test_only_read_only_subvolumes_are_snapshots(pool, monkeypatch, is_writable, usable):
+    monkeypatch.undo()
+    monkeypatch.setattr(pool_monitor, "SUBVOLUME_INODE", (pool / "volumes/data/snapshots/9").stat().st_ino)
+    monkeypatch.setattr(os, "access", lambda _path, _mode: is_writable)
+    assert pool_monitor._list_usable(pool / "volumes/data") == usable
 
 
 def test_incomplete_snapshot_is_not_listed(pool):

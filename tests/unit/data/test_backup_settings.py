@@ -5,11 +5,13 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import admission, backup_schedule, backups, managed
-from swarm_agent.control.volumes.stores import backup_results, coverage, sharing, stack_labels
+from swarm_agent.control.volumes import admission, backup_schedule, backups, managed, restores
+from swarm_agent.control.volumes.stores import backup_results, coverage, dump_loads, sharing, stack_labels
+from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.objects.spec.specs import StackBackup, StackBackupEntry, StackSpec
+from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.objects.stored.volume_records import BackupHealth, DumpLoad, InstantCopy, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from tests.lib.data_world import (
@@ -410,3 +412,67 @@ def test_stack_gives_its_backup_settings_to_the_writers(world, mounts, more, add
     stack = StackSpec(services=specs, backup=backup)
     assert stack_labels.fill_labels(stack).services[0].labels == specs[0].labels | added
     assert len(stack_labels.list_unused(stack)) == ("/srv/x" not in mounts)
+
+
+def test_method_that_the_node_lacks_is_a_problem_until_a_backup_has_succeeded(world):
+    mount = {"Type": "volume", "Source": "a", "Target": "/var/lib/rabbitmq"}
+    service = world.declare(
+        "mq",
+        labels=TARGET | label("volume.backup.exclude=tmp"),
+        image="rabbitmq",
+        container={"Mounts": [mount]},
+    )
+
+    def describe(error, late, images=None):
+        world.record("a", "n1", results=result("backup", error, started_at=NOW + late))
+        (store,) = coverage.list_stores(world.store, service, images)
+        return store.method or store.problem
+
+    assert describe("", 0).endswith(", without tmp")
+    world.edit(world.node("n1"), feature_level=11)
+    assert "no live method is safe" in describe("", 0) == describe("down", 1) == describe("", -1)
+    assert describe("", 1) == "as the node has chosen"
+
+
+def test_swarm_uses_backups_with_a_target_or_a_schedule(world):
+    plain = DataWorld()
+    assert (coverage.uses_backups(world.store), coverage.uses_backups(plain.store)) == (True, False)
+    plain.record("a", "n1", backup_due=1)
+    assert coverage.uses_backups(plain.store)
+
+
+@pytest.mark.parametrize(("labels", "secret"), [(BACKUP, "shop_key"), (TARGET, "key")])
+def test_only_a_label_prefers_the_secret_of_its_stack(world, labels, secret):
+    world.add_secret("shop_key")
+    assert backups.resolve_policy(world.store, world.declare("shop_db", "a", labels | SHOP)).secret == secret
+
+
+def test_second_server_is_refused_when_its_image_is_known(world):
+    admission.check_server(world.store, world.declare("db", "a", MOVES, **POSTGRES), {})
+    with refused("two database servers"):
+        admission.check_server(world.store, world.declare("other", "a", MOVES, **POSTGRES), {})
+    with refused("use one replica"):
+        admission.check_server(world.store, world.declare("two", "b", replicas=2, **POSTGRES), {})
+
+
+def test_load_of_a_restricted_stack_has_a_time_limit(world):
+    world.declare("db", "a", TARGET | SHOP)
+    step = VolumeStep(id="", action="verify", volume="a", backup=replace(POLICY, timeout=9 * HOUR))
+    assert dump_loads.add_limits(world.store, step) == step
+    world.write(StackPolicy(id="shop", spec=PolicySpec()))
+    assert dump_loads.add_limits(world.store, step).backup.timeout == 6 * HOUR
+
+
+@pytest.mark.parametrize(
+    ("wanted", "error"),
+    [
+        ("latest", "no backup that was made together"),
+        ("a", "more than one"),
+        ("x", "no backup 'x'$"),
+        ("a1", "no backup 'a1' that"),
+    ],
+)
+def test_restore_of_a_group_needs_exactly_one_common_backup(wanted, error):
+    listings = {"a": [VolumeBackup(id="a1", at=1), VolumeBackup(id="a2", at=2)], "b": []}
+    with refused(error):
+        restores.match_backups("a", wanted, listings, BackupOwner())

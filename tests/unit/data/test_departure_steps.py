@@ -3,13 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.control.departures import controller, losses, requests
+from swarm_agent.control.departures import controller, losses, removal, requests
 from swarm_agent.control.departures.plan import plan_departures
 from swarm_agent.control.restore import finality
 from swarm_agent.control.volumes import operations
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.spec.defaults import MINUTE, SECOND
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.objects.stored.departure_records import ABSENT, LOST, AssumedNode, Departure
+from swarm_agent.objects.stored.records import NodeStatus
 from tests.lib.data_world import GLOBAL, GROUP, NOW, STANDBYS, keep, operate, repository, result
 
 
@@ -234,3 +235,34 @@ def test_local_backups_of_a_leaving_node_get_a_warning(world):
     for name, node, location in (("a", "n1", "/backups"), ("b", "n1", "s3:r"), ("c", "n2", "/backups")):
         world.record(name, node, repository=repository(location))
     assert world.plan(ABSENT).notes[-1].startswith("the backups of a stay on n1")
+
+
+@pytest.mark.parametrize(
+    ("leaving", "since", "is_warned"),
+    [("n1", NOW - 1, True), ("n1", NOW, False), ("n1", NOW + 1, False), ("n3", NOW - 1, False)],
+)
+def test_lost_node_that_knows_no_staying_manager_gets_a_warning(world, leaving, since, is_warned):
+    promote(world, "n1")
+    world.edit(world.node("n2"), status=NodeStatus(state=NodeState.DOWN, since=since))
+    leave(world, leaving)
+    assert show(world).notes == ["n2 is down and knows no staying manager, so it must join again"] * is_warned
+
+
+def test_lost_node_with_tasks_is_removed_only_once_it_is_fenced(world):
+    for slot in (1, 2):
+        world.run(world.declare(f"web{slot}"), "n1", slot)
+    leave(world, "n1")
+    assert list_steps(world) == ["drain web1.1 still runs on it, as do 1 more tasks"]
+    world.lose("n1", fenced=False)
+    assert list_steps(world) == ["drain its lease has not ended yet"]
+    world.lose("n1")
+    assert list_steps(world) == ["remove"]
+
+
+def test_revoked_certificate_is_listed_for_a_week_after_its_end(world):
+    week = 7 * 24 * HOUR
+    world.edit(world.store.cluster, removed_nodes={"older": 1, "old": NOW - week, "recent": NOW - week + 1})
+    assert list(removal.list_removal(world.store, world.node("n1"), NOW)[0].record.removed_nodes) == [
+        "recent",
+        "n1",
+    ]

@@ -1,14 +1,29 @@
 """The advice for a volume whose owner is down names commands that the leader accepts."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.volumes import advice, selection, surveys
 from swarm_agent.objects.errors import FailedPrecondition
-from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.defaults import HOUR, SECOND
+from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport
-from tests.lib.data_world import BACKUP, STANDBYS, keep
+from tests.lib.data_world import (
+    BACKUP,
+    GROUP,
+    MOVES,
+    NOW,
+    SHOP,
+    STANDBYS,
+    STOP_BACKUP,
+    keep,
+    label,
+    refused,
+    result,
+)
 
 SNAPSHOT = 100 * SECOND
 
@@ -78,3 +93,130 @@ def test_former_standby_is_offered_once_the_present_one_is_down(world):
     volume = surveys.apply_report(world.store, volume, "n3", report)
     assert "swarmctl volume restore a --copy 7" in advice.format_recovery(world.store, volume)
     assert not surveys.is_due(world.store, volume, "n3")
+
+
+def list_commands(world, name="a"):
+    text = advice.format_recovery(world.store, world.volume(name))
+    return re.findall(r"swarmctl ([^,;()]*[^,;() ])", text)
+
+
+@pytest.mark.parametrize(
+    ("labels", "copies", "commands"),
+    [
+        (BACKUP, (), ["volume restore a"]),
+        (BACKUP | SHOP, (), ["stack restore shop --lost", "volume restore a"]),
+        (BACKUP | SHOP, (keep("n2", at=6),), ["volume restore a --copy a", "volume restore a"]),
+        (BACKUP, (keep("n2", at=5),), ["volume restore a", "volume restore a --copy a"]),
+        (MOVES, (keep("n2", at=6), keep("n3", at=7)), ["volume restore a --copy a --node n3"]),
+        (
+            MOVES,
+            (keep("n2", "", snapshot=7), keep("n3", at=7), keep("n4", at=6)),
+            ["volume restore a --copy 7"],
+        ),
+        (
+            MOVES,
+            (keep("n2", "", snapshot=7), keep("n3", at=8)),
+            ["volume restore a --copy 7", "volume restore a --copy a"],
+        ),
+        (
+            MOVES,
+            (keep("n1", "a.kept", at=8), keep("n2", "", "partial", at=9)),
+            ["volume use a NODE --allow-empty"],
+        ),
+    ],
+)
+def test_newest_data_is_offered_first(world, labels, copies, commands):
+    world.declare("db", "a", labels)
+    world.lose("n1")
+    world.record("a", "n1", lost_at=9, copies=copies, last_backup=VolumeBackup(id="b", at=5))
+    assert list_commands(world) == commands
+
+
+@pytest.mark.parametrize(
+    ("labels", "other", "is_offered"),
+    [
+        (SHOP, {}, True),
+        (SHOP, {"copies": (keep("n2", "b", at=4), keep("n3", "", "partial"))}, True),
+        (SHOP, {"copies": (keep("n2", "b", at=6),)}, False),
+        (SHOP, {"snapshots": {"n2": 4}}, False),
+        ({}, {"snapshots": {"n2": 6}}, True),
+    ],
+)
+def test_restore_of_the_stack_is_offered_only_if_no_volume_has_a_newer_copy(world, labels, other, is_offered):
+    world.declare("db", "a", BACKUP | SHOP)
+    world.declare("web", "b", BACKUP | labels)
+    world.lose("n1")
+    for name, fields in (("a", {}), ("b", other)):
+        world.record(name, "n1", lost_at=9, last_backup=VolumeBackup(id="b", at=5), **fields)
+    assert ("stack restore shop --lost" in list_commands(world)) == is_offered
+
+
+@pytest.mark.parametrize(
+    ("owner", "copies", "commands"),
+    [
+        ("n1", (keep("n2", "b"),), ["volume restore a --copy a", "volume restore a"]),
+        ("n1", (), ["volume restore a --copy a --alone", "volume restore a"]),
+        ("n2", (), ["volume restore a --copy a --alone", "volume restore a --alone"]),
+        (
+            "n3",
+            (keep("n2", "b"),),
+            ["volume restore a --copy a --alone", "volume move a n3", "volume restore a --alone"],
+        ),
+    ],
+)
+def test_advised_restore_replaces_no_healthy_volume(world, owner, copies, commands):
+    world.declare("db", "a b", STOP_BACKUP)
+    world.lose("n1")
+    volume = world.record(
+        "a", "n1", lost_at=9, copies=(keep("n2", at=6),), last_backup=VolumeBackup(id="b", at=5)
+    )
+    world.record("b", owner, copies=copies)
+    assert list_commands(world) == commands
+    assert ("also with b" in advice.format_recovery(world.store, volume)) == ("--alone" not in commands[0])
+
+
+def test_newer_copy_of_a_volume_from_the_same_backup_is_named(world):
+    world.declare("db", "a b", STOP_BACKUP)
+    world.lose("n1")
+    world.report("b", "n2")
+    world.record("b", "n1", results=result("move"))
+    text = advice.format_recovery(world.store, world.record("a", "n1"))
+    assert re.match(r"it is backed up together with b, .* age is unknown; the volume was last moved", text)
+
+
+@pytest.mark.parametrize(
+    ("reason", "late", "count"),
+    [("diverged", 1, 2), ("diverged", 0, 1), ("diverged", -1, 1), ("moved", 1, 1)],
+)
+def test_diverged_copy_after_the_snapshot_is_offered_beside_the_failover(world, reason, late, count):
+    world.edit(lose_owner(world, STANDBYS), copies=(keep("n3", reason=reason, at=SNAPSHOT + late),))
+    assert len(list_commands(world)) == count
+
+
+def test_volume_without_a_standby_follows_the_failover_of_its_group(world):
+    world.declare("db", "a b", GROUP | label("no-standby=b"))
+    world.lose("n1")
+    world.record("a", "n1", {"n2": NOW}, lost_at=NOW)
+    text = advice.format_recovery(world.store, world.record("b", "n1", lost_at=NOW))
+    assert re.match(r"it has no standby, and follows a: .* and all of b, run", text)
+    planned = world.planner.plan_failover(world.volume(), "", HOUR)
+    assert [(one.id, one.operation.snapshot, one.operation.forced) for one in planned] == [
+        ("a", NOW, False),
+        ("b", 0, False),
+    ]
+    world.edit(world.node("n2"), feature_level=11)
+    with refused("below feature level 12"):
+        world.planner.plan_failover(world.volume(), "", HOUR)
+
+
+def test_split_volumes_are_moved_to_the_node_with_most_of_them(world):
+    def advise():
+        return advice.format_reunion(world.store, {"a": "n1", "b": "n2", "c": "n2"}).split("swarmctl ")[1:]
+
+    assert advise() == ["volume move a n2"]
+    world.report("a", "n2")
+    assert advise() == ["volume move b n1"]
+    world.record("a", "n1", copies=(keep("n2"),))
+    assert advise() == ["volume move a n2"]
+    world.lose("n1")
+    assert advise() == ["volume move"]

@@ -45,10 +45,20 @@ def read_table(subjects: Sequence[str] = ()) -> dict[str, list[str]]:
         raise SystemExit(f"unknown subject {min(unknown)}: choose from {', '.join(table)}")
     rows = (row for subject in subjects or table for row in table[subject])
     return {
-        f"swarm_agent/{module}": [f"tests/{test}" for test in row["tests"]]
+        module: _expand("tests", row["tests"])
         for row in rows
-        for module in row["modules"]
+        for module in _expand("swarm_agent", row["modules"])
     }
+
+
+def _expand(folder: str, patterns: Sequence[str]) -> list[str]:
+    """Return the paths that match the patterns, each once and in their order."""
+    found: list[Path] = []
+    for pattern in patterns:
+        if not (paths := sorted((ROOT / folder).glob(pattern))):
+            raise SystemExit(f"mutation.toml names {folder}/{pattern}, which does not exist")
+        found += paths
+    return [str(path.relative_to(ROOT)) for path in dict.fromkeys(found)]
 
 
 def list_annotations(source: str) -> Iterator[tuple[Position, Position]]:

@@ -546,3 +546,16 @@ def test_backend_is_judged_soon_after_its_health_check_passes(responds_after_s, 
         assert (await deploy(c, "web:1", FAIL, peers=[backend]))[0] == state
 
     play_with_backend("web:1", FAIL, story)
+
+
+@pytest.mark.parametrize("check", [{"Retries": 3}, CHECK], ids=["image", "spec"])
+def test_start_period_is_advised_only_for_a_check_of_the_spec(check):
+    container = {"Healthcheck": check}
+
+    async def story(c):
+        labels = {**STARTS, "swarm-agent.update.progress-deadline": "2m"}
+        await deploy(c, "web:1", labels, Container=container)
+        message = (await deploy(c, "sick:1", labels, Container=container))[1]["Outcome"]["Message"]
+        assert ("is still unhealthy" in message, "start_period" in message) == (True, "Test" in check)
+
+    play(story)

@@ -24,6 +24,18 @@ STORIES = {
         is_stack=False,
         failover="auto",
     ),
+    "cut-off owner without a lease": DataStory((Event("partition"),), failover="manual"),
+    "standby on an older pool": DataStory(
+        (
+            Event("power_cut", role="standby"),
+            Event("older_pool", role="standby", is_hasty=True),
+            Event("power_cut", "uploads", is_hasty=True),
+        ),
+        seed=1125,
+        mounts=("worker",),
+        failover="auto",
+        has_workers=True,
+    ),
     "drained data": DataStory(
         (Event("drain", is_hasty=True), Event("remove", role="previous")), is_recommended=False
     ),

@@ -397,8 +397,9 @@ class Model:
             require(fitting, rule, self.describe(result))
             self.live[name] = min(fitting, key=lambda one: self.lacks_tasks(name, one))
         require(any(one.keys() == specs.keys() for one in choices), rule, self.describe(result))
+        finished = self.list_finished(wanted)
         restored = {name for name, one in self.live.items() if one != before.get(name)}
-        self.check_running((before.keys() | wanted.keys()) - (failing - restored) - {JOB}, rule, result)
+        self.check_running((before.keys() | wanted.keys()) - (failing - restored) - finished, rule, result)
         again = {
             n
             for n, one in self.live.items()
@@ -425,11 +426,14 @@ class Model:
 
     # Rollbacks
 
-    def keep_finished(self, target: Services, present: Services) -> Services:
-        """Return the services after a rollback, which changes neither a job nor a seed that has completed."""
+    def list_finished(self, present: Services) -> set[str]:
+        """Return what a rollback has left alone: the job, and a seed that has completed."""
         seed = present.get(WORKER)
         is_seed = seed and seed.image == EXITS and not self.worker_has_run
-        kept = (JOB, WORKER) if is_seed and self.read_specs()[WORKER] == seed else (JOB,)
+        return {JOB, WORKER} if is_seed and self.read_specs()[WORKER] == seed else {JOB}
+
+    def keep_finished(self, target: Services, present: Services) -> Services:
+        kept = self.list_finished(present)
         return {name: present[name] if name in kept else one for name, one in target.items()}
 
     def list_good(self) -> list[int]:

@@ -51,6 +51,12 @@ def test_unproven_release_is_decided_once_it_has_tasks(shop, image, state):
     assert shop.get_result().state == state
 
 
+def test_unproven_release_is_skipped_although_another_service_never_worked(shop):
+    for image in ("web:1", "web:2", "exits:1", "web:3"):
+        shop.release(web=worker(image), api=spec("crashes:1", restart="none"))
+    assert shop.preview()["To"] == 2
+
+
 def test_evidence_outlives_the_tasks(shop):
     shop.release(web="web:1")
     shop.scale(web=0)

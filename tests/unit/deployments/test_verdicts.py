@@ -161,8 +161,9 @@ def test_crash_delays_the_success_until_the_slot_has_recovered(shop):
     assert pick(shop.wait(change), "State Seconds") == ("succeeded", 13)
 
 
-def test_crashes_count_once_the_other_services_have_started(shop):
-    outcome = shop.wait(shop.deploy(web="crashes:1", db="slow:20"))
+@pytest.mark.parametrize("db", ["slow:20", "slow:40"])
+def test_crashes_count_once_the_other_services_have_started(shop, db):
+    outcome = shop.wait(shop.deploy(web="crashes:1", db=db))
     crashed_at = shop.store.tasks.get(outcome["TaskID"]).status.finished_at
     assert [task.status.started_at <= crashed_at for task in shop.store.tasks.all() if task.ready] == [True]
 

@@ -246,6 +246,13 @@ def test_broken_service_takes_the_others_back_by_at_most_five(shop, count, targe
     assert shop.preview()["To"] == target
 
 
+def test_undecided_release_is_skipped_although_another_service_never_worked(shop):
+    for image in ("web:1", "web:2", "slow:99", "web:3"):
+        shop.deploy(web=image, api=spec("crashes:1", restart="none"))
+        shop.sleep(10)
+    assert shop.preview()["To"] == 2
+
+
 def test_pending_release_that_stays_is_no_defect(shop):
     shop.release(web="web:1")
     shop.deploy(web="slow:99")

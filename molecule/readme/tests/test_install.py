@@ -53,7 +53,7 @@ def test_second_run_changes_nothing(hosts):
     output = run_recorded(hosts, "second", PLAIN_SITE)
     print(output)
     assert len(output.splitlines()) <= 110
-    assert "No changes to membership or workloads." in output
+    assert "No changes to membership or to the workload lists." in output
     assert re.findall(r" changed=(\d+) ", output) == ["0"] * len(HOSTS), output
     # Facts and drift for each host, two lists of the nodes, and the swarm's defaults.
     assert sum(call.runs_module for call in open_recorder(hosts, "second").list_calls()) <= 2 * len(HOSTS) + 3

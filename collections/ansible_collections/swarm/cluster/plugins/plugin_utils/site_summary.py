@@ -48,7 +48,7 @@ def _describe_update(host: str, fields: Sequence[str], spec: Mapping[str, Any]) 
 def describe_changes(changes: Sequence[str], *, is_check: bool, has_failed: bool) -> list[str]:
     """A failed task may have had an effect that it has not reported."""
     lines = [f"{'Would change' if is_check else 'Changed'}: {change}" for change in changes]
-    return lines if lines or has_failed else ["No changes to membership or workloads."]
+    return lines if lines or has_failed else ["No changes to membership or to the workload lists."]
 
 
 def describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> str:

@@ -1,16 +1,31 @@
 """Which data a service's labels back up and how, and which labels are refused."""
 
 import json
+import re
 
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.control.data import data_map
 from swarm_agent.control.volumes import admission, backup_schedule, backups, managed, restores
-from swarm_agent.control.volumes.stores import backup_results, coverage, dump_loads, sharing, stack_labels
+from swarm_agent.control.volumes.stores import (
+    backup_results,
+    coverage,
+    dump_loads,
+    sharing,
+    stack_labels,
+    stack_standbys,
+)
 from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
-from swarm_agent.objects.spec.specs import StackBackup, StackBackupEntry, StackSpec
+from swarm_agent.objects.spec.specs import (
+    StackBackup,
+    StackBackupEntry,
+    StackSpec,
+    StackStandbys,
+    UpdateConfig,
+)
 from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.objects.stored.volume_records import BackupHealth, DumpLoad, InstantCopy, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
@@ -476,3 +491,93 @@ def test_restore_of_a_group_needs_exactly_one_common_backup(wanted, error):
     listings = {"a": [VolumeBackup(id="a1", at=1), VolumeBackup(id="a2", at=2)], "b": []}
     with refused(error):
         restores.match_backups("a", wanted, listings, BackupOwner())
+
+
+@pytest.mark.parametrize(
+    ("labels", "more", "order", "error"),
+    [
+        (MOVES, POSTGRES, "start-first", "use the order stop-first"),
+        (MOVES, POSTGRES, "stop-first", ""),
+        (MOVES, {}, "start-first", ""),
+        (DUMP, {}, "start-first", "would have two writers"),
+        (GROUP, POSTGRES, "start-first", "stop-first"),
+    ],
+)
+def test_database_must_stop_before_its_successor_starts(world, labels, more, order, error):
+    service = world.declare("db", "a", labels, **more)
+    service = world.edit(service, spec=replace(service.spec, update_config=UpdateConfig(order=order)))
+    with refused(error):
+        admission.check_service(world.store, service)
+    assert sharing.has_several(data_map.list_writers(world.store, "a")) == (order == "start-first")
+
+
+def test_load_without_a_service_has_no_limits_or_constraints(world):
+    step, volume = VolumeStep(id="", action="verify", volume="a", backup=POLICY), world.record("a", "n1")
+    assert dump_loads.add_limits(world.store, step) == step
+    assert dump_loads.may_run(world.store, volume, world.node("n2"))
+    assert dump_loads.plan_automatic(world.store, volume, BackupHealth()) is None
+    assert not managed.is_dumped(world.store, "a")
+
+
+@pytest.mark.parametrize(
+    ("labels", "error"), [(TARGET, ""), (MOVES, "b has driver options"), (DUMP, "b has driver options")]
+)
+def test_volume_with_driver_options_is_neither_moved_nor_backed_up(world, labels, error):
+    driver = {"DriverConfig": {"Name": "local", "Options": {"type": "none", "o": "bind", "device": "/srv"}}}
+    mounts = [{"Type": "volume", "Source": name, "Target": f"/{name}"} for name in "ab"]
+    service = world.declare(
+        "db", labels=labels, container={"Mounts": [mounts[0], mounts[1] | {"VolumeOptions": driver}]}
+    )
+    with refused(error):
+        admission.check_service(world.store, service)
+    assert "driver options" in coverage.list_stores(world.store, service)[1].problem
+    assert "volume b, which has driver options" in stack_standbys.find_obstacle(service.spec)
+
+
+@pytest.mark.parametrize(
+    ("labels", "methods"), [({}, ["dump", "auto"]), (label("volume.backup.volumes=image"), [None, "dump"])]
+)
+def test_dump_belongs_to_the_named_volume_and_not_to_that_of_the_image(world, monkeypatch, labels, methods):
+    monkeypatch.setattr(backups, "is_kept", lambda service, mount: (service, mount.source) == ("db", "image"))
+    world.declare("db", "a image", DUMP | labels)
+    found = (managed.find_backup(world.store, name) for name in ("a", "image"))
+    assert [one and one.consistency for one in found] == methods
+
+
+@pytest.mark.parametrize(
+    ("modes", "chosen"),
+    [((JOB, None, None), [False, True, True]), ((GLOBAL, JOB, JOB), [False, True, False])],
+)
+def test_read_path_is_backed_up_by_ordinary_services_or_else_by_one_job(world, modes, chosen):
+    specs = tuple(
+        world.declare(f"s{number}", "/srv/x:ro", mode=mode).spec for number, mode in enumerate(modes)
+    )
+    stack = stack_labels.fill_labels(
+        StackSpec(services=specs, backup=StackBackup(target="t", host_paths=("/srv/x",)))
+    )
+    assert [TARGET.items() <= spec.labels.items() for spec in stack.services] == chosen
+
+
+def test_opt_out_uses_the_path_of_a_mount_without_a_fixed_name(world):
+    spec = world.declare("db", "a{{.Task.Slot}}").spec
+    stack = StackSpec(services=(spec,), standbys=StackStandbys(count=1, excluded=("db:/m0", "db:/cache")))
+    (value,) = stack_standbys.fill_labels("shop", stack).services[0].labels.values()
+    assert set(re.findall(r"/\w+", value)) == {"/m0", "/cache"}
+    assert stack_standbys.list_unused(stack) == [
+        "x-swarm-standbys names db:/cache, but no service writes to it"
+    ]
+
+
+@pytest.mark.parametrize(("size", "error"), [(16_000, ""), (16_400, "at most 16 KiB")])
+def test_settings_of_a_stack_are_limited_in_size(size, error):
+    with refused(error):
+        stack_labels.fill_labels(StackSpec(backup=StackBackup(excluded=("x" * size,))))
+    with refused(error):
+        stack_standbys.fill_labels("shop", StackSpec(standbys=StackStandbys(count=1, excluded=("x" * size,))))
+
+
+def test_writer_that_ignores_its_volumes_cannot_join_a_moving_group(world):
+    world.declare("db", "a", MOVES)
+    world.declare("web", "a b")
+    with refused("other ignores its volumes"):
+        admission.check_service(world.store, replace(DataWorld().declare("other", "b", IGNORE), id="other"))

@@ -5,22 +5,27 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.control.data import task_data
+from swarm_agent.control.data import data_map, task_data
 from swarm_agent.control.scheduler import feasibility, volume_affinity
-from swarm_agent.control.volumes import claims, lookups, managed, selection
+from swarm_agent.control.transaction import Key, KeyKind
+from swarm_agent.control.volumes import claims, controllers, lookups, managed, selection
+from swarm_agent.control.volumes.stores import sharing
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.stored.volume_records import BackupLookup
+from swarm_agent.objects.stored.records import NodeStatus
+from swarm_agent.objects.stored.volume_records import BackupLookup, ManagedVolume
 from tests.lib.data_world import (
     BACKUP,
     DUMP,
     GLOBAL,
     GROUP,
+    IGNORE,
     JOB,
     MOVES,
     RECOMMENDED,
     REQUIRE,
     SHOP,
     DataWorld,
+    keep,
     operate,
     refused,
     result,
@@ -287,3 +292,104 @@ def test_restored_claim_warns_of_each_copy_that_no_slot_uses(world):
     claim = claims.mark_restored(*world.store.volume_claims.all())
     claim = claims.add_untracked_copies(world.store, claim, ("n1", "n2", "n3", "n4"))
     assert (claim.previous, claim.given_up) == ((world.copy("n3", untracked=True),), False)
+
+
+def is_split(world):
+    return bool(sharing.find_split(world.store, "a", data_map.list_writers(world.store, "a")))
+
+
+@pytest.mark.parametrize(
+    ("late", "address", "is_same"),
+    [(1, "192.0.2.1", True), (0, "192.0.2.1", False), (1, "192.0.2.2", False), (1, "192.0.2.0", False)],
+)
+def test_writers_share_the_copy_of_a_host_that_has_joined_again(world, late, address, is_same):
+    world.claim(world.declare("db", "a", BACKUP), "a", "n1")
+    world.now += late
+    world.edit(world.add_node("new"), status=NodeStatus(state=NodeState.READY, addr=address))
+    world.describe("new", hostname="n1")
+    world.place("other", "a", "new")
+    assert is_split(world)
+    world.lose("n1")
+    assert is_split(world) != is_same
+
+
+@pytest.mark.parametrize(
+    ("is_chosen", "slot", "splits"), [(True, 1, False), (False, 1, True), (True, 2, True)]
+)
+def test_task_that_is_about_to_follow_a_choice_splits_no_volume(world, is_chosen, slot, splits):
+    world.place("other", "a", "n1", BACKUP)
+    service = world.declare("db", "a", replicas=2)
+    world.run(service, "n1")
+    world.run(service, "n2", slot)
+    world.claim(service, "a", "n1", pending=is_chosen)
+    assert is_split(world) == splits
+
+
+@pytest.mark.parametrize(
+    ("owner", "copies", "splits"),
+    [
+        ("n1", (), False),
+        ("n2", (), True),
+        ("n2", (keep("n1"),), False),
+        ("n2", (keep("n1", "a.kept"),), True),
+    ],
+)
+def test_lost_copy_of_a_global_service_counts_until_it_is_replaced(world, owner, copies, splits):
+    world.declare("agent", "a", BACKUP, mode=GLOBAL, where="!=n3 !=n4")
+    world.report("a", "n1")
+    world.lose("n1")
+    world.record("a", owner, copies=copies)
+    assert is_split(world) == splits
+
+
+@pytest.mark.parametrize(
+    ("labels", "mounts", "claim", "owner", "is_kept"),
+    [
+        ({}, "a", {}, "", True),
+        ({}, "", {}, "", False),
+        ({}, "", {}, "n2", True),
+        ({}, "", {}, "n1", False),
+        ({}, "", {}, "n3", False),
+        ({}, "", {"pending": True}, "n1", True),
+        (IGNORE, "a", {"pending": True}, "", False),
+    ],
+)
+def test_claim_of_a_deleted_volume_stays_while_a_task_must_notice_the_loss(
+    world, labels, mounts, claim, owner, is_kept
+):
+    world.claim(world.declare("db", mounts, labels), "a", "n2", **claim)
+    world.describe("n2", volumes=())
+    if owner:
+        world.write(ManagedVolume(id="a", owner=owner))
+    own = controllers.VolumeController(world.store, world.controllers.memory)
+    world.transact(lambda tx: own.reconcile(tx, *own.everything()))
+    assert [one.current.deleted for one in world.store.volume_claims.all()] == [True] * is_kept
+
+
+@pytest.mark.parametrize(
+    ("is_unchanged", "availability", "is_stopped"),
+    [(False, "drain", True), (True, "active", True), (True, "drain", False)],
+)
+def test_task_stops_for_a_chosen_copy_unless_a_drain_replaces_its_project_files(
+    world, is_unchanged, availability, is_stopped
+):
+    service = world.place("db", "a", "n1")
+    world.set_node("n1", availability=availability)
+    world.claim(service, "a", "n2", pending=True, unchanged=(world.copy("n1"),) * is_unchanged)
+    own = controllers.VolumeClaimController(world.store, world.controllers.memory)
+    world.transact(lambda tx: own.reconcile(tx, *own.again(Key(KeyKind.SERVICE, service.id))))
+    assert [task.desired_state for task in world.tasks(service.id)] == [
+        TaskState.READY if is_stopped else TaskState.RUNNING
+    ]
+
+
+@pytest.mark.parametrize(
+    ("state", "mounts", "count"), [("RUNNING", "b", 1), ("SHUTDOWN", "a", 1), ("SHUTDOWN", "b", 0)]
+)
+def test_task_claims_its_volume_unless_it_has_ended_with_an_earlier_spec(world, state, mounts, count):
+    service = world.declare("db", "a")
+    world.run(service, "n1", state=TaskState[state])
+    world.update(service.id, DataWorld().declare("db", mounts).spec)
+    own = controllers.VolumeClaimController(world.store, world.controllers.memory)
+    world.transact(lambda tx: own.reconcile(tx, *own.everything()))
+    assert len(world.store.volume_claims) == count

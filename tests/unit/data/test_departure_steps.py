@@ -8,10 +8,13 @@ from swarm_agent.control.departures.plan import plan_departures
 from swarm_agent.control.restore import finality
 from swarm_agent.control.volumes import operations
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.labels.http_routes import HOSTS_LABEL, PROXY_LABEL
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
+from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.departure_records import ABSENT, LOST, AssumedNode, Departure
 from swarm_agent.objects.stored.records import NodeStatus
-from tests.lib.data_world import GLOBAL, GROUP, NOW, STANDBYS, keep, operate, repository, result
+from swarm_agent.objects.stored.volume_records import VolumeBackup
+from tests.lib.data_world import GLOBAL, GROUP, NOW, STANDBYS, keep, label, operate, repository, result
 
 
 def leave(world, *names, mode=ABSENT, **more):
@@ -266,3 +269,44 @@ def test_revoked_certificate_is_listed_for_a_week_after_its_end(world):
         "recent",
         "n1",
     ]
+
+
+@pytest.mark.parametrize(
+    ("restored", "source"),
+    [(None, "backup last of"), (VolumeBackup(id="taken", at=SECOND), "backup taken of")],
+)
+def test_loss_of_a_restore_counts_from_the_backup_that_it_takes(world, restored, source):
+    volume = world.record("a", "n1", last_backup=VolumeBackup(id="last", at=2 * SECOND))
+    text = losses.describe_source(
+        losses.estimate(world.store, world.node("n1"), volume, *operate("restore", "n2", restored=restored))
+    )
+    assert text.startswith(source)
+    assert text.endswith("only cut off")
+
+
+@pytest.mark.parametrize(
+    ("error", "finished_at", "left_at", "count"),
+    [("", NOW, NOW, 1), ("full", NOW, NOW, 0), ("", NOW, 1, 0), ("", 1, 1, 0)],
+)
+def test_only_a_recovery_from_this_outage_counts_as_its_loss(world, error, finished_at, left_at, count):
+    world.lose("n1")
+    world.record(
+        "a", "n2", copies=(keep("n1", at=left_at),), results=result("restore", error, finished_at=finished_at)
+    )
+    assert len(losses.list_recovered(world.store, world.node("n1"))) == count
+
+
+@pytest.mark.parametrize(
+    ("proxies", "labels", "count"),
+    [
+        ("n1", {HOSTS_LABEL: "example.com"}, 1),
+        ("n1 n2", {HOSTS_LABEL: "example.com"}, 0),
+        ("n1", {}, 0),
+        ("", {HOSTS_LABEL: "example.com"}, 0),
+    ],
+)
+def test_last_proxy_of_a_route_gets_a_warning(world, proxies, labels, count):
+    for name in proxies.split():
+        world.edit(world.node(name), spec=NodeSpec(labels={PROXY_LABEL: "true"}))
+    world.declare("web", labels=labels and labels | label("http.port=80"))
+    assert len(world.plan(ABSENT).notes) == count

@@ -12,8 +12,10 @@ from swarm_agent.control.restore import (
     migrations,
     project_files,
 )
+from swarm_agent.control.volumes import managed
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import NodeRemoved
+from swarm_agent.objects.labels.backup_scope import name_path_volume
 from swarm_agent.objects.spec.specs import ConfigSpec
 from swarm_agent.objects.stored.departure_records import ABSENT, LOST, Departure
 from swarm_agent.objects.stored.path_records import HostPath, PathState
@@ -280,3 +282,38 @@ def test_left_project_files_get_a_warning_if_they_were_changed_after_all(world):
         world.describe("n1", unchanged_files={FILES: is_unchanged})
         claim = reconcile_files(world)
         assert (len(claim.unchanged), len(claim.previous), world.volume(FILES).copies[0].reason) == state
+
+
+@pytest.mark.parametrize(("labels", "is_excluded"), [({}, False), (label("no-backup=a"), True)])
+def test_inventory_marks_only_data_that_has_opted_out(world, labels, is_excluded):
+    world.place("db", "a /srv/x", "n1", labels | label("host-paths.require=/srv/x"))
+    world.write(HostPath(id="/srv/x", present=("n1",)))
+    assert [(one.is_excluded, one.saved_at) for one in inventory.list_data(world.store)] == [
+        (is_excluded, 0),
+        (False, 0),
+    ]
+
+
+def test_backed_up_path_is_listed_once(world):
+    world.place("db", "/srv/x", "n1", BACKUP | label("host-paths.require=/srv/x host-paths.backup=/srv/x"))
+    world.write(HostPath(id="/srv/x", present=("n1",)))
+    assert [(one.kind, one.volume) for one in inventory.list_data(world.store)] == [
+        ("host path", name_path_volume("/srv/x"))
+    ]
+    assert not managed.is_missing(world.store, world.record(name_path_volume("/srv/x"), "n1"))
+    world.write(HostPath(id="/srv/x", absent={"n1": PathState()}))
+    assert managed.is_missing(world.store, *world.store.volumes.all())
+
+
+@pytest.mark.parametrize(
+    ("is_restored", "left", "state"), [(True, "n2", "empty"), (True, "", "present"), (False, "n2", "present")]
+)
+def test_task_that_left_its_copy_after_a_restore_is_listed_as_empty(world, is_restored, left, state):
+    world.claim(
+        world.declare("db", "a"),
+        "a",
+        "n1",
+        restored=is_restored,
+        previous=tuple(map(world.copy, left.split())),
+    )
+    assert list_states(world) == {"a": state}

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from swarm_agent.control.data import data_map
 from swarm_agent.control.volumes.stores import stack_data, standby_needs, switchover
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
+from swarm_agent.objects.stored.path_records import HostPath
 from tests.lib.data_world import GLOBAL, GROUP, HOME, NOW, SHOP, STANDBYS, DataWorld, label, refused
 
 
@@ -189,3 +190,40 @@ def test_most_careful_label_decides_for_the_group(world, first, second, policy):
     world.declare("db", "a", GROUP | label(first))
     world.declare("web", "b", GROUP | label(second))
     assert policy.items() <= data_map.find_policy(world.store, "a")._asdict().items()
+
+
+@pytest.mark.parametrize(
+    ("labels", "count"),
+    [("volume.failover=manual", 0), ("", 1), ("volume.failover=manual volume.standbys=2", 1)],
+)
+def test_group_is_checked_again_only_if_it_asks_for_more(world, labels, count):
+    world.declare("db", "a", GROUP | label("volume.failover=manual"))
+    assert (
+        len(
+            standby_needs.list_gaining(
+                world.store, [DataWorld().declare("db", "a", GROUP | label(labels)).spec]
+            )
+        )
+        == count
+    )
+
+
+def test_stack_gathers_only_on_the_node_of_its_host_path(world):
+    world.place("db", "a", "n1", HOME)
+    world.place("web", "/srv/x", "n2", HOME | label("host-paths.require=/srv/x"))
+    world.write(HostPath(id="/srv/x", present=("n2",)))
+    found = survey(world)
+    assert stack_data.list_targets(world.store, found.common) == [world.node("n2")]
+    assert [
+        one.id
+        for one in stack_data.plan_move(
+            world.store, world.usage, world.planner, found.common, world.node("n3")
+        )
+    ] == ["a"]
+
+
+@pytest.mark.parametrize(("count", "names"), [(5, "s0, s1, s2, s3 and s4"), (7, "s0, s1, s2, s3 and 3 more")])
+def test_long_list_of_services_is_shortened(world, count, names):
+    for number in range(count):
+        world.place(f"s{number}", f"s{number}-{{{{.Task.Slot}}}}", "n1", HOME, replicas=2)
+    assert describe(world)["Text"].endswith(f"of {names} on n1")

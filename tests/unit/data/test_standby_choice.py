@@ -5,12 +5,13 @@ from msgspec.structs import replace
 
 from swarm_agent.control.data import data_map
 from swarm_agent.control.transaction import Transaction
+from swarm_agent.control.volumes import managed, replication
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.replication import ReplicationPass, compute_due_time
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.conditions import VOLUME_POOL, NodeCondition
 from swarm_agent.objects.stored.volume_records import VolumeStandby
-from tests.lib.data_world import GROUP, STANDBYS, keep, operate
+from tests.lib.data_world import GROUP, NOW, STANDBYS, keep, operate, result
 
 
 def replicate(world, name="a"):
@@ -108,3 +109,55 @@ def test_group_is_replicated_as_one_set_or_not_at_all(world):
     world.report("b", "n1")
     world.write(replace(world.store.volumes.get("b"), operations=operate("prune", "n1")))
     assert replicate(world).operations == ()
+
+
+@pytest.mark.parametrize(
+    ("outage", "error", "first"),
+    [
+        ({"broken_at": 1}, "full", "n3"),
+        ({"broken_at": 1}, "busy", "n2"),
+        ({"broken_at": 1}, "slow", "n2"),
+        ({"broken_at": 5}, "full", "n2"),
+        ({"broken_at": 6}, "full", "n2"),
+        ({}, "full", "n2"),
+        ({"lost_at": 1}, "busy", "n3"),
+        ({"lost_at": 1}, "", "n2"),
+        ({"lost_at": 5}, "full", "n2"),
+        ({"lost_at": 6}, "full", "n2"),
+    ],
+)
+def test_standby_comes_last_only_after_a_failover_of_this_outage_has_failed(world, outage, error, first):
+    volume = world.record(
+        "a", "n1", {"n2": 4, "n3": 3}, results=result("failover", "full", finished_at=5), **outage
+    )
+    standbys = replace(volume.standbys[0], error=error, attempted_at=5), volume.standbys[1]
+    assert managed.rank_standbys(world.store, replace(volume, standbys=standbys))[0].node_id == first
+
+
+@pytest.mark.parametrize(
+    ("other", "state"),
+    [({"done": True}, (0, 8, "")), ({}, (1, 5, "")), ({"error": "full"}, (0, 5, "full")), (None, (0, 5, ""))],
+)
+def test_set_is_confirmed_for_all_its_volumes_or_for_none(world, other, state):
+    fields = {"group": ("a", "b"), "snapshot": 8, "deadline": NOW + SECOND}
+    world.record("a", "n1", {"n2": 5}, operations=operate("replicate", "n2", done=True, **fields))
+    world.record(
+        "b",
+        "n1",
+        {"n2": 5},
+        operations=() if other is None else operate("replicate", "n2", **other, **fields),
+    )
+    changes = []
+    delay = world.transact(lambda tx: changes.append(replication.advance(tx, world.volume())))
+    assert (changes, delay) == (([False], SECOND) if state[0] else ([True], None))
+    assert {
+        (len(v.operations), v.standbys[0].snapshot, v.standbys[0].error) for v in world.store.volumes.all()
+    } == {state}
+
+
+@pytest.mark.parametrize("other", [{"owner": "n1"}, {"owner": "n3", "snapshots": {}}])
+def test_volume_outside_the_owners_pool_does_not_hold_up_its_group(world, other):
+    world.declare("db", "a b", STANDBYS)
+    world.record("a", "n1", {"n2": 5})
+    world.record("b", **other)
+    assert [one.group for one in replicate(world).operations] == [()]

@@ -8,8 +8,9 @@ from swarm_agent.control.data import other_copies, task_data
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.scheduler import capacity
 from swarm_agent.control.volumes import claims
+from swarm_agent.objects.stored.one_off_records import OneOff
 from swarm_agent.objects.stored.records import Reason
-from tests.lib.data_world import MOVES, keep
+from tests.lib.data_world import JOB, MOVES, STANDBYS, keep
 
 
 def locate(world, service):
@@ -70,3 +71,25 @@ def test_node_lists_its_current_kept_and_standby_data(world):
     world.record("c", "n2", copies=(keep("n1", "", "partial"),))
     world.place("web", "d", "n2")
     assert other_copies.list_on_node(world.store, world.node("n1")) == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize(("moved_at", "count"), [(4, 0), (5, 1), (6, 1)])
+def test_one_off_task_follows_a_move_after_its_creation(world, moved_at, count):
+    job = world.edit(world.declare("fix", "a", mode=JOB), one_off=OneOff(task_id="t"))
+    world.record("a", "n2", copies=(keep("n1", at=moved_at),))
+    assert (
+        len(task_data.list_binding(world.store, job, replace(claims.sketch_task(job, 0), created_at=5)))
+        == count
+    )
+
+
+@pytest.mark.parametrize(
+    ("claim", "snapshots", "successor"),
+    [({}, {}, "n1"), ({}, None, ""), ({"pending": False}, {}, ""), ({"confirmed": True}, {}, "")],
+)
+def test_earlier_choice_of_an_empty_volume_ends_its_replicated_history(world, claim, snapshots, successor):
+    world.claim(world.declare("db", "a", STANDBYS), "a", "n1")
+    world.edit(*world.store.volume_claims.all(), **{"pending": True, "confirmed": False} | claim)
+    volume = world.record("a", "n1", snapshots)
+    world.describe("n1", volumes=())
+    assert task_data.find_successor(world.store, volume) == successor

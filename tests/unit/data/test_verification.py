@@ -340,3 +340,30 @@ def test_last_deleted_backups_are_recorded(world):
     assert (operation.deleted, operation.deleted_count) == ((LAST,) * 20, 21)
     volume = world.record("a", "n1", results={"backup": operation})
     assert [backup_retention.may_have_deleted(volume, since) for since in (4, 5, 6)] == [True, True, False]
+
+
+def test_cancelled_verification_is_not_a_failure_and_skips_its_load(world):
+    world.record("a", "n1", last_backup=LAST)
+    health = verification.cancel(verify(world, load=DumpLoad(state="expected")), NOW).repository.health
+    assert (health.failures, health.load.detail) == (0, "the verification did not finish: cancelled")
+
+
+@pytest.mark.parametrize("action", ["backup", "verify"])
+def test_steps_after_damage_are_marked(world, action):
+    volume = world.record("a", "n1", repository=repository(damage="pack", damaged_backups=("bad",)))
+    step = verification.complete_step(volume, replace(STEP, action=action))
+    assert (step.after_damage, step.damaged_backups) == (True, ("bad",))
+
+
+@pytest.mark.parametrize(("load", "failed"), [(None, FAILED), (True, FAILED), (False, None)])
+def test_label_dismisses_a_failed_load(load, failed):
+    assert (
+        backup_health.get_failed_load(BackupHealth(failed_load=FAILED), replace(POLICY, load=load)) == failed
+    )
+
+
+@pytest.mark.parametrize(("step", "continues"), [("check", True), ("repair", False), ("stop", True)])
+def test_only_a_repair_ends_a_running_verification(world, step, continues):
+    world.record("a", "n1", repository=repository(damage="pack"))
+    volume = operations.begin(verify(world), *operate("backup", "n1", step, "backup", backup=POLICY), NOW)
+    assert bool(volume.verification) == continues

@@ -21,6 +21,7 @@ from tests.lib.data_world import (
     SHOP,
     STANDBYS,
     STOP_BACKUP,
+    TARGET,
     label,
     operate,
     repository,
@@ -365,3 +366,30 @@ def test_backed_up_volume_counts_as_created(world, fields, epoch):
     world.record("a", "n1", epoch=0, **fields)
     run(world)
     assert world.volume().epoch == epoch
+
+
+def test_backup_for_a_migration_counts_as_requested(world):
+    job = world.declare("migrate", labels=SHOP | label("backup-first=true"), mode=JOB)
+    world.edit(world.run(job, "n2", state=TaskState.READY), desired_state=TaskState.READY)
+    world.place("db", "a", "n1", BACKUP | SHOP)
+    world.record("a", "n1")
+    assert (run(world), world.volume().operation.automatic) == ("backup", False)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "outcome"), [("RUNNING", "STARTING", "backup"), ("STARTING", "RUNNING", 15 * SECOND)]
+)
+def test_dump_waits_only_for_the_writer_with_the_database(world, own, other, outcome):
+    world.add_target("schedule=@daily verify=off")
+    world.run(world.declare("db", "a", TARGET, image="postgres:16"), "n1", state=TaskState[own])
+    world.run(world.declare("helper", "a"), "n1", state=TaskState[other])
+    world.record("a", "n1", backup_due=1, last_backup=LAST)
+    assert run(world) == outcome
+
+
+@pytest.mark.parametrize(("running", "kind"), [("rekey", "move"), ("backup", "backup")])
+def test_drain_displaces_only_operations_that_can_begin_again(world, running, kind):
+    world.declare("db", "a", MOVES)
+    world.record("a", "n1", operations=operate(running, "n1", running, automatic=True))
+    world.set_node("n1", availability="drain")
+    assert run(world) == kind

@@ -1,5 +1,6 @@
 """What a person reads on a terminal of 80 columns while changing a project."""
 
+import argparse
 import contextlib
 import json
 import re
@@ -8,6 +9,7 @@ import pytest
 
 from swarm_agent import cli
 from swarm_agent.cli import watching
+from swarm_agent.cli.projects.short_names import complete_services
 from tests.lib.sim_project import Terminal, open_project
 
 WEB = {"image": "web:1"}
@@ -175,3 +177,22 @@ def test_command_before_the_first_deployment_names_the_steps(project, line, code
     assert "run swarmctl deploy --detach, then swarmctl stop SERVICE" in failed.err
     project.succeed(f"{DEPLOY} --detach")
     project.succeed("stop web")
+
+
+def test_short_name_of_a_service_outside_the_project_gets_a_warning(project):
+    def resolve(command):
+        arguments = argparse.Namespace(command=command, service="web.1")
+        complete_services(project.socket, arguments)
+        return arguments.service
+
+    warning = "service web is not part of stack shop: for a service of the project, write shop_web"
+    project.call(
+        "POST", "/services/create", {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}}
+    )
+    project.write({"web": WEB})
+    assert "run swarmctl deploy" in project.run("ps").err
+    for line in ("run web", "exec web.1 ls", "pause web", "scale -d web=2", "stop -d web"):
+        assert warning in project.run(line).err, line
+    project.succeed(DEPLOY)
+    assert "not part of" not in project.succeed("stop -d web").err + project.succeed("why shop_web").err
+    assert (resolve("run"), resolve("cp")) == ("web.1", "shop_web.1")

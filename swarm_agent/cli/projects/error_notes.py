@@ -34,7 +34,7 @@ def list_notes(error: Failed, arguments: argparse.Namespace, path: str) -> list[
             is_default = not is_remote(path) and "SWARM_AGENT_SOCKET" not in os.environ
             notes += _point_to_project(is_lost=is_from_swarm and is_default)
         if path and error.status == HTTPStatus.NOT_FOUND:
-            notes += _offer_services(str(error), arguments, path)
+            notes += _offer_services(str(error), arguments, path) + _offer_deployment(arguments, path)
     return [plain(f"note: {note}") for note in notes]
 
 
@@ -89,6 +89,13 @@ def _offer_services(message: str, arguments: argparse.Namespace, path: str) -> l
             "command. The next deployment starts the service",
         )
     return notes
+
+
+def _offer_deployment(arguments: argparse.Namespace, path: str) -> list[str]:
+    stack = vars(arguments).get("stack") if vars(arguments).get("verb") == "ps" else ""
+    if stack and stack == find_stack() and not _list_services(path, stack):
+        return ["to deploy the project, run swarmctl deploy"]
+    return []
 
 
 def _list_services(path: str, stack: str) -> list[str]:

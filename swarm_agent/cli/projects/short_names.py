@@ -6,7 +6,8 @@ import argparse
 import contextlib
 import json
 import os
-from collections.abc import Container
+import sys
+from collections.abc import Container, Iterable
 from urllib.parse import urlencode
 
 from swarm_agent.cli.client import Failed, call
@@ -77,8 +78,20 @@ def complete_services(path: str, arguments: argparse.Namespace) -> None:
         return
     filters = json.dumps({"name": [*short, *(f"{stack}_{name}" for name in short)]})
     known = {one["Spec"]["Name"] for one in call(path, "GET", f"/services?{urlencode({'filters': filters})}")}
+    if arguments.command == "cp":  # the other commands were released with the opposite preference
+        known = {name for name in known if f"{stack}_{name}" not in known}
     full = [expand_name(name, stack, known) for name in names]
+    warn_of_outsiders(
+        stack, known.intersection(one if one in known else one.rpartition(".")[0] for one in full)
+    )
     setattr(arguments, key, full if isinstance(given, list) else full[0])
+
+
+def warn_of_outsiders(stack: str, services: Iterable[str]) -> None:
+    """Name the chosen services that are not the project's, because the user may have meant its own."""
+    for name in sorted(one for one in services if stack and not one.startswith(f"{stack}_")):
+        advice = f"for a service of the project, write {stack}_{name}"
+        print(f"warning: service {name} is not part of stack {stack}: {advice}", file=sys.stderr)
 
 
 def expand_name(wanted: str, stack: str, known: Container[str]) -> str:

@@ -10,7 +10,7 @@ from typing import Any
 from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.projects.project_file import FILE
-from swarm_agent.cli.projects.short_names import find_stack
+from swarm_agent.cli.projects.short_names import find_stack, warn_of_outsiders
 from swarm_agent.cli.terminal import ProgressRow, plain, wrap
 from swarm_agent.cli.watching import TIMEOUT_S, Sight, watch
 from swarm_agent.objects.json_types import Json
@@ -69,6 +69,8 @@ def control(path: str, arguments: argparse.Namespace) -> None:
     body = {"Action": action, "Stack": stack, "DryRun": arguments.dry_run}
     body |= {"Replicas": _parse_counts(names)} if action == "scale" else {"Services": names}
     response = call(path, "POST", _TARGET, {**body, "Force": getattr(arguments, "force", False)})
+    given = {name.partition("=")[0] for name in names}
+    warn_of_outsiders(stack, given.intersection(one["Name"] for one in response["Services"]))
     for one in response["Services"]:
         print(wrap(plain(_describe(one, is_dry_run=arguments.dry_run))), flush=True)
     for warning in response["Warnings"]:

@@ -97,6 +97,14 @@ def print_data(answer: Json) -> None:
     if data := answer.get("Data"):
         sys.stdout.flush()
         print(plain(data["Text"]), file=sys.stderr)
+        is_forecast = any(
+            one["Action"] == "create" and "Placement" in one for one in answer.get("Changes", ())
+        )
+        if is_forecast and sys.stderr.isatty():
+            print(
+                "note: for new data this is a forecast, and the deployment may choose other nodes",
+                file=sys.stderr,
+            )
 
 
 def print_standbys(answer: Json, *, is_plan: bool = False) -> None:

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from swarm_agent.cli.stacks import deployment, notes
+from swarm_agent.cli.stacks import changes, deployment, notes
 from tests.unit.api import test_relative_mounts
 from tests.unit.api.test_stack_defaults import set_label
 from tests.unit.api.test_writable_mounts import start
@@ -106,3 +106,10 @@ def test_failure_names_the_next_commands(run, monkeypatch, state, releases, has_
         assert error.startswith("swarmctl: it failed")
 
     run(story)
+
+
+@pytest.mark.parametrize("action", ["create", "update"])
+def test_node_of_new_data_is_called_a_forecast(capsys, monkeypatch, action):
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    changes.print_data({"Data": {"Text": "needs n1"}, "Changes": [{"Action": action, "Placement": []}]})
+    assert ("forecast" in capsys.readouterr().err) == (action == "create")

@@ -86,6 +86,9 @@ class Notifier:
         found, now, timers = self._observe(), self._context.now(), self._timers
         muted = {one.key for one, _ in mutes.apart(found.findings, self._store.cluster, now)[1]}
         happened = list(events.list_events(self._store, found.findings, now)) if self._is_leader else []
+        stopped = {one.spec.name for one in self._store.services.all() if one.stopped_at and one.spec.name}
+        state = self._store.cluster.state_backup if self._store.cluster else None
+        has_backup = state is not None and state.last_backup is not None
 
         def edit(journal: NotificationJournal) -> NotificationJournal:
             settings = self._store.notifications
@@ -93,7 +96,15 @@ class Notifier:
                 return journal
             origin = self._context.format_origin()
             observed = rules.Observation(
-                found, now, settings.receivers, muted, settings.silences, origin, happened
+                found,
+                now,
+                settings.receivers,
+                muted,
+                settings.silences,
+                origin,
+                happened,
+                stopped,
+                has_backup,
             )
             journal, self._timers = rules.evaluate(journal, timers, observed, self._lasting)
             return outbox.keep_receivers(journal, settings.urls)

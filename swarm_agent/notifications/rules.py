@@ -3,10 +3,10 @@
 1. Findings of severity info, muted ones and those under a silence are not reported.
 2. A consequence of a host's fault is listed in that fault's message, and has none of its own.
 3. A finding is reported once it has been seen for ``LASTING`` in total, without a gap of ``CLEARING``.
-   A host's fault waits ``CONSEQUENCES_DELAY`` longer.
+   A host's fault waits ``CONSEQUENCES_DELAY`` longer, and a failed first backup of the state ``SETUP_DELAY``.
 4. An open problem is reported again only if it becomes critical.
 5. A problem is resolved once it is known to be gone for ``CLEARING``. Unknown is not gone, and neither is
-   a problem that continues under another code.
+   a problem that continues under another code. If its service is stopped, it is only called closed.
 6. A problem that is reported ``FLAPPING_REPORTS`` times in an hour must be gone for ``FLAPPING_CLEARING``.
 7. Problems that are due together share a message, and messages are at least ``SPACING`` apart.
 8. A new receiver gets the open problems, because it will get their ends.
@@ -35,6 +35,7 @@ from swarm_agent.objects.stored.notification_records import (
 
 LASTING = 30 * SECOND
 CONSEQUENCES_DELAY = 15 * SECOND  # findings about services appear only after a grace period
+SETUP_DELAY = 300 * SECOND  # site.yml declares a backup target before it creates the secrets
 CLEARING = 30 * SECOND
 SPACING = 15 * SECOND
 FLAPPING_WINDOW = 3600 * SECOND
@@ -72,6 +73,8 @@ class Observation(NamedTuple):
     silences: Iterable[Silence] = ()
     origin: str = ""  # names the swarm and the manager in messages
     events: Collection[SwarmEvent] = ()
+    stopped: Collection[str] = ()  # names of services
+    has_state_backup: bool = False
 
 
 class Sighting(NamedTuple):
@@ -106,7 +109,7 @@ def evaluate(
     due = [
         one
         for one in candidates
-        if timers.seen[one.key].total >= lasting + CONSEQUENCES_DELAY * (one.code in HOST_FAULTS)
+        if timers.seen[one.key].total >= lasting + _get_delay(one, observed)
         and _is_news(one, journal.problems.get(one.key))
         and not _is_suppressed(one, observed)
     ]
@@ -125,6 +128,12 @@ def is_silenced(one: Finding, silences: Iterable[Silence], now: int) -> bool:
         and (not silence.node or silence.node in one.hosts or one.code in _MAINTENANCE_EFFECTS)
         for silence in silences
     )
+
+
+def _get_delay(one: Finding, observed: Observation) -> int:
+    if one.code == "STATE_BACKUP_FAILED" and not observed.has_state_backup:
+        return SETUP_DELAY
+    return CONSEQUENCES_DELAY if one.code in HOST_FAULTS else 0
 
 
 def _is_suppressed(one: Finding, observed: Observation) -> bool:
@@ -211,7 +220,9 @@ def _resolve(journal: NotificationJournal, keys: list[str], observed: Observatio
     ended = {key: replace(journal.problems[key], resolved=True) for key in keys}
     journal = replace(journal, problems={**journal.problems, **ended})
     remaining = sum(not one.resolved for one in journal.problems.values())
-    return _queue(journal, texts.describe_resolved(list(ended.values()), remaining), observed)
+    return _queue(
+        journal, texts.describe_resolved(list(ended.values()), remaining, observed.stopped), observed
+    )
 
 
 def _report(journal: NotificationJournal, due: list[Finding], observed: Observation) -> NotificationJournal:

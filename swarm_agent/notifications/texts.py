@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -54,11 +54,20 @@ def describe_problems(reports: Sequence[ProblemReport]) -> list[OutgoingMessage]
     return messages
 
 
-def describe_resolved(problems: Sequence[ReportedProblem], remaining: int) -> list[OutgoingMessage]:
+def describe_resolved(
+    problems: Sequence[ReportedProblem], remaining: int, stopped: Collection[str]
+) -> list[OutgoingMessage]:
+    """The tasks and routes of the ``stopped`` services are not checked, so nothing shows that they work."""
+    resolved = [one for one in problems if one.service not in stopped]
+    closed = [one for one in problems if one.service in stopped]
     outro = f"\n\nProblems still open: {remaining}" if remaining else ""
     return [
-        OutgoingMessage(kind="success", title=title, body=f"No longer the case:\n{lines}{outro}")
-        for title, lines in _list("Resolved", problems)
+        OutgoingMessage(kind="success", title=title, body=f"{intro}:\n{lines}{outro}")
+        for word, intro, ended in (
+            ("Resolved", "No longer the case", resolved),
+            ("Closed", "The service is stopped, and this is no longer reported", closed),
+        )
+        for title, lines in _list(word, ended)
     ]
 
 

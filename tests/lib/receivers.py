@@ -36,7 +36,7 @@ class Received:
 
     @property
     def is_resolution(self) -> bool:
-        return self.title.startswith("Resolved")
+        return self.title.startswith(("Resolved", "Closed"))
 
 
 class _Server(socketserver.ThreadingTCPServer):

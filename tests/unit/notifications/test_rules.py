@@ -26,14 +26,14 @@ class Timeline:
         self.receivers, self.muted, self.silences = ["ops"], set(), []
         self.events = []
 
-    def run(self, seconds, *findings, complete=True, unreported=()):
+    def run(self, seconds, *findings, complete=True, unreported=(), **facts):
         """Deliver and return the messages for ops while these findings last."""
         sent = []
         for _ in range(seconds // 5):
             self.now += 5 * SECOND
             found = FindingSet(findings, complete, unreported)
             observed = rules.Observation(
-                found, self.now, self.receivers, self.muted, self.silences, "Swarm", self.events
+                found, self.now, self.receivers, self.muted, self.silences, "Swarm", self.events, **facts
             )
             self.journal, self.timers = rules.evaluate(self.journal, self.timers, observed)
             while message := outbox.find_next(self.journal, "ops"):
@@ -77,6 +77,22 @@ def test_service_that_fails_for_good_is_not_resolved(line):
     failed = finding("SERVICE_FAILED", "", "service web", "no further attempt", service="web")
     assert "Resolved" not in line.list_words(600, failed)
     assert line.list_words(60) == ["Resolved"]
+
+
+def test_problem_of_a_stopped_service_is_closed_instead_of_resolved(line):
+    line.run(60, SHORT, ENGINE)
+    resolved, closed = line.run(60, stopped={"web"})
+    assert resolved.title == "Resolved: w1: the engine does not respond"
+    assert (closed.kind, closed.title) == ("success", f"Closed: {SHORT.what}")
+    assert closed.body.startswith("The service is stopped")
+    assert line.list_words(60, SHORT) == ["Warning"]
+
+
+@pytest.mark.parametrize(("has_backup", "seconds"), [(False, 330), (True, 30)])
+def test_only_a_new_backup_target_gets_time_for_its_secrets(line, has_backup, seconds):
+    failed = finding("STATE_BACKUP_FAILED", "", "state backup", "secret state not found")
+    assert line.run(seconds, failed, has_state_backup=has_backup) == []
+    assert line.list_words(5, failed, has_state_backup=has_backup) == ["Warning"]
 
 
 def test_short_separate_problems_are_not_reported(line):

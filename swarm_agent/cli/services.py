@@ -136,7 +136,7 @@ def why(path: str, arguments: argparse.Namespace) -> None:
 
 def explained(answer: Json) -> list[str]:
     """The answer to why, in lines for people."""
-    findings = answer.get("Findings", ())
+    findings = [_drop_advice_to_run_why(one, answer["Service"]) for one in answer.get("Findings", ())]
     lines = [line for one in findings if not _concerns_backups(one) for line in format_finding(one)]
     lines += (note for note in answer["Notes"] if all(note != finding["What"] for finding in findings))
     for task in answer["Tasks"]:
@@ -157,6 +157,12 @@ def explained(answer: Json) -> list[str]:
     return list(map(escape_controls, lines)) or [
         f"every task of {answer['Service']} that should run is running"
     ]
+
+
+def _drop_advice_to_run_why(finding: Json, service: str) -> Json:
+    command = f"swarmctl why {service}"
+    steps = (step for step in finding["Do"].split("; ") if step.partition(" shows ")[0] != command)
+    return finding | {"Do": "; ".join(steps).removeprefix("then ") or "fix the cause"}
 
 
 def _concerns_backups(finding: Json) -> bool:

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from swarm_agent.cli.top import TopView, screen
+from swarm_agent.control.diagnostics.findings import finding as build_finding
 from swarm_agent.manager.log_reading import LogLine
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import Unavailable
@@ -80,6 +81,19 @@ def test_missing_backup_follows_the_cause(tmp_path, capsys):
         home.backend.findings = FindingSet((finding,))
         output = await swarmctl(home, capsys, "why", "web")
         assert output.index("non-zero exit (3)") < output.index("DATA_NOT_BACKED_UP")
+
+    play(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("code", ["SERVICE_SHORT", "UPDATE_PAUSED", "ROUTE_UNAVAILABLE"])
+def test_why_does_not_advise_itself(tmp_path, capsys, code):
+    async def scenario(home):
+        await crash_once(home)
+        found = build_finding(code, "", "web", "it fails", service="web", fix="swarmctl why web")
+        home.backend.findings = FindingSet((found,))
+        output = await swarmctl(home, capsys, "why", "web")
+        assert "-> fix the " in output
+        assert "swarmctl why" not in output
 
     play(tmp_path, scenario)
 

@@ -151,7 +151,8 @@ def test_site_needs_the_one_node_of_its_plan(shop, more, capsys):
     assert len(shop.find_hosts("static")) == 2
     changes.print_data(planned)
     changes.print_data(shop.api("GET", STACK))
-    assert capsys.readouterr() == ("", f"stack shop needs {home}, which has its data\n" * 2)
+    lines = f"stack shop would keep data on {home}\nstack shop needs {home}, which has its data\n"
+    assert capsys.readouterr() == ("", lines)
     assert "Notes" not in shop.api("GET", "/swarm-agent/doctor")
 
 

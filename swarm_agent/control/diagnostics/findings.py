@@ -192,7 +192,7 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A standby is missing, failing or behind",
         "losing the owner would lose more data than configured, or all of it",
-        "swarmctl volume inspect {name}; check the pools and their free space",
+        "swarmctl volume inspect {name}; fix the cause, or if none is named, check the pools and their free space",
     ),
     "VOLUME_COPY_DIVERGED": Code(
         WARNING,

@@ -410,13 +410,8 @@ def _list_replication_gaps(
             yield ReplicationGap(f"standby {host} is {state}")
         elif standby.error:
             yield ReplicationGap(standby.error)
-        elif standby.epoch != volume.epoch:
-            yield ReplicationGap(f"standby {host} has no snapshot yet", is_first=True)
-        elif standby not in managed.list_current_standbys(view, volume):
-            yield ReplicationGap(
-                f"standby {host} has no snapshots of all the task's volumes from one instant yet",
-                is_first=True,
-            )
+        elif standby.epoch != volume.epoch or standby not in managed.list_current_standbys(view, volume):
+            yield ReplicationGap(f"standby {host} has no complete snapshot yet", is_first=True)
         elif now - standby.snapshot > limit:
             yield ReplicationGap(
                 f"standby {host} is {duration_text((now - standby.snapshot) // SECOND * SECOND)} behind"

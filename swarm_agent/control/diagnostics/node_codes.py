@@ -119,8 +119,8 @@ NODE_CODES: Final[dict[str, Code]] = {
     "NODE_SHUTTING_DOWN": Code(
         INFO,
         "Its host is shutting down",
-        "its tasks are stopped and replaced on other nodes",
-        "no action needed if the shutdown is intended",
+        "its tasks are stopped; those that need its data wait for its return or for a failover",
+        "if the host will stay off, check with docker service ls that its tasks have been replaced",
     ),
     "NODE_DUPLICATED": Code(
         WARNING,

@@ -283,7 +283,8 @@ def _add_recovery(
         then = (
             f"it would fail over to {stranded.after}" if stranded.after else f"the rest is on standby {host}"
         )
-        text = f'{stranded.node} would take the last {seconds} s of volume "{volume.id}" with it; {then}'
+        writes = f'the last {seconds} s of writes to volume "{volume.id}"'
+        text = f"{writes} would be lost with {stranded.node}; {then}"
         stranded = msgspec.structs.replace(stranded, text=text, loss_seconds=seconds)
     if volume.last_backup is not None:
         seconds = max(0, round((now - volume.last_backup.at) / SECOND))

@@ -79,7 +79,7 @@ class Shop:
         self.files, errors = "", told.err
         if errors.startswith("files read: "):
             self.files, _, errors = errors.replace(f"{self.folder}/", "").partition("\n")
-        found = re.search(r"^stack \S+ (needs|has data|has separate data) .*\n", errors, re.MULTILINE)
+        found = re.search(r"^stack \S+ (needs|has data|has separate|would keep) .*\n", errors, re.MULTILINE)
         self.needs = found[0] if found else ""
         errors = errors.replace(self.needs, "")
         return f"{told.out}{errors}{f'exit {code}' if code else ''}".replace(f"{self.folder}/", "")

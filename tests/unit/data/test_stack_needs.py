@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.data import data_map
+from swarm_agent.control.diagnostics.managed_volumes import list_group_gaps
 from swarm_agent.control.volumes.stores import stack_data, standby_needs, switchover
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.objects.stored.path_records import HostPath
@@ -55,6 +56,15 @@ def test_plan_names_the_node_of_new_data(world):
     assert stack_data.describe_data(world.store, "shop") == {}
     found = stack_data.describe_data(world.store, "shop", {service.id: {"Placement": [{"To": "n2"}]}})["Data"]
     assert (found["Nodes"], found["Volumes"]) == (["n2"], [])
+    assert found["Text"] == "stack shop would keep data on n2"
+
+
+@pytest.mark.parametrize(("mounts", "what"), [("b", "data"), ("b{{.Task.Slot}}", "separate data of web")])
+def test_plan_distinguishes_new_data_from_existing_data(world, mounts, what):
+    world.place("db", "a", "n1", HOME, where="==n1")
+    service = world.declare("web", mounts, HOME, where="==n2", replicas=1 if mounts == "b" else 2)
+    found = stack_data.describe_data(world.store, "shop", {service.id: {"Placement": [{"To": "n2"}]}})["Data"]
+    assert found["Text"] == f"stack shop needs n1, which has its data, and would keep {what} on n2"
 
 
 @pytest.mark.parametrize(
@@ -227,3 +237,10 @@ def test_long_list_of_services_is_shortened(world, count, names):
     for number in range(count):
         world.place(f"s{number}", f"s{number}-{{{{.Task.Slot}}}}", "n1", HOME, replicas=2)
     assert describe(world)["Text"].endswith(f"of {names} on n1")
+
+
+def test_standby_that_lacks_part_of_a_group_is_named_once(world):
+    world.place("db", "a b", "n1", GROUP)
+    volumes = [world.record("a", "n1", {"n2": NOW}), world.record("b", "n1", {"n2": 0}, epoch=2)]
+    gaps = list_group_gaps(world.store, volumes, data_map.find_policy(world.store, "a"), NOW)
+    assert [gap.text for gap in gaps if gap.is_first] == ["standby n2 has no complete snapshot yet"]

@@ -100,15 +100,19 @@ def describe_needs(
     common, separate = survey(view, services, planned) if len(services) <= MAX_SERVICES else ([], [])
     if not common and not separate:
         return None
-    needed = _list_hosts(data for data in common if not _fails_over(view, data))
+    unprotected = [data for data in common if not _fails_over(view, data)]
+    needed = _list_hosts(unprotected)
     parts = []
-    if needed:
-        parts.append(f"needs {_join(needed)}, which {'have' if needed[1:] else 'has'} its data")
+    if holders := _list_hosts(data for data in unprotected if data.name):  # planned data has no name
+        parts.append(f"needs {_join(holders)}, which {'have' if holders[1:] else 'has'} its data")
+    if future := [host for host in needed if host not in holders]:
+        parts.append(f"would keep data on {_join(future)}")
     if protected := _list_hosts(data for data in common if _fails_over(view, data)):
         parts.append(f"has data with automatic failover on {_join(protected)}")
     if separate:
         names = sorted({data.service.spec.name or "" for data in separate})
-        parts.append(f"has separate data of {_join(names)} on {_join(_list_hosts(separate))}")
+        verb = "has" if all(data.name for data in separate) else "would keep"
+        parts.append(f"{verb} separate data of {_join(names)} on {_join(_list_hosts(separate))}")
     text, command = f"stack {stack} {', and '.join(parts)}", ""
     if _should_gather(view, common):
         command = f"swarmctl stack move {stack}"

@@ -302,3 +302,13 @@ def test_kill_by_the_lease_is_reported_with_its_cause(is_starting):
         assert cluster.store.tasks.get(task.id).status.err_code == "lease_expired"
 
     play(story, managers=1)
+
+
+def test_stopping_a_broken_service_closes_its_problem():
+    async def story(cluster, receivers):
+        await cluster.create("db", **on_node("absent"))
+        await receivers.wait_for("Critical: service db")
+        await cluster.api("POST", "/swarm-agent/services/control", {"Action": "stop", "Services": ["db"]})
+        await receivers.wait_for("Closed: service db")
+
+    play(story, managers=1, workers=0)

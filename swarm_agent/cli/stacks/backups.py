@@ -38,12 +38,24 @@ def _warn_of_uncovered(stores: Iterable[Json]) -> list[str]:
     return [store["Name"] for store in uncovered]
 
 
-def _list_undumped(path: str, stack: str, stores: list[Json]) -> list[str]:
-    """Return the volumes whose method is a dump, but whose services are stopped."""
+def _describe_undumped(path: str, stack: str, stores: list[Json]) -> dict[str, str]:
+    """Return a line for each volume whose method is a dump, but whose services are stopped or down."""
     dumped = [store for store in stores if store["Method"].startswith("a dump of")]
     services = call(path, "GET", to_stack_path(stack))["Services"] if dumped else ()
     stopped = {one["Name"] for one in services if one.get("Reason") == "stopped"}
-    return _list_covered(one for one in dumped if one["Services"] and stopped.issuperset(one["Services"]))
+    down = {one["Name"] for one in services if _is_down(one)}
+    lines = {}
+    for store in (one for one in dumped if one["Services"]):
+        name, result = store["Volume"], "its files instead of a dump"
+        if stopped.issuperset(store["Services"]):
+            lines[name] = f"note: the database of {name} is stopped, so the backup has {result}"
+        elif down.issuperset(store["Services"]):  # it can start before its backup does
+            lines[name] = f"warning: the database of {name} was down, so the backup may have {result}"
+    return lines
+
+
+def _is_down(service: Json) -> bool:
+    return service.get("Reason") == "crash_loop" or not (service["Running"] or service.get("Outdated"))
 
 
 def _put_databases_first(path: str, names: list[str]) -> list[str]:
@@ -57,7 +69,7 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
     """Back up one volume after another. A failure does not keep the others from being stored."""
     stores = _list_stores(path, arguments.stack)
     names, uncovered = _list_covered(stores), _warn_of_uncovered(stores)
-    undumped = _list_undumped(path, arguments.stack, stores)
+    undumped = _describe_undumped(path, arguments.stack, stores)
     done: set[str] = set()
     errors = []
     for name in (name for name in _put_databases_first(path, names) if name not in done):
@@ -69,8 +81,7 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
         except Failed as error:
             errors.append(str(error) if name in str(error) else f"{name}: {error}")
     for name in (name for name in undumped if name in done):
-        text = f"the database of {name} is stopped, so the backup has its files instead of a dump"
-        print(f"note: {text}", file=sys.stderr)
+        print(undumped[name], file=sys.stderr)
     if uncovered and not arguments.partial:
         errors.append(f"the backup leaves out {', '.join(uncovered)}: pass --partial to accept that")
     if errors:

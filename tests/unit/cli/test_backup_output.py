@@ -9,6 +9,7 @@ import pytest
 
 from swarm_agent.cli import backups
 from swarm_agent.cli.client import Failed
+from swarm_agent.cli.stacks import backups as stack_backups
 from swarm_agent.cli.volumes import backups as volume_backups
 from swarm_agent.cli.volumes.commands import _list_rows
 from swarm_agent.volumes import state_archive
@@ -115,3 +116,24 @@ def test_missing_volume_of_two_replicas_has_one_row():
     claims = [{"Node": "a", "NodeID": "1", "Service": "web", "Slot": slot} for slot in (1, 2)]
     rows = _list_rows({"Name": "files", "Copies": [], "Claims": claims}, {})
     assert [row[:4] for row in rows] == [("files", "a", "missing", "web")]
+
+
+@pytest.mark.parametrize(
+    ("reason", "running", "outdated", "start"),
+    [
+        ("running", 1, 0, ""),
+        ("paused", 0, 1, ""),
+        ("stopped", 0, 0, "note: the database of data is stopped"),
+        ("given_up", 0, 0, "warning: the database of data was down"),
+        ("crash_loop", 1, 0, "warning: the database of data was down"),
+    ],
+)
+def test_database_that_cannot_be_dumped_is_named(monkeypatch, capsys, reason, running, outdated, start):
+    stack = {
+        "Backups": [{"Volume": "data", "Method": "a dump of PostgreSQL", "Problem": "", "Services": ["db"]}],
+        "Services": [{"Name": "db", "Reason": reason, "Running": running, "Outdated": outdated}],
+    }
+    monkeypatch.setattr(stack_backups, "call", lambda *_: stack)
+    monkeypatch.setattr(volume_backups, "back_up_volume", lambda *_: ["data"])
+    stack_backups.back_up("", Namespace(stack="shop", dry_run=False, partial=False))
+    assert capsys.readouterr().err.partition(",")[0] == start

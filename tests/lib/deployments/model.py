@@ -242,7 +242,9 @@ class Model:
             self.client.meanwhile = lambda: self.swarm.set_node("lost")
         elif "elect" in events:
             self.client.meanwhile = self.swarm.change_leader
-        self.swarm.spared = set(self.list_processes(self.live)) if "outage" in events else None
+        if "outage" in events:  # it spares all that an automatic rollback may restore
+            earlier = (self.live, *(one.services for one in self.history.values() if one.is_ok))
+            self.swarm.spared = {process for one in earlier for process in self.list_processes(one)}
         result = self.client.deploy(**flags)
         self.client.meanwhile = self.swarm.spared = None
         if "lose" in events:  # a client may end before the managers can notice the loss

@@ -232,6 +232,12 @@ def _retire(p: Transaction, task: Task) -> None:
 
 def _ended(p: Transaction, service: Service, task: Task) -> None:
     """Shut down a task that has ended, and restart it if the restart policy allows that."""
+    if not is_current(p, service, task) and any(
+        at_work(one) and one.desired_state != TaskState.READY and one.node_id and is_current(p, service, one)
+        for one in p.at(service.id, task.slot_key)
+    ):
+        _retire(p, task)  # an update has taken its slot, where a later restart would repeat a finished task
+        return
     # If it failed before its own start was due, the next one is not created before that either.
     if _wait_until(p, task, task.start_after):
         return

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.objects.enums import TaskState
 from tests.unit.deployments.shop import GLOBAL, JOB, NOWHERE, SECOND, STACK, spec
 
 DEADLINE = {"update.progress-deadline": "20s"}
@@ -143,6 +144,16 @@ def test_share_of_the_replicas_may_fail_but_never_all(shop, ratio, broken, state
     shop.behaves_as = {("web:1", slot + 1): "crashes:1" for slot in range(broken)}
     web = spec("web:1", replicas=4, restart="none", UpdateConfig={"MaxFailureRatio": ratio})
     assert shop.release(web=web) == state
+
+
+def test_rejected_old_task_neither_fails_nor_repeats_a_seed(shop):
+    shop.deploy(web=spec("crashes:1", restart="on-failure", policy={"Delay": 20 * SECOND}))
+    shop.sleep(3)
+    (waiting,) = (task for task in shop.store.tasks.all() if task.desired_state == TaskState.READY)
+    shop.put(replace(waiting, status=replace(waiting.status, state=TaskState.REJECTED, err="no such image")))
+    assert shop.release(web=spec("exits:1", restart="on-failure")) == "succeeded"
+    shop.sleep(30)
+    assert list(map(shop.get_image, shop.store.tasks.all())).count("exits:1") == 1
 
 
 def test_old_task_hides_no_failure(shop):

@@ -393,3 +393,12 @@ def test_task_claims_its_volume_unless_it_has_ended_with_an_earlier_spec(world, 
     own = controllers.VolumeClaimController(world.store, world.controllers.memory)
     world.transact(lambda tx: own.reconcile(tx, *own.everything()))
     assert len(world.store.volume_claims) == count
+
+
+def test_split_names_at_most_five_hosts(world):
+    for name in ("n5", "n6"):
+        world.add_node(name)
+    world.declare("agent", "a", mode=GLOBAL)
+    assert sharing.find_split(world.store, "a", data_map.list_writers(world.store, "a")).endswith(
+        "n5 and 1 more"
+    )

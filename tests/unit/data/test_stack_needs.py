@@ -244,3 +244,9 @@ def test_standby_that_lacks_part_of_a_group_is_named_once(world):
     volumes = [world.record("a", "n1", {"n2": NOW}), world.record("b", "n1", {"n2": 0}, epoch=2)]
     gaps = list_group_gaps(world.store, volumes, data_map.find_policy(world.store, "a"), NOW)
     assert [gap.text for gap in gaps if gap.is_first] == ["standby n2 has no complete snapshot yet"]
+
+
+def test_more_than_three_managers_are_no_shortfall(world):
+    promote(world, "n1", "n2", "n3")
+    world.declare("db", "a", GROUP)
+    assert standby_needs.list_shortfalls(world.store, ["n1", "n2", "n3", "n4"]) == []

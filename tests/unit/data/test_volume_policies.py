@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from swarm_agent.control.data import data_map
 from swarm_agent.control.volumes import claims, first_backups, lookups, policies, selection
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.labels.backup_scope import name_path_volume
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.objects.stored.volume_records import BackupLookup, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport
@@ -393,3 +394,10 @@ def test_drain_displaces_only_operations_that_can_begin_again(world, running, ki
     world.record("a", "n1", operations=operate(running, "n1", running, automatic=True))
     world.set_node("n1", availability="drain")
     assert run(world) == kind
+
+
+def test_path_that_is_only_read_needs_no_lookup(world):
+    world.declare(
+        "web", "/srv/x:ro", BACKUP | label("host-paths.backup=/srv/x volume.backup.read-only-paths=/srv/x")
+    )
+    assert not lookups.is_needed(world.store, world.usage, name_path_volume("/srv/x"))

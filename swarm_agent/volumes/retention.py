@@ -11,7 +11,8 @@ A backup stays if one of these rules keeps it:
    shrunk displaces any of those.
 7. The latest backup has suddenly shrunk, or that of another volume of its group has.
 8. Rule 6 keeps it if the backups that fell back to plain files do not count either, because they may be torn.
-9. It is the last intact dump, and the latest backup is the copy of one instant that has replaced a dump.
+9. It is a recipe's last dump, or its last intact one. Later backups may have only the files of a database
+   that is down, and no tag marks those.
 
 The counts mean what restic's ``--keep-*`` options do. restic cannot apply them itself, because it
 knows only the clock of the node.
@@ -94,8 +95,8 @@ def choose_expired(
     kept |= _select(backups, policy) | _select(complete, policy) | _select(intact, policy)
     torn = {_get_group(one) for one in everything if one.tags.get("fallback") == "files"}
     kept |= _select([one for one in intact if _get_group(one) not in torn], policy)
-    if backups[-1].tags.get("fallback") == "instant":
-        kept.update([one.id for one in intact if "recipe" in one.tags][-1:])
+    for series in (backups, intact):
+        kept.update([one.id for one in series if "recipe" in one.tags][-1:])
     return [one for one in backups if one.id not in kept]
 
 

@@ -190,6 +190,26 @@ def test_damaged_backups_displace_no_intact_one():
     assert choose_expired(repository.backups, repository.policy, damaged=[one.id for one in damaged]) == []
 
 
+def test_last_dump_stays_while_database_is_down():
+    repository = Repository("last=2")
+    for hours in (0, 24):
+        repository.store(hours).tags.update(recipe="redis")
+    repository.back_up(48, 72, 96)
+    assert repository.hours == [24, 72, 96]
+    repository.store(120).tags.update(recipe="redis")
+    repository.forget()
+    assert repository.hours == [96, 120]
+
+
+def test_last_dump_stays_after_task_gains_volume():
+    repository, added = Repository("last=1"), Repository("last=1")
+    repository.store(0).tags.update(recipe="redis")
+    repository.companions = [added]
+    added.store(24)
+    repository.back_up(24)
+    assert repository.hours == [0, 24]
+
+
 @pytest.mark.parametrize(("fallback", "kept"), [("files", [1, 2, 5, 6]), ("instant", [2, 5, 6])])
 def test_fallbacks_do_not_displace_all_usual_backups(fallback, kept):
     repository = Repository("last=2")
@@ -197,5 +217,7 @@ def test_fallbacks_do_not_displace_all_usual_backups(fallback, kept):
         repository.store(24 * day).tags.update({"fallback": fallback} if day > 2 else {"recipe": "redis"})
         repository.forget()
     assert repository.hours == [24 * day for day in kept]
-    repository.back_up(*days(7, 9))
+    for hours in days(7, 9):
+        repository.store(hours).tags.update(recipe="redis")
+        repository.forget()
     assert repository.hours == days(7, 9)

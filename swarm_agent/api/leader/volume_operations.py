@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 
 import msgspec
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from swarm_agent.control.deployments import history
 from swarm_agent.control.volumes import (
     backup_retention,
     backups,
+    lookups,
     managed,
     planning,
     state_backups,
@@ -201,11 +203,11 @@ async def _measure(backend: Reader, wanted: set[str]) -> dict[str, dict[str, int
 
 async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:
     backup = complete_backup(backend.store, command.backup, command.volume)
-    found = await read_backups(backend, command.volume, backup)
+    source, found = await _read_own_or_former(backend, command.volume, backup)
     volume = backend.store.volumes.get(command.volume)
     health = verification.get_health(volume, backup) if volume else BackupHealth()
     loads = {one.backup_id: one.state for one in (health.load, health.failed_load) if one}
-    owner = backups.build_owner(backend.store, command.volume)
+    owner = backups.build_owner(backend.store, source)
     try:
         latest = backup_choice.list_preferred(found, owner)[-1:]
     except backup_choice.AmbiguousBackup:
@@ -221,6 +223,18 @@ async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:
         for one in found
     ]
     return json_response(msgspec.to_builtins(views))
+
+
+async def _read_own_or_former(
+    backend: Leader, name: str, backup: BackupPolicy
+) -> tuple[str, tuple[VolumeBackup, ...]]:
+    """Return a name and its backups. A folder without any has those that a restore would take."""
+    source = lookups.choose_source(backend.store, name)
+    if source != name:
+        with contextlib.suppress(FailedPrecondition):  # only its first backup creates the repository
+            if own := await read_backups(backend, name, backup):
+                return name, own
+    return source, await read_backups(backend, source, backup)
 
 
 async def record_damage(backend: Leader, command: ReportBackupDamage) -> Response:

@@ -202,8 +202,8 @@ async def _choose_sources(
     if command.backup_of not in ("", name):
         names[name] = command.backup_of
     elif names[name] != name and wanted != "latest":  # the id may be from either repository
-        await repositories.read(names[name])
-        if not any(one.id.startswith(wanted[:8]) for one in repositories.listings[names[name]]):
+        await repositories.read(name)
+        if any(one.id.startswith(wanted[:8]) for one in repositories.listings[name]):
             names[name] = name
     if len(names) == 1:
         return {name: _Source(names[name], wanted)}

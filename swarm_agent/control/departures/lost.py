@@ -32,7 +32,7 @@ from swarm_agent.control.departures.model import (
 )
 from swarm_agent.control.restore import project_files
 from swarm_agent.control.tasks import lost_node, runs_under_lease
-from swarm_agent.control.volumes import advice, claims, managed, operations
+from swarm_agent.control.volumes import advice, claims, lookups, managed, operations
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.errors import FailedPrecondition, UserError
@@ -325,6 +325,8 @@ class _LostNode(LeavingDraft):
         if standbys := list(filter(self._is_spared, other_copies.list_nodes(view, name, "standby"))):
             hosts = join_names(sorted(managed.get_hostname(view, node_id) for node_id in standbys))
             text += f"a snapshot on {hosts}, but its group has none from one instant"
+        elif (source := lookups.choose_source(view, name)) != name:
+            text += f"backups under its former name {source}"
         else:
             text += "neither a standby nor a backup"
         record = view.volumes.get(name)

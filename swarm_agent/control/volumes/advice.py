@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from swarm_agent.control import rehearsal
 from swarm_agent.control.data import data_map, other_copies
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import managed
+from swarm_agent.control.volumes import lookups, managed
 from swarm_agent.control.volumes.failover import owners, rules, writes
 from swarm_agent.control.volumes.stores import followers
 from swarm_agent.objects.durations import duration_text
@@ -241,7 +241,8 @@ def _format_restores(view: View, volume: ManagedVolume) -> str:
 
 
 def _is_saved(view: View, volume: ManagedVolume) -> bool:
-    return bool(volume.last_backup or _list_offered(view, volume))
+    has_former_backups = lookups.choose_source(view, volume.id) != volume.id
+    return bool(volume.last_backup or has_former_backups or _list_offered(view, volume))
 
 
 def describe_prerequisite(view: View, name: str) -> str:

@@ -3,6 +3,7 @@
 from swarm_agent.control.diagnostics.managed_volumes import find_problems
 from swarm_agent.control.volumes.managed import find_backup
 from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.volume_records import (
@@ -136,4 +137,30 @@ def test_modules_predict_a_move_and_do_not_restore_over_a_standby(tmp_path, caps
         assert "the move continues" in (await run("move", name="files", node="host4", wait_timeout=0))["msg"]
         assert not (await run("info", name="absent", scope="swarm"))["exists"]
 
+    play(tmp_path, scenario)
+
+
+def test_folder_keeps_the_backups_of_its_former_name(tmp_path, monkeypatch):
+    name, former = "shop_dir.uploads", "shop_dir.uploads.Files"
+    path, stored = f"/swarm-agent/volumes/{name}", {former: "0000000a"}
+
+    async def read_backups(_backend, wanted, _policy):
+        if wanted not in stored:
+            raise FailedPrecondition("the repository does not exist")
+        return (VolumeBackup(id=stored[wanted]),)
+
+    async def scenario(home):
+        await deploy(home, build_service(("dir.uploads",)))
+        owner = add_node(home, "host2", name)
+        restore = VolumeOperation(id="r", kind="restore", target=owner, backup_of=former)
+        home.backend.put(ManagedVolume(id=name, owner=owner, results={"restore": restore}))
+        assert [one["ID"] for one in (await home.ask("GET", f"{path}/backups"))[1]] == ["0000000a"]
+        # The result of a restore with a mistyped ID replaces the only record of the former name.
+        await home.ask("POST", f"{path}/restore", {"Backup": "ffffffff", "Force": True})
+        operation = home.backend.store.volumes.get(name).operation
+        assert (operation.backup_id, operation.backup_of) == ("ffffffff", former)
+        stored[name] = "0000000b"
+        assert [one["ID"] for one in (await home.ask("GET", f"{path}/backups"))[1]] == ["0000000b"]
+
+    monkeypatch.setattr("swarm_agent.api.leader.volume_operations.read_backups", read_backups)
     play(tmp_path, scenario)

@@ -10,7 +10,7 @@ from swarm_agent.objects.images import UPLOAD_DOMAIN
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.departure_records import LOST
 from swarm_agent.objects.stored.image_records import StoredImage
-from swarm_agent.objects.stored.volume_records import VolumeBackup
+from swarm_agent.objects.stored.volume_records import VolumeBackup, VolumeOperation
 from tests.lib.data_world import (
     BACKUP,
     GLOBAL,
@@ -290,3 +290,15 @@ def test_loss_is_stated_only_for_a_copy_of_known_age(world, copy, saved_at):
     loss = losses.estimate(world.store, world.node("n1"), volume, *operate("restore", "n2", copy=copy))
     assert loss.saved_at == saved_at
     assert ("lacks up to" if saved_at else "age is unknown") in losses.describe_source(loss)
+
+
+def test_obstacle_names_the_backups_of_a_former_name(world):
+    name = "shop_dir.uploads"
+    world.place("db", name, "n1", BACKUP)
+    restore = VolumeOperation(id="r", kind="restore", target="n1", backup_of=f"{name}.Files")
+    world.record(name, "n1", results={"restore": restore})
+    (obstacle,) = world.plan(LOST).obstacles
+    assert f"has backups under its former name {name}.Files" in obstacle.text
+    assert f"swarmctl volume restore {name}" in obstacle.text
+    world.declare("web", f"{name} cache")
+    assert advice.describe_prerequisite(world.store, "cache").startswith(f"first recover {name}")

@@ -17,7 +17,7 @@ METHOD = """\
 ## Losing and replacing servers
 
 `./run bench volumes --only servers`: up to six container hosts that share one disk and {cores} cores. Each
-event ran once.
+figure is from one run.
 
 `site.yml` installs three managers with a stack that has the recommended defaults and `x-swarm-backup`. It
 has nginx with a writable `./nginx.conf`, two web replicas, a worker, PostgreSQL and Redis. Each host's
@@ -34,6 +34,8 @@ empty database, so moves and restores of real data take longer.
   A host that loses its network still gets orders.
 - The restore's outage begins with the host's death. It includes the installation of a new third host, which
   comes first, but not the test's run with `--check`.
+- The events follow each other on the same hosts, so most standbys already have the images. A pull adds to
+  the outage.
 - An outage *from the quorum* begins when the managers have a leader again. The blackout lasts two minutes.
 - The *load* is the machine's load average in the event's last minute. **A load far above the number of
   cores lengthens an outage,** most of which is then the engine starting the containers.

@@ -331,6 +331,6 @@ def test_colours(tmp_path: Path) -> None:
 
 def test_stack_ps_counts_the_old_tasks_that_still_run(monkeypatch, capsys):
     stack = {"Services": [service(state="paused", running=0, Wanted=2, Outdated=2)]}
-    monkeypatch.setattr(status, "call", lambda path, method, target: [] if "/tasks" in target else stack)
+    monkeypatch.setattr(status, "call", lambda path, method, target: stack if "/stacks" in target else [])
     status.list_services("", argparse.Namespace(stack="shop", json=False))
     assert "paused  0/2 (2 old tasks still run)" in capsys.readouterr().out

@@ -193,7 +193,8 @@ def test_worker_that_exits_with_0_after_a_release_gets_a_warning(project):
     project.up({"worker": WEB, "seed": {"image": "seed:1"}}, **recommended)
     changed = {"image": "seed:1", "command": "other"}
     errors = project.up({"worker": changed, "seed": changed}, **recommended).err
-    assert ("shop_worker has exited with 0" in errors, "shop_seed has exited" in errors) == (True, False)
+    assert "shop_worker is unproven, because it has exited with 0" in errors
+    assert "shop_seed" not in errors
 
 
 @pytest.mark.parametrize(("option", "code"), [("", 2), ("--rollback-on-failure", 3)])

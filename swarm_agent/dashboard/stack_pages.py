@@ -16,7 +16,7 @@ from swarm_agent.objects.json_types import Json
 
 
 class StackDataRow(NamedTuple):
-    """Data that the list of volumes may lack: a host path, or an anonymous or uncreated volume."""
+    """A table row for a host path, an anonymous volume, or a volume that does not exist yet."""
 
     name: str
     kind: str

@@ -36,7 +36,7 @@ class CopyTask(NamedTuple):
 
 
 class ScriptSession:
-    """The streams of a script. All methods raise Failed."""
+    """The input and output of a script that runs in a task. Each method raises Failed on an error."""
 
     def __init__(
         self, sock: socket.socket, output: tasks.Output, marker: str, read_exit_code: Callable[[], int]

@@ -184,7 +184,7 @@ def has_failed(deployment: Deployment) -> bool:
 
 
 def summarize(deployment: Deployment) -> str:
-    """Return ``rolled back``, or the state of a ``ServiceResult`` for the whole deployment; "" if unknown.
+    """Return the overall result: succeeded, unproven, failed, rolled back or pending; "" if unknown.
 
     It is also unproven if it has kept an earlier release that does not work. A release that waits for a
     person has failed it, as its client reports, unless the deployment rolls back on failure.

@@ -21,6 +21,8 @@ _HEADER = (
     "# `paths` is a digest of the files that the part covers.\n"
     "# `cpu` is the CPU time of its processes in seconds, without containers.\n"
     "# `load` is the machine's mean load average, including the parts that ran beside it.\n"
+    "# `failed` has the tests of that run that have not passed since. `repeated` has each later run that\n"
+    "# passed some of them: its commit, and then the tests that it passed.\n"
 )
 _SAME_TESTS = re.compile(r"-[xvqs]+|-n\d|-r\w+|--(exitfirst|verbose|quiet)|--(tb|durations|maxfail|color)=.*")
 _SAME_HOSTS = ("SWARM_TEST_PREFIX", "SWARM_TEST_SUBNET", "SWARM_VM_SUBNET", "SWARM_DEMO_", "SWARM_LINTED")
@@ -34,6 +36,19 @@ class PartResult(NamedTuple):
     cpu: int | None = None  # older records lack these
     load: float | None = None
     cores: int | None = None
+    failed: list[str] | None = None  # only after a complete run
+    repeated: list[list[str]] | None = None
+
+    def apply_repetition(self, commit: str, passed: Sequence[str], failed: Sequence[str]) -> "PartResult":
+        """Account for a later run of some tests. The part has passed once none of its failures is left.
+
+        The commit and the digest stay those of the complete run, because the other tests ran only there.
+        """
+        before = set(self.failed or ())
+        remaining = sorted(before.difference(passed).union(failed))
+        repeated = [*(self.repeated or ()), *([[commit, *passed]] if before.intersection(passed) else ())]
+        result = "failed" if remaining else "passed"
+        return self._replace(result=result, failed=remaining or None, repeated=repeated or None)
 
 
 class Checkout:
@@ -105,6 +120,11 @@ def save(root: Path, results: Mapping[str, PartResult]) -> None:
     temporary = root / f"{RECORD}.new"
     temporary.write_text(_HEADER + "".join(lines))
     temporary.replace(root / RECORD)
+
+
+def stops_early(options: Sequence[str]) -> bool:
+    """Whether pytest leaves out the tests after a failure."""
+    return any(re.fullmatch(r"-[vqs]*x[xvqs]*|--exitfirst|--maxfail=.*", word) for word in options)
 
 
 def find_selection(part: Part, options: Sequence[str], environment: Mapping[str, str] = os.environ) -> str:

@@ -24,7 +24,7 @@ from devtools.summary import WHOLE_PART, Outcomes, PartRun, count_outcomes, summ
 TIERS = {"check": ("quick",), "test": ("quick", "integration"), "test-all": ("quick", "integration", "long")}
 ROOT = Path(__file__).resolve().parents[1]
 REPORTS = ROOT / ".cache" / "reports"  # each part's last JUnit report, with the duration of each test
-NO_TESTS = 5  # pytest's exit code
+TESTS_FAILED, NO_TESTS = 1, 5  # pytest's exit codes
 # Beside labs, a part that only computes gets a third of their share. With less, its own tests would time out.
 LOW_PRIORITY = ("nice", "-n", "5")
 _OWN_FLAGS = ("--stale", "--list", "--serial", "--lint")
@@ -53,7 +53,7 @@ def read_outcomes(report: Path) -> Iterator[tuple[str, str]]:
         elif (skipped := case.find("skipped")) is not None:
             yield "skipped", skipped.get("message", "")
         else:
-            yield "passed", ""
+            yield "passed", name
 
 
 def choose_workers(part: Part) -> list[str]:
@@ -103,8 +103,7 @@ class Session:
         if before is None:
             return run
         with self._record_lock:
-            selection = results.find_selection(part, self._options)
-            return run._replace(unrecorded=record_result(part, run, before, selection))
+            return run._replace(unrecorded=record_result(part, run, before, self._options))
 
     def _set_up(self, part: Part, env: dict[str, str]) -> Outcomes:
         """Download what a part needs. Return its outcome if it cannot run."""
@@ -125,21 +124,34 @@ class Session:
             report = Path(scratch) / "report.xml"
             command = build_command(part, [*self._options, f"--junitxml={report}"], env)
             step = self.steps.run(part.name, [*priority, sys.executable, "-m", *command], env)
-            outcomes = list(read_outcomes(report))
+            named = list(read_outcomes(report))
             if report.exists():
                 REPORTS.mkdir(parents=True, exist_ok=True)
                 shutil.copy(report, REPORTS / f"{part.name}.xml")
+        outcomes = [(kind, "" if kind == "passed" else why) for kind, why in named]
         if step.code == NO_TESTS and self._options and not part.command:
             return PartRun([], step)
         if step.code and "failed" not in dict(outcomes):
             outcomes.append(("failed", f"exit code {step.code}"))
-        return PartRun(outcomes or [("passed", "")], step)
+        passed = tuple(sorted(name for kind, name in named if kind == "passed"))
+        return PartRun(outcomes or [("passed", "")], step, passed=passed)
 
 
-def record_result(part: Part, run: PartRun, before: Checkout, selection: str) -> str:
+def list_repeatable(run: PartRun, options: list[str]) -> list[str] | None:
+    """Return the failed tests, if all other tests have run and passed."""
+    assert run.step is not None
+    unmet = {one for one in run.outcomes if one[0] != "passed" and not one[1].startswith("not applicable")}
+    are_tests = all(kind == "failed" and "::" in why for kind, why in unmet)
+    if not are_tests or run.step.code != TESTS_FAILED or results.stops_early(options):
+        return None
+    return sorted(name for _, name in unmet)
+
+
+def record_result(part: Part, run: PartRun, before: Checkout, options: list[str]) -> str:
     """Update the record after a run that began at ``before``. Return why it was not, or an empty string.
 
-    A failure counts even in a selection, because the whole part would have failed too.
+    A failure counts even in a selection, because the whole part would have failed too. A selection that
+    passes the failed tests of a complete run completes that run.
     """
     after, known = Checkout(ROOT), results.load(ROOT)
     if changed := before.uncommitted + after.uncommitted:
@@ -149,17 +161,24 @@ def record_result(part: Part, run: PartRun, before: Checkout, selection: str) ->
         return "a commit during the run"
     kinds = {kind for kind, why in run.outcomes if not why.startswith("not applicable")}
     result = next((kind for kind in ("failed", "skipped") if kind in kinds), "passed")
-    if selection and result != "failed":
+    selection, last = results.find_selection(part, options), known.get(part.name)
+    repeatable = None if selection else list_repeatable(run, options)
+    if selection and last and last.failed:
+        # With other variables, such as fewer seeds, a test of the same name is another test.
+        passed = () if results.find_selection(part, []) else run.passed
+        failed = [why for kind, why in run.outcomes if kind == "failed" and "::" in why]
+        known[part.name] = last.apply_repetition(before.commit, passed, failed)
+    elif selection and result != "failed":
         return selection
-    if (
-        result != "passed" and part.name in known
-    ):  # this run may have ended early, so its duration is not kept
-        known[part.name] = known[part.name]._replace(result=result, commit=before.commit, paths=digest)
+    elif result != "passed" and last and not repeatable:  # it may have ended early, so keep the duration
+        usage = last.cpu, last.load, last.cores
+        known[part.name] = PartResult(result, before.commit, last.seconds, digest, *usage)
     else:
         assert run.step is not None
         usage = round(run.step.cpu), round(run.step.load, 1), os.cpu_count()
-        known[part.name] = PartResult(result, before.commit, round(run.step.seconds), digest, *usage)
-    results.save(ROOT, {name: last for name, last in known.items() if name in PARTS})
+        seconds = round(run.step.seconds)
+        known[part.name] = PartResult(result, before.commit, seconds, digest, *usage, failed=repeatable)
+    results.save(ROOT, {name: one for name, one in known.items() if name in PARTS})
     return ""
 
 

@@ -32,6 +32,7 @@ class PartRun(NamedTuple):
     outcomes: Outcomes
     step: Finished | None = None  # None if the part did not start
     unrecorded: str = ""  # why tests/results.toml was not updated
+    passed: tuple[str, ...] = ()  # test names
 
 
 def find_remedy(need: str, command: str) -> str:
@@ -67,7 +68,7 @@ def count_outcomes(runs: Mapping[Part, PartRun]) -> Counter[str]:
 
 
 def summarise(command: str, runs: Mapping[Part, PartRun], seconds: float) -> Iterator[str]:
-    for part, (outcomes, step, unrecorded) in runs.items():
+    for part, (outcomes, step, unrecorded, _) in runs.items():
         usage = f", {step.cpu:.0f} s of CPU, load {step.load:.1f}" if step else ""
         yield f"{part.name:20} {step.seconds if step else 0:5.0f} s (budget {part.minutes} min){usage}"
         yield from (f"    {n} {kind}: {why}" for (kind, why), n in Counter(outcomes).items() if why)

@@ -23,6 +23,7 @@ class Project:
 
     def __init__(self, root):
         self.root, self.ran, self.outcomes, self.meanwhile = root, [], {}, lambda part: None
+        self.code = 0
         subprocess.run(["git", "init", "-q", root], check=True)
         self.commit("raft/log.py", "dns/server.py", "tests/test_other.py")
 
@@ -41,7 +42,10 @@ class Project:
     def run_tests(self, part, env):
         self.ran.append(part.name)
         self.meanwhile(part)
-        return PartRun(self.outcomes.get(part.name, [("passed", "")]), Finished(0, 60.2, 30.4, 1.54))
+        outcomes = self.outcomes.get(part.name, [("passed", "")])
+        passed = tuple(name for kind, name in outcomes if kind == "passed")
+        code = self.code or int("failed" in dict(outcomes))
+        return PartRun(outcomes, Finished(code, 60.2, 30.4, 1.54), passed=passed)
 
     def list_stale(self):
         checkout, known = Checkout(self.root), results.load(self.root)
@@ -134,6 +138,53 @@ def test_failure_in_a_selection_ends_a_pass(project):
     project.outcomes["raft"] = [("failed", "test_vote")]
     runner.main("test-all", "raft", "-k", "vote")
     assert project.list_stale() == ["raft"]
+
+
+def repeat(project, **outcomes):
+    project.commit("raft/log.py")
+    project.outcomes["raft"] = [(kind, f"raft::{name}") for name, kind in outcomes.items()]
+    runner.main("test-all", "raft", "-k", " or ".join(outcomes))
+    return results.load(project.root)["raft"], Checkout(project.root).commit
+
+
+def test_repeated_tests_complete_a_failed_run(project):
+    first = Checkout(project.root).commit
+    project.outcomes["raft"] = [("failed", "raft::vote"), ("failed", "raft::log"), ("passed", "raft::read")]
+    runner.main("test-all", "raft")
+
+    last, _ = repeat(project, read="passed", vote="skipped")
+    assert (last.result, last.failed, last.repeated) == ("failed", ["raft::log", "raft::vote"], None)
+    last, second = repeat(project, log="passed", vote="passed", read="failed")
+    assert (last.result, last.failed) == ("failed", ["raft::read"])
+    last, third = repeat(project, read="passed")
+    assert (last.result, last.commit, last.failed) == ("passed", first, None)
+    assert last.repeated == [[second, "raft::log", "raft::vote"], [third, "raft::read"]]
+    assert "raft" in project.list_stale()
+
+
+@pytest.mark.parametrize(
+    ("options", "other", "code"),
+    [
+        (("-x",), ("passed", "raft::read"), 1),
+        (("--maxfail=2",), ("passed", "raft::read"), 1),
+        (("-k", "vote"), ("passed", "raft::read"), 1),
+        ((), ("passed", "raft::read"), 2),
+        ((), ("skipped", "no tape"), 1),
+        ((), ("failed", "needs nft"), 1),
+    ],
+)
+def test_incomplete_run_cannot_be_completed(project, options, other, code):
+    project.outcomes["raft"], project.code = [("failed", "raft::vote"), other], code
+    runner.main("test-all", "raft", *options)
+    project.code = 0
+    assert repeat(project, vote="passed")[0].result == "failed"
+
+
+def test_repetition_with_fewer_seeds_completes_nothing(project, monkeypatch):
+    project.outcomes["raft"] = [("failed", "raft::vote")]
+    runner.main("test-all", "raft")
+    monkeypatch.setenv("SWARM_SIM_SEEDS", "5")
+    assert repeat(project, vote="passed")[0].failed == ["raft::vote"]
 
 
 @pytest.mark.parametrize("change", ["write", "commit"])

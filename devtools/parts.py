@@ -386,13 +386,13 @@ _RELEASES = (
     Part(
         "upgrade",
         "long",
-        16,
+        24,
         HOSTS,
-        PREPARE,
+        f"{PREPARE}, {_RESTIC}, tests.servers prepare",
         timeout=3600,
         split="loadgroup",
         aliases=("upgrade-format-1", "upgrade-format-2"),
-        covers="tests/upgrade/stack.yml devtools/released.py "
+        covers="tests/upgrade/stack.yml tests/servers/ devtools/released.py "
         + _FORMATS
         + _collection("playbooks/restore.yml playbooks/tasks/restored.yml"),
     ),

@@ -8,6 +8,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import Failure
 from swarm_agent.core.objects.leases import FENCE_S
 from tests.faults.fault_lab import wait_until
@@ -400,8 +401,8 @@ def _check_return(site, number):
 
 
 @contextlib.contextmanager
-def open_site(keep=False):
-    with ServerLab().open(keep) as lab:
+def open_site(keep=False, checkout=ROOT):
+    with ServerLab(checkout).open(keep) as lab:
         site = Site(lab)
         with site.watch.watching(), site.customers.ordering():
             yield site

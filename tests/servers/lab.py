@@ -62,9 +62,13 @@ def build_images():
 
 
 class ServerLab:
-    """``managers`` has each host of the inventory, in order, with its ``swarm_node_state``."""
+    """``managers`` has each host of the inventory, in order, with its ``swarm_node_state``.
 
-    def __init__(self):
+    The playbooks are those of ``checkout``.
+    """
+
+    def __init__(self, checkout=ROOT):
+        self.checkout = checkout
         self.machines = FaultLab()
         self.hosts = self.machines.hosts
         self.logs = LOGS
@@ -273,7 +277,9 @@ class ServerLab:
         self.commands += 1
         command = " ".join([f"{playbook}.yml", *options])
         self.log(command)
-        done = play(self._write_inventory(), *options, playbook=f"playbooks/{playbook}.yml", timeout=1800)
+        source = {} if self.checkout == ROOT else {"collections": self.checkout / "collections"}
+        path, inventory = f"playbooks/{playbook}.yml", self._write_inventory()
+        done = play(inventory, *options, playbook=path, cwd=self.checkout, timeout=1800, **source)
         self.log(f"{command} exited with {done.code}", done.said)
         if done.code:
             raise Failure(f"{command} exited with {done.code}:\n{done.said[-5000:]}")

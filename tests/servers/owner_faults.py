@@ -8,7 +8,7 @@ from tests.servers.events import Event, Rules, lose_owner, wait_for_unsent_write
 from tests.servers.lab import GRACE_S, MAX_LOSS_S
 
 
-def _find_roles(site):
+def find_roles(site):
     """Wait until the site is protected, and return its owner, its standby and the third host."""
     lab = site.lab
     site.wait_until_whole()
@@ -43,7 +43,7 @@ def shut_down_owner(site):
     yield from site.prepare(has_standbys=True)
     lab = site.lab
     for verb, returns in (("shut down", False), ("rebooted", True)):
-        owner, *others = _find_roles(site)
+        owner, *others = find_roles(site)
         rules = Rules(others, failed_owner=lab.hosts.name(owner))
         with site.record(Event(f"the owner is {verb} cleanly", 15), rules) as event:
             lab.shut_down([owner])
@@ -57,9 +57,9 @@ def shut_down_owner(site):
 def reboot_without_quorum(site):
     yield from site.prepare(has_standbys=True)
     lab = site.lab
-    _find_roles(site)
+    find_roles(site)
     yield _reboot(site, "all servers reboot together", lab.present, lab.present)
-    owner, standby, third = _find_roles(site)
+    owner, standby, third = find_roles(site)
     with lab.without_power(third):
         site.wait("the node to be down", lambda: lab.read_nodes(owner)[third]["Status"]["State"] == "down")
         event = _reboot(site, "the owner reboots while another server is down", [owner], [standby, owner])
@@ -82,7 +82,7 @@ def break_owner(site):
         ("the owner's engine dies with its containers", lab.without_engine),
         ("the owner boots without its pool", lab.without_pool),
     ):
-        owner, standby, _ = _find_roles(site)
+        owner, standby, _ = find_roles(site)
         event = lose_owner(site, Event(name, GRACE_S + 20), owner, fault)
         _check_stated_loss(site, event, standby)
         yield event
@@ -93,7 +93,7 @@ def rewind_owner(site):
     yield from site.prepare(has_standbys=True)
     lab = site.lab
     with _longer_grace_period(lab):
-        owner, standby, _ = _find_roles(site)
+        owner, standby, _ = find_roles(site)
         lab.copy_pool(owner)
         site.wait_for_snapshots(time.time() + 1)
         rules = wait_for_unsent_writes(site, owner)
@@ -130,7 +130,7 @@ def _find_choice(lab, via):
 def black_out(site):
     yield from site.prepare(has_standbys=True)
     lab = site.lab
-    owner, *others = _find_roles(site)
+    owner, *others = find_roles(site)
     rules = wait_for_unsent_writes(site, owner)
     event = Event("all servers lose power, and the owner stays off; from the quorum", GRACE_S + 20)
     with site.record(event, rules):
@@ -148,7 +148,7 @@ def black_out(site):
 def lose_two_servers(site):
     yield from site.prepare(has_standbys=True)
     lab = site.lab
-    owner, standby, third = _find_roles(site)
+    owner, standby, third = find_roles(site)
     rules = wait_for_unsent_writes(site, owner)
     rules.entries = [standby]
     with site.record(Event("the owner and another of the three servers are lost"), rules) as event:

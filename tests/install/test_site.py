@@ -47,6 +47,16 @@ def test_subdirectory_install_creates_a_swarm(controller, hosts):
     assert_leader(hosts)
 
 
+def test_built_wheel_creates_a_swarm(controller, hosts):
+    write_inventory(controller, hosts)
+    links = " ".join(f"--find-links {downloads.require(name)}" for name in ("packaging", "ansible-2.19"))
+    controller.run(f"""{CLONE}; python -m venv venv; . venv/bin/activate
+        pip wheel --no-deps {links} ./clone; rm -rf clone
+        pip install {links} swarm_agent-*.whl ansible-core
+        {SITE}""")
+    assert_leader(hosts)
+
+
 @on_debian_13
 @pytest.mark.parametrize(
     ("ansible", "builder"), list(zip(downloads.DEBIAN_13_ANSIBLE, itertools.cycle(BUILD_COMMANDS)))

@@ -10,13 +10,15 @@ from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import Failure
 from swarm_agent.core.objects import features
 from swarm_agent.version import compute_version
+from tests.faults.fault_lab import wait_until
 from tests.lib.responses import find_losses
 from tests.servers import verdicts
-from tests.servers.events import Event, Rules, lose_owner, open_site
+from tests.servers.events import TIMEOUT_S, Event, Rules, lose_owner, open_site
 from tests.servers.owner_faults import find_roles
 
 pytestmark = pytest.mark.part("upgrade")
 UPGRADE = ("upgrade", "-e", "cluster_engine=false")
+LATE_DETECTION_S = 240  # of a host that fails while an agent restarts: see docs/reference/upgrade-rules.md
 
 
 @pytest.fixture
@@ -58,6 +60,10 @@ def lose_owner_during_upgrade(site):
     owner, standby, third = find_roles(site)
     lab.edit(dict.fromkeys([third, standby, owner], "present"))  # the order of the upgrade
     rules = Rules([third, standby], verdicts.STORES, failed_owner=lab.hosts.name(owner))
+
+    def has_failed_over():
+        return any(standby in hosts for hosts in site.watch.find_writers().values())
+
     with ThreadPoolExecutor(1) as pool:
         upgrade = pool.submit(lab.play, *UPGRADE)
         while not list_upgraded(lab):
@@ -67,8 +73,8 @@ def lose_owner_during_upgrade(site):
         assert list_upgraded(lab) == {third}
         with site.record(Event("the owner loses power during the upgrade"), rules) as event:
             lab.power_off(owner)
-            site.wait("the failover", lambda: standby in set().union(*site.watch.find_writers().values()))
-            with pytest.raises(Failure, match=lab.hosts.name(owner)):
+            wait_until(has_failed_over, "the failover", LATE_DETECTION_S + TIMEOUT_S)
+            with pytest.raises(Failure, match=r"required for quorum|UNREACHABLE"):
                 upgrade.result()
     lab.power_on([owner])
     assert event.problems == []

@@ -388,7 +388,7 @@ _RELEASES = (
         "long",
         24,
         HOSTS,
-        f"{PREPARE}, {_RESTIC}, tests.servers prepare",
+        f"{PREPARE}, {_RESTIC}, tests.servers prepare, devtools.hosts.releases",
         timeout=3600,
         split="loadgroup",
         aliases=("upgrade-format-1", "upgrade-format-2"),

@@ -29,6 +29,7 @@ LAST_0_8 = "b3c08148"
 LAST_0_9 = "8f9ca460"
 LAST_0_10 = "557dbaa9"
 LATEST = LAST_0_10
+WITHOUT_GATEWAY = (FORMAT_1, FORMAT_2)  # their containers resolve names only on releases.UNPATCHED_ENGINE
 WITH_PROJECTS = (LAST_0_8, LAST_0_9, LATEST)  # their stacks and their behaviour are recorded too
 WITH_STORIES = (LAST_0_9, LATEST)
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"

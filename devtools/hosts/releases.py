@@ -17,6 +17,8 @@ SYSTEM_ENGINE = "20.10"  # Debian 12's docker.io
 _SUITES = {"26": "trixie", "28": "forky"}
 ENGINES = (SYSTEM_ENGINE, *_SUITES)
 NEWEST_ENGINE = ENGINES[-1]
+# Debian 12's, before the fix of CVE-2024-29018: its resolver also serves a container without a gateway.
+UNPATCHED_ENGINE = "20.10-unpatched"
 _PROGRAMS = (
     "usr/sbin/dockerd",
     "usr/sbin/docker-proxy",
@@ -93,10 +95,23 @@ def fetch_engine(release: str) -> Path:
     return build_once(f"releases/engine-{release}", build)
 
 
+def fetch_unpatched_daemon() -> Path:
+    """Return the ``dockerd`` of ``UNPATCHED_ENGINE``. Debian 12's main archive lacks that security update."""
+
+    def build(root: Path) -> None:
+        with tempfile.TemporaryDirectory(dir=root.parent) as scratch:
+            unpack_debian("bookworm", ["docker.io"], Path(scratch))
+            shutil.move(Path(scratch) / "usr/sbin/dockerd", root / "dockerd")
+
+    return build_once(f"releases/engine-{UNPATCHED_ENGINE}", build) / "dockerd"
+
+
 def build_search_path(release: str) -> str:
     """Return a PATH on which ``dockerd`` and the programs it starts are those of this release."""
     if release == SYSTEM_ENGINE:
         return os.environ["PATH"]
+    if release == UNPATCHED_ENGINE:
+        return f"{fetch_unpatched_daemon().parent}:{os.environ['PATH']}"
     own = find_own_engine() if release == OWN_ENGINE_REPLACES else None
     root = copy_own_engine(own) if own else fetch_engine(release)
     return f"{root}/usr/sbin:{root}/usr/bin:{os.environ['PATH']}"
@@ -143,3 +158,4 @@ if __name__ == "__main__":
     fetch_cli()
     fetch_compose()
     fetch_engine("28")
+    fetch_unpatched_daemon()

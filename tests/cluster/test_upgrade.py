@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from devtools import released
+from devtools.hosts import releases
 from swarm_agent.core.objects import features
 from swarm_agent.version import compute_version
 from tests.cluster.network.lab import ROOT, running, side_by_side, until
@@ -174,7 +175,8 @@ def test_rolling_upgrade(tmp_path_factory, release):
 
 @pytest.mark.part("upgrade")
 def test_restart_from_format_1_adopts_the_network(tmp_path_factory):
-    with released_swarm(tmp_path_factory.mktemp("up"), released.FORMAT_1, engines={}) as lab:
+    engines = dict.fromkeys((1, 2, 3), releases.UNPATCHED_ENGINE)
+    with released_swarm(tmp_path_factory.mktemp("up"), released.FORMAT_1, engines) as lab:
         with undisturbed(lab):
             side_by_side(lambda host: host.kill_agent(signal.SIGTERM), lab.hosts.values())
             side_by_side(switch, lab.hosts.values())

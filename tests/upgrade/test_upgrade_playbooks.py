@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from devtools import released
-from devtools.hosts import engine, registry
+from devtools.hosts import engine, registry, releases
 from devtools.hosts.calls import calling
 from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.images import tutorial
@@ -140,6 +140,8 @@ def released_swarm(commit, size):
     hosts.down()
     try:
         hosts.up(numbers)
+        if commit in released.WITHOUT_GATEWAY:
+            install_unpatched_engine(hosts, numbers)
         images = [image for image in tutorial.build() if image.name in ("nginx:1", "postgres:15")]
         registry.fill(hosts.registry_address, hosts.ca, images)
         hosts.write_inventory(numbers[:-1], numbers[-1:])
@@ -149,6 +151,12 @@ def released_swarm(commit, size):
     finally:
         save_journals(swarm)
         hosts.down()
+
+
+def install_unpatched_engine(hosts, numbers):
+    for number in numbers:
+        hosts.engine.docker("cp", str(releases.fetch_unpatched_daemon()), f"{hosts.name(number)}:/root")
+        hosts.ssh(number, "mv /root/dockerd /usr/sbin && systemctl try-restart docker")
 
 
 def save_journals(swarm):

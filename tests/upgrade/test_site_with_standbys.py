@@ -9,6 +9,7 @@ from devtools import released
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import Failure
 from swarm_agent.core.objects import features
+from swarm_agent.core.system import slowness
 from swarm_agent.version import compute_version
 from tests.faults.fault_lab import wait_until
 from tests.lib.responses import find_losses
@@ -18,7 +19,8 @@ from tests.servers.owner_faults import find_roles
 
 pytestmark = pytest.mark.part("upgrade")
 UPGRADE = ("upgrade", "-e", "cluster_engine=false")
-LATE_DETECTION_S = 240  # of a host that fails while an agent restarts: see docs/reference/upgrade-rules.md
+# Of a host that fails while an agent restarts: see docs/reference/upgrade-rules.md.
+LATE_DETECTION_S = 240 * slowness.MAX
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 
-from swarm_agent.core.dispatcher.liveness import Liveness
+from swarm_agent.core.dispatcher.liveness import Liveness, stretch_period
 from swarm_agent.core.dispatcher.node_session import NodeSession
 from swarm_agent.core.dispatcher.node_status import mark_silent, with_state
 from swarm_agent.core.dispatcher.node_writer import NodeWriter
@@ -70,7 +70,7 @@ class HeartbeatMonitor:
         loop = asyncio.get_running_loop()
         timing = compute_timing(self._store)
         factor = slowness.get_factor()
-        grace = timing.period_s * NEW_LEADER_GRACE * factor
+        grace = NEW_LEADER_GRACE * stretch_period(timing.period_s, factor)
         for node in self._store.nodes.all():
             if node.status.state != NodeState.DOWN:
                 extra = timing.reconnect_grace_s if node.role == "worker" else 0
@@ -157,7 +157,7 @@ class HeartbeatMonitor:
             log.warning("cannot confirm that this manager still leads, so no node is marked down: %s", err)
         period_s, factor = self._get_period_s(), slowness.get_factor()
         self._liveness.stretch(period_s, factor)  # first, or the next check would apply the factor again
-        self._liveness.ask(asyncio.get_running_loop().time(), period_s * factor)
+        self._liveness.ask(asyncio.get_running_loop().time(), stretch_period(period_s, factor))
 
     async def _mark_down(self, node_id: str) -> None:
         """Mark a node down and end its session, because only a new session makes it ready again."""

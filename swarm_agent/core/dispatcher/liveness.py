@@ -13,6 +13,12 @@ SILENCE = 0.7  # heartbeat periods (of five beats each) without a beat after whi
 OVERDUE = 0.35  # periods without a beat after which a node counts as silent together with a lost one
 ASKING = 0.8  # periods that nodes get to be heard again, as after a change of leaders
 AGAIN = 3  # how often it waits while it does not hear its own node; after that, its loop is not to blame
+MAX_STRETCHED_S = 300.0  # the period that the playbooks set while agents restart
+
+
+def stretch_period(period: float, factor: int) -> float:
+    """Multiply a heartbeat period by a slowness factor, up to a limit: a long period already outlasts stalls."""
+    return max(period, min(period * factor, MAX_STRETCHED_S))
 
 
 class Liveness:
@@ -32,7 +38,7 @@ class Liveness:
         self._heard[node_id] = now
         self._factors[node_id] = factor
         self._periods[node_id] = period
-        self._deadline[node_id] = now + period * SILENCE * factor
+        self._deadline[node_id] = now + SILENCE * stretch_period(period, factor)
 
     def excuse(self, node_id: str, until: float) -> None:
         """The node announced that it will be silent until then."""
@@ -60,9 +66,11 @@ class Liveness:
                 continue
             self._factors[node_id] = factor
             if node_id in self._heard:
-                self.extend(node_id, self._heard[node_id] + self._periods[node_id] * SILENCE * factor)
+                timeout = SILENCE * stretch_period(self._periods[node_id], factor)
+                self.extend(node_id, self._heard[node_id] + timeout)
             else:
-                self._deadline[node_id] += period * SILENCE * (factor - applied)
+                added = stretch_period(period, factor) - stretch_period(period, applied)
+                self._deadline[node_id] += SILENCE * added
 
     def forget(self, node_id: str) -> None:
         self._excused.discard(node_id)
@@ -103,7 +111,11 @@ class Liveness:
 
     def in_doubt(self, lost: Collection[str], now: float, period: float) -> bool:
         """Whether the fault is probably this manager's own, given the nodes that seem ``lost``. Resets the count of attempts if it is not."""
-        overdue = {n for n, at in self._heard.items() if now - at > period * OVERDUE * self._factors[n]}
+        overdue = {
+            n
+            for n, at in self._heard.items()
+            if now - at > OVERDUE * stretch_period(period, self._factors[n])
+        }
         overdue = (overdue - self._excused) | set(lost)
         if self._own in overdue:
             # Without another node, marking its own down would only stop the tasks.

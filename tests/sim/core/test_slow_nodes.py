@@ -14,6 +14,7 @@ from swarm_agent.core.manager.rpc_handlers import RpcHandlers
 from swarm_agent.core.node.member import FORCED_TELL_S
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.leases import FENCE_S
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.records import Node, NodeDescription
 from swarm_agent.core.rpc.messages import Beat, Described, Hello
@@ -54,6 +55,20 @@ async def measure_time_to_down(*messages, write_s=0):
     return loop.time() - began - 0.6 * len(messages)
 
 
+async def measure_wait_of_new_leader():
+    """Seconds until a node that never connects is down."""
+    log, clock = Log(), asyncio.get_running_loop().time
+    await log.propose((Group("n", (Put(Node(id="n", spec=NodeSpec()), 0),)),))
+    began = clock()
+    task = asyncio.create_task(Dispatcher(log.store, log.propose, ids, log.confirm, DISPATCHER).run())
+    async with asyncio.timeout(3600):
+        while log.store.nodes.get("n").status.state != NodeState.DOWN:
+            await asyncio.sleep(0.02)
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    return clock() - began
+
+
 @pytest.mark.parametrize(
     ("factors", "seconds"), [([1], 3.5), ([4], 14), ([4, 1], 3.5), ([99], 28), ([-1], 3.5)]
 )
@@ -77,19 +92,30 @@ def test_heartbeat_timeout_follows_a_leader_that_becomes_slow(monkeypatch, slow_
 @pytest.mark.parametrize(("slow_after_s", "seconds"), [(0, 16), (3, 14.5), (60, 4)])
 def test_new_leader_that_becomes_slow_waits_longer_for_nodes(monkeypatch, slow_after_s, seconds):
     async def measure():
-        log, clock = Log(), asyncio.get_running_loop().time
-        await log.propose((Group("n", (Put(Node(id="n", spec=NodeSpec()), 0),)),))
-        began = clock()
-        monkeypatch.setattr(slowness, "get_factor", lambda *_: 4 if clock() >= began + slow_after_s else 1)
-        task = asyncio.create_task(Dispatcher(log.store, log.propose, ids, log.confirm, DISPATCHER).run())
-        async with asyncio.timeout(60):
-            while log.store.nodes.get("n").status.state != NodeState.DOWN:
-                await asyncio.sleep(0.02)
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
-        return clock() - began
+        clock = asyncio.get_running_loop().time
+        slow_at = clock() + slow_after_s
+        monkeypatch.setattr(slowness, "get_factor", lambda *_: 4 if clock() >= slow_at else 1)
+        return await measure_wait_of_new_leader()
 
     assert seconds <= run(measure()) < seconds + 0.3
+
+
+@pytest.mark.parametrize("slow_after_s", [0, 3])
+@pytest.mark.parametrize(("period_s", "stretched_s"), [(30, 240), (100, 300), (300, 300), (600, 600)])
+def test_slowness_stretches_a_period_to_five_minutes_at_most(
+    monkeypatch, slow_after_s, period_s, stretched_s
+):
+    """The playbooks set five minutes while agents restart, which is also when hosts are slow."""
+
+    async def measure(waiting):
+        clock = asyncio.get_running_loop().time
+        slow_at = clock() + slow_after_s
+        monkeypatch.setattr(slowness, "get_factor", lambda *_: slowness.MAX if clock() >= slow_at else 1)
+        return await waiting
+
+    monkeypatch.setattr(defaults, "HEARTBEAT_PERIOD", period_s * defaults.SECOND)
+    assert run(measure(measure_time_to_down(Beat()))) == pytest.approx(0.7 * stretched_s, abs=1)
+    assert 0.7 * stretched_s <= run(measure(measure_wait_of_new_leader())) < 0.8 * stretched_s + 1
 
 
 def test_heartbeats_queued_behind_a_slow_write_are_not_missed():

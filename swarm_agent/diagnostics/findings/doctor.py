@@ -100,7 +100,7 @@ def find_in_nodes(
     yield from _releases(nodes)
     yield from _managers(nodes)
     yield from _states(view, nodes, examined)
-    yield from _paths(nodes, examined, _carrying_port(view, nodes))
+    yield from _paths(nodes, examined, silent, _carrying_port(view, nodes))
     yield from _listeners(view, examined)
     yield from routes.find_in_reports(view, examined)
 
@@ -379,12 +379,17 @@ def _carrying_port(view: View, nodes: list[Node]) -> int:
     return view.cluster.underlay.vxlan_port if view.cluster is not None else VXLAN_PORT
 
 
-def _paths(nodes: list[Node], examined: Mapping[str, Examination], port: int) -> Iterator[Finding]:
-    """``port``: of UDP, by which containers' packets travel."""
+def _paths(
+    nodes: list[Node], examined: Mapping[str, Examination], silent: Container[str], port: int
+) -> Iterator[Finding]:
+    """``port``: of UDP, by which containers' packets travel.
+
+    A probe of a silent node is no evidence against that port, because the whole host may be off.
+    """
     names = {node.id: name(node) for node in nodes if is_addressable(node)}
     lost, narrow = _Pairs(names), _Pairs(names)
     for node_id, found in examined.items():
-        for path in found.paths:
+        for path in (one for one in found.paths if one.node_id not in silent):
             if node_id in names and path.node_id in names and not (path.latency is not None and path.large):
                 (lost if path.latency is None else narrow).add(node_id, path.node_id)
     narrow.bad -= lost.bad

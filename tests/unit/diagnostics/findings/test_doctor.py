@@ -309,6 +309,8 @@ def test_a_node_that_nobody_reaches_is_one_finding() -> None:
     alone = examination(3, paths=(PathReport(node_id="n1"), PathReport(node_id="n2")))
     examined = {"n1": without_3(1), "n2": without_3(2), "n3": alone}
     assert found(examined=examined) == [("PATH_BLOCKED", "h3", "path between h3 and all other nodes")]
+    del examined["n3"]  # the host may be off
+    assert found(examined=examined) == [("NODE_SILENT", "h3", "agent")]
 
 
 @pytest.mark.parametrize("code", ["QUANTUM_LOST", "SERVICE_SHORT", "PATH_BLOCKED"])

@@ -423,6 +423,29 @@ def test_blackout_does_not_count_as_lost_writes(fault):
     play(story)
 
 
+@pytest.mark.parametrize("level", [12, 13])
+def test_late_detection_counts_as_lost_writes_only_below_level_13(level):
+    """The playbooks set this period while agents restart."""
+
+    async def story(world, owner, standby, _third):
+        swarm = await standby.api("GET", "/swarm")
+        swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"] = 300 * 10**9
+        await standby.api("POST", f"/swarm/update?version={swarm['Version']['Index']}", swarm["Spec"])
+        await asyncio.sleep(5)
+        await owner.power_cut()
+        world.max_loss_s = 7
+        await asyncio.sleep(200)
+        assert not world.record.lost_at
+        await asyncio.sleep(50 + GRACE_S)
+        if level == 12:
+            assert "would exceed max-loss" in await world.read_advice()
+            await world.follow_advice()
+        else:
+            await world.measure_outage()
+
+    play(story, level=level)
+
+
 @slow
 def test_forced_quorum_with_an_outdated_log_states_the_whole_loss():
     async def story(world, owner, standby, third):

@@ -87,7 +87,9 @@ def test_early_pass_outdates_only_the_earlier_failures():
 )
 def test_unhealthy_release_without_data_is_rolled_back_at_its_deadline(app, interval, limit_s, remedy):
     async def story(c):
-        outcome = await release(c, limit_s, **app)
+        # A start_period is advised only for a check of the spec. The interval remains the image's.
+        check = {"healthcheck": {"test": "probe"}} if remedy == "start_period" else {}
+        outcome = await release(c, limit_s, **app, **check)
         assert (outcome["State"], list_ready(c)) == ("rolled back", ["app:1"])
         assert remedy in outcome["Message"]
 

@@ -382,7 +382,7 @@ def _carrying_port(view: View, nodes: list[Node]) -> int:
 def _paths(
     nodes: list[Node], examined: Mapping[str, Examination], silent: Container[str], port: int
 ) -> Iterator[Finding]:
-    """``port``: of UDP, by which containers' packets travel.
+    """Report the pairs of nodes that lose overlay packets, which use the UDP ``port``.
 
     A probe of a silent node is no evidence against that port, because the whole host may be off.
     """

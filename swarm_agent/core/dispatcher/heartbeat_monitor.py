@@ -13,7 +13,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 
-from swarm_agent.core.dispatcher.liveness import Liveness, stretch_period
+from swarm_agent.core.dispatcher.liveness import Liveness
 from swarm_agent.core.dispatcher.node_session import NodeSession
 from swarm_agent.core.dispatcher.node_status import mark_silent, with_state
 from swarm_agent.core.dispatcher.node_writer import NodeWriter
@@ -70,7 +70,7 @@ class HeartbeatMonitor:
         loop = asyncio.get_running_loop()
         timing = compute_timing(self._store)
         factor = slowness.get_factor()
-        grace = NEW_LEADER_GRACE * stretch_period(timing.period_s, factor)
+        grace = NEW_LEADER_GRACE * slowness.stretch_period(timing.period_s, factor)
         for node in self._store.nodes.all():
             if node.status.state != NodeState.DOWN:
                 extra = timing.reconnect_grace_s if node.role == "worker" else 0
@@ -125,7 +125,9 @@ class HeartbeatMonitor:
 
     def _get_silence_s(self) -> float:
         # A slow leader reads heartbeats late; reporting their nodes would make all nodes probe each other.
-        return max(SILENT_S, SILENT_BEATS * self._get_period_s() / BEATS_A_PERIOD) * slowness.get_own()
+        factor = slowness.get_own()
+        beat_s = slowness.stretch_period(self._get_period_s(), factor) / BEATS_A_PERIOD
+        return max(SILENT_S * factor, SILENT_BEATS * beat_s)
 
     def _publish_silent(self, now: float) -> None:
         """Send all nodes the list of silent ones well before these are down, so that they probe them."""
@@ -157,7 +159,7 @@ class HeartbeatMonitor:
             log.warning("cannot confirm that this manager still leads, so no node is marked down: %s", err)
         period_s, factor = self._get_period_s(), slowness.get_factor()
         self._liveness.stretch(period_s, factor)  # first, or the next check would apply the factor again
-        self._liveness.ask(asyncio.get_running_loop().time(), stretch_period(period_s, factor))
+        self._liveness.ask(asyncio.get_running_loop().time(), slowness.stretch_period(period_s, factor))
 
     async def _mark_down(self, node_id: str) -> None:
         """Mark a node down and end its session, because only a new session makes it ready again."""

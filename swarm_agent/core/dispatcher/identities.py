@@ -115,7 +115,8 @@ class IdentityGuard:
         last = self._liveness.get_last_heartbeat(node.id)
         if last is None:
             last = self._began + (timing.reconnect_grace_s if node.role == "worker" else 0)
-        return self._clock() - last < max(minimum_s, timing.period_s * QUIET_PERIODS * factor)
+        quiet_s = QUIET_PERIODS * slowness.stretch_period(timing.period_s, factor)
+        return self._clock() - last < max(minimum_s, quiet_s)
 
     def _may_return(self, node: Node, host: HostKey) -> bool:
         """Whether to wait for a host at the node's stored address, which is between two sessions."""

@@ -9,16 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from swarm_agent.core.system.slowness import stretch_period
+
 SILENCE = 0.7  # heartbeat periods (of five beats each) without a beat after which a node is lost
 OVERDUE = 0.35  # periods without a beat after which a node counts as silent together with a lost one
 ASKING = 0.8  # periods that nodes get to be heard again, as after a change of leaders
 AGAIN = 3  # how often it waits while it does not hear its own node; after that, its loop is not to blame
-MAX_STRETCHED_S = 300.0  # the period that the playbooks set while agents restart
-
-
-def stretch_period(period: float, factor: int) -> float:
-    """Multiply a heartbeat period by a slowness factor, up to a limit: a long period already outlasts stalls."""
-    return max(period, min(period * factor, MAX_STRETCHED_S))
 
 
 class Liveness:

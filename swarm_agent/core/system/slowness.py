@@ -23,6 +23,7 @@ MAX = 8
 STALL_S = {2: 0.25, 4: 0.5, MAX: 1.0}  # by factor: the delay of a timer that counts as a stall
 HOLD_S = 120.0  # load comes in bursts, and a slow host looks healthy between them
 STARTUP_STALLS = 20  # a startup counts as this many stalls in a row
+MAX_STRETCHED_S = 300.0  # the heartbeat period that the playbooks set while agents restart
 
 Source = Literal["host", "leader", "follower"]
 
@@ -99,6 +100,11 @@ def get_load_factor() -> float:
     if _meter is None:
         return 1
     return max(get_own(), min(os.getloadavg()[0] / _meter.cores, MAX))
+
+
+def stretch_period(period: float, factor: int) -> float:
+    """Multiply a heartbeat period by a slowness factor, up to a limit: a long period outlasts stalls."""
+    return max(period, min(period * factor, MAX_STRETCHED_S))
 
 
 def estimate_restart(usual_s: float) -> float:

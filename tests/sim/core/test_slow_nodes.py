@@ -118,6 +118,62 @@ def test_slowness_stretches_a_period_to_five_minutes_at_most(
     assert 0.7 * stretched_s <= run(measure(measure_wait_of_new_leader())) < 0.8 * stretched_s + 1
 
 
+def run_slow_with_long_period(monkeypatch, story, managers):
+    """Run a story with the playbooks' period on slow hosts. It gets each new version of the worker's node."""
+
+    async def main(cluster):
+        await cluster.start(managers, 1)
+        monkeypatch.setattr(slowness, "get_factor", lambda *_: slowness.MAX)
+        monkeypatch.setattr(slowness, "get_own", lambda: slowness.MAX)
+        await asyncio.sleep(70)
+        assert cluster.leader().name == "m1"
+        store, versions = cluster[f"m{managers}"].manager.store, []
+        (worker,) = (node.id for node in store.nodes.all() if node.role == "worker")
+        store.watch(lambda _, changes: versions.extend(one.new for one in changes if one.row.id == worker))
+        await story(cluster, versions)
+
+    monkeypatch.setattr(defaults, "HEARTBEAT_PERIOD", 300 * defaults.SECOND)
+    with simulation(1) as sim:
+        sim.run(main(sim.cluster))
+
+
+def test_slow_worker_leaves_a_hung_leader_before_the_next_one_marks_it_down(monkeypatch):
+    async def story(cluster, versions):
+        cluster.freeze("m1")
+        await asyncio.sleep(300)
+        states = [node.status.state for node in versions]
+        assert NodeState.DOWN not in states
+        assert states[-1] == NodeState.READY
+
+    # gRPC's own threads respond to keepalives while the event loop hangs.
+    monkeypatch.setattr("tests.lib.fake_rpc.KEEPALIVE_S", 3600)
+    run_slow_with_long_period(monkeypatch, story, managers=3)
+
+
+def test_slow_leader_admits_a_rebooted_host_at_a_new_address_before_it_is_down(monkeypatch):
+    async def story(cluster, versions):
+        await cluster["w1"].kill()
+        await asyncio.sleep(1)
+        await cluster["w1"].power_cut()
+        cluster["w1"].readdress("10.9.0.200")
+        cluster["w1"].start()
+        await asyncio.sleep(300)
+        assert NodeState.DOWN not in [node.status.state for node in versions]
+        assert versions[-1].data_addr == "10.9.0.200"
+
+    run_slow_with_long_period(monkeypatch, story, managers=1)
+
+
+def test_slow_leader_reports_a_silent_node_before_it_is_down(monkeypatch):
+    async def story(cluster, versions):
+        monitor = cluster["m1"].manager.replica.leadership.dispatcher._heartbeats
+        cluster.isolate("w1")
+        await cluster.until("the report", lambda: "" if monitor.silent else "no silent node", 300)
+        assert NodeState.DOWN not in [node.status.state for node in versions]
+
+    run_slow_with_long_period(monkeypatch, story, managers=1)
+
+
 def test_heartbeats_queued_behind_a_slow_write_are_not_missed():
     assert run(measure_time_to_down(Described(NodeDescription(hostname="new")), Beat(), write_s=10)) > 12
 

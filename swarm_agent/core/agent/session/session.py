@@ -530,8 +530,11 @@ class SessionAgent:
         factor = slowness.get_factor() if self._stretches else 1
         if leasing:
             return CONFIRM_TIMEOUT_S * min(factor, LEASE_STRETCH)
-        # A manager in this process cannot vanish, and ends the session when it is deposed.
-        return max(CONFIRM_TIMEOUT_S, CONFIRM_BEATS * beat_s) * (slowness.MAX if self._local else factor)
+        if self._local:  # a manager in this process cannot vanish, and ends the session when it is deposed
+            factor = slowness.MAX
+        # Stretched like the next leader's wait for this node, which must be the longer one.
+        period_s = slowness.stretch_period(beat_s * BEATS_A_PERIOD, factor)
+        return max(CONFIRM_TIMEOUT_S * factor, CONFIRM_BEATS * period_s / BEATS_A_PERIOD)
 
     def _asked(self, now: float, leasing: bool) -> None:
         """A beat was sent."""

@@ -114,7 +114,7 @@ class World:
             Network(
                 id=network,
                 spec=NetworkCreate(name=f"stack-{number}_default"),
-                subnets=(a_subnet(f"10.{number >> 4}.{(number & 15) << 4}.0/20"),),
+                subnets=(a_subnet(f"{20 + (number >> 12)}.{number >> 4 & 255}.{(number & 15) << 4}.0/20"),),
                 vni=4097 + number,
             ),
             Revision(id=f"{id_}.1", service_id=id_, template=TaskTemplate(), networks=(network,)),
@@ -262,7 +262,7 @@ def main(arguments: list[str]) -> None:
         run = subprocess.run(
             [sys.executable, "-m", "tests.bench.dispatcher", "--case", json.dumps(case)],
             check=True,
-            capture_output=True,
+            stdout=subprocess.PIPE,
             text=True,
         )
         figures = json.loads(run.stdout)

@@ -177,7 +177,7 @@ def main(arguments: list[str]) -> None:
         run = subprocess.run(
             [sys.executable, "-m", "tests.bench.loop", "--case", json.dumps(case)],
             check=True,
-            capture_output=True,
+            stdout=subprocess.PIPE,
             text=True,
         )
         figured = json.loads(run.stdout)

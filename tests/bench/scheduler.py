@@ -190,7 +190,7 @@ def run(shape: Shape) -> dict[str, float]:
     done = subprocess.run(
         [sys.executable, "-m", "tests.bench.scheduler", "--shape", json.dumps(shape)],
         check=True,
-        capture_output=True,
+        stdout=subprocess.PIPE,
         text=True,
     )
     found: dict[str, float] = json.loads(done.stdout)

@@ -1,0 +1,9 @@
+"""The benchmarks run rarely, so their records can become invalid unnoticed."""
+
+from tests.bench import dispatcher
+
+
+def test_each_service_of_the_largest_dispatcher_case_has_its_own_subnet():
+    world, case = dispatcher.World(dispatcher.Case(1, 1)), max(dispatcher.CASES)
+    networks = [world.service(case, number)[0] for number in range(case.services)]
+    assert len({network.subnets for network in networks}) == case.services

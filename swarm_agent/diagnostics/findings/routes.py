@@ -27,7 +27,7 @@ CHECK_GRACE = MINUTE  # proxy hosts get a new route within seconds
 EXPIRY_SHARE = 6  # the last sixth of a lifetime, in which a renewal is overdue, ...
 EXPIRY_NOTICE = 21 * DAY  # ... and at most
 LISTEN_FIX = "make the program listen on 0.0.0.0 at the route's port, or correct swarm-agent.http.port"
-PROTOCOL_FIX = "make the program serve plain HTTP/1.1, or set swarm-agent.http.protocol to h2c or https"
+PROTOCOL_FIX = "if the program does not serve plain HTTP/1.1, set swarm-agent.http.protocol to h2c or https"
 
 
 class NameProblem(NamedTuple):
@@ -127,7 +127,7 @@ def _report_failing(url: str, name: str, reports: list[tuple[str, str]]) -> Find
         f"nearly all requests to {url} through {hosts} fail: {PROXY_ERRORS if by_proxy else TASK_ERRORS}",
         severity=CRITICAL if by_proxy else WARNING,
         service=name,
-        fix=PROTOCOL_FIX if by_proxy else f"docker service logs {name}",
+        fix=f"docker service logs {name}" + (f"; {PROTOCOL_FIX}" if by_proxy else ""),
     )
 
 

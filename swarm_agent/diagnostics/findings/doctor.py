@@ -386,10 +386,10 @@ def _paths(
 
     A probe of a silent node is no evidence against that port, because the whole host may be off.
     """
-    names = {node.id: name(node) for node in nodes if is_addressable(node)}
+    names = {node.id: name(node) for node in nodes if is_addressable(node) and node.id not in silent}
     lost, narrow = _Pairs(names), _Pairs(names)
     for node_id, found in examined.items():
-        for path in (one for one in found.paths if one.node_id not in silent):
+        for path in found.paths:
             if node_id in names and path.node_id in names and not (path.latency is not None and path.large):
                 (lost if path.latency is None else narrow).add(node_id, path.node_id)
     narrow.bad -= lost.bad

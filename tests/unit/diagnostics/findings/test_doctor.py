@@ -313,6 +313,17 @@ def test_a_node_that_nobody_reaches_is_one_finding() -> None:
     assert found(examined=examined) == [("NODE_SILENT", "h3", "agent")]
 
 
+def test_silent_node_does_not_split_the_finding_of_a_blocked_one():
+    store = Store()
+    groups = tuple(Group(f"n{n}", (Put(node(n), 0),)) for n in range(1, 6))
+    store.apply(1, 1, encode_entry(StoreEntry(1, groups)))
+    lost = (PathReport(node_id="n4"), PathReport(node_id="n5"))
+    examined = {f"n{n}": examination(n, paths=lost) for n in (1, 2, 3)}
+    results = filter(None, find_in_nodes(store, examined, {"n5"}, NOW))
+    blocked = [one.entry for one in results if one.code == "PATH_BLOCKED"]
+    assert blocked == ["path between h4 and all other nodes"]
+
+
 @pytest.mark.parametrize("code", ["QUANTUM_LOST", "SERVICE_SHORT", "PATH_BLOCKED"])
 def test_what_a_node_finds_is_passed_on_whatever_it_is(code: str) -> None:
     """It may be of a newer release, or in wrong hands."""

@@ -74,6 +74,18 @@ def build_command(part: Part, arguments: list[str], env: dict[str, str]) -> list
     return ["pytest", verbosity, "--durations=10", f"--part={part.name}", *choose_workers(part), *arguments]
 
 
+def has_completed_scenario(part: Part, named: Outcomes) -> bool:
+    """Whether each test that a Molecule scenario collected has an outcome.
+
+    Molecule's exit code is the same for failed tests as for a run that has ended early.
+    """
+    scenario = part.command.partition("--scenario-name ")[2]
+    progress = ROOT / ".cache" / "logs" / "molecule" / f"{scenario}.log"  # from molecule/conftest.py
+    names = {name for kind, name in named if kind != "skipped" and not name.startswith("None::")}
+    count = len(names) + sum(kind == "skipped" for kind, _ in named)
+    return progress.exists() and progress.read_text().startswith(f"{count} tests\n")
+
+
 def report_missing(reason: str) -> Outcomes:
     return [("failed" if is_ci() else "skipped", reason)]
 
@@ -133,6 +145,8 @@ class Session:
             return PartRun([], step)
         if step.code and "failed" not in dict(outcomes):
             outcomes.append(("failed", f"exit code {step.code}"))
+        elif step.code and has_completed_scenario(part, named):
+            step = step._replace(code=TESTS_FAILED)
         passed = tuple(sorted(name for kind, name in named if kind == "passed"))
         return PartRun(outcomes or [("passed", "")], step, passed=passed)
 

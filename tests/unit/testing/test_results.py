@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -178,6 +179,27 @@ def test_incomplete_run_cannot_be_completed(project, options, other, code):
     runner.main("test-all", "raft", *options)
     project.code = 0
     assert repeat(project, vote="passed")[0].result == "failed"
+
+
+@pytest.mark.parametrize(("collected", "repeatable"), [(2, ["edges::join"]), (3, None)])
+def test_only_a_complete_molecule_run_can_be_completed(tmp_path, monkeypatch, collected, repeatable):
+    def run_molecule(name, command, env):
+        Path(env["PYTEST_ADDOPTS"].partition("--junitxml=")[2]).write_text(
+            '<testsuite><testcase classname="edges" name="init"/>'
+            '<testcase classname="edges" name="join"><failure/></testcase>'
+            '<testcase classname="edges" name="join"><error/></testcase>'
+            "<testcase/></testsuite>"  # an interrupted test
+        )
+        return Finished(2, 60, 30, 1)
+
+    progress = tmp_path / ".cache/logs/molecule/edges.log"
+    progress.parent.mkdir(parents=True)
+    progress.write_text(f"{collected} tests\n")
+    monkeypatch.setattr(runner, "ROOT", tmp_path)
+    monkeypatch.setattr(runner, "REPORTS", tmp_path)
+    session = runner.Session([], keeps_record=False, overlaps=False)
+    monkeypatch.setattr(session.steps, "run", run_molecule)
+    assert runner.list_repeatable(session.run_tests(PARTS["molecule-edges"], {}), []) == repeatable
 
 
 def test_repetition_with_fewer_seeds_completes_nothing(project, monkeypatch):

@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
+import shutil
 import sys
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from devtools.hosts.hosts import ROOT
+from devtools.hosts.runs import copy_checkout
 from devtools.hosts.shell import run
 from devtools.hosts.swarm import Swarm, play
 
-BUILD = ROOT / "collections/ansible_collections/swarm/cluster/tools/build.py"
+COLLECTION = "collections/ansible_collections/swarm/cluster"
 
 
-@pytest.fixture(scope="module")
-def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    dist, place = tmp_path_factory.mktemp("dist"), tmp_path_factory.mktemp("collections")
-    run([sys.executable, str(BUILD), str(dist)])
+def install_tarball(checkout: Path, directory: Path) -> Path:
+    dist, place = directory / "dist", directory / "installed"
+    run([sys.executable, str(checkout / COLLECTION / "tools/build.py"), str(dist)])
     (tarball,) = dist.glob("swarm-cluster-*.tar.gz")
     run(
         [
@@ -35,7 +34,17 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return place
 
 
-def test_it_runs_without_a_checkout(swarm: Swarm, inventory: Path, installed: Path, tmp_path: Path) -> None:
+def test_tarball_of_the_same_sources_changes_nothing(inventory: Path, tmp_path: Path) -> None:
+    installed = install_tarball(ROOT, tmp_path)
+    done = play(inventory, playbook="swarm.cluster.site", cwd=tmp_path, collections=installed)
+    assert (done.code, done.changed) == (0, set()), done.said
+
+
+def test_it_runs_without_a_checkout(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
+    checkout = tmp_path / "checkout"
+    shutil.copytree(ROOT / COLLECTION, checkout / COLLECTION)
+    installed = install_tarball(copy_checkout(checkout, "from a tarball\n", "py.typed"), tmp_path)
+    shutil.rmtree(checkout)
     before = {task for tasks in swarm.running(1, "echo").values() for task in tasks}
     words: dict[str, Any] = {"playbook": "swarm.cluster.site", "cwd": tmp_path, "collections": installed}
     first = play(inventory, **words)

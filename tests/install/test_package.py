@@ -24,9 +24,10 @@ def downloads(tmp_path_factory, repository):
     ("installer", "source"),
     [
         ("python -m venv .local; .local/bin/pip", '"$PIP_FIND_LINKS"/swarm_agent-*.whl'),
+        ("python -m venv .local; .local/bin/pip", '"swarm-agent @ git+$REPO"'),
         ("pipx", '"git+$REPO"'),
     ],
-    ids=["pip-wheel", "pipx-git"],
+    ids=["pip-wheel", "pip-git", "pipx-git"],
 )
 def test_commands_are_installed(tmp_path, repository, downloads, installer, source):
     shell = UserShell(tmp_path, downloads / "venv", repository)

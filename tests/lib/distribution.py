@@ -49,7 +49,7 @@ class UserShell:
             "HOME": str(home),
             "ANSIBLE_REMOTE_TMP": f"{home}/.ansible/tmp",  # the default ignores HOME
             "PATH": f"{venv}/bin:{os.defpath}",
-            "REPO": repository.as_uri(),
+            "REPO": repository.as_uri().replace("file://", "file://localhost"),
             "LC_ALL": "C.UTF-8",
         }
 

@@ -449,7 +449,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A stack's deployment with `--rollback-on-failure` failed within the last hour",
         "the stack does not run what was deployed",
-        "fix the cause and deploy again; swarmctl stack history {stack} shows what was rolled back",
+        "fix the cause and deploy again; swarmctl stack history {stack} shows what was rolled back. "
+        "The warning ends after an hour, or with a deployment that changes the stack",
     ),
     "SERVICE_FAILED": Code(
         WARNING,

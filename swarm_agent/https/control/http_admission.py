@@ -49,7 +49,7 @@ def check_service(view: View, service: Service) -> None:
         if proxy is not None:
             raise InvalidSpec(
                 f"port {min(added)}/tcp is used by the reverse proxy on node {_name(proxy)}: set the label "
-                f"{HOSTS_LABEL} instead, or publish the port in host mode on other nodes",
+                f"{HOSTS_LABEL} instead, publish another port, or use host mode on other nodes",
                 "EndpointSpec.Ports",
             )
 

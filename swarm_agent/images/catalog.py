@@ -143,7 +143,7 @@ def list_known_blobs(view: View) -> dict[str, int]:
 
 
 def may_read(view: View, node_id: str, reference: str) -> bool:
-    """Whether a task or a volume operation of the node names the image in this way."""
+    """Whether a task, a standby or a volume operation of the node names the image in this way."""
     wanted = normalize(reference)
     return bool(wanted) and wanted in map(normalize, dict.fromkeys(_list_assigned(view, node_id)))
 
@@ -156,8 +156,14 @@ def _list_assigned(view: View, node_id: str) -> Iterator[str]:
             yield revision.pre_start.image if revision.pre_start else ""
     for volume in view.volumes.all():
         operation = volume.operation
+        may_receive = any(standby.node_id == node_id for standby in volume.standbys)
         if operation and operation.target == node_id and operation.kind in ("move", "failover", "restore"):
             writers = data_map.list_writers(view, volume.id) or data_map.list_writers(
                 view, operation.backup_of
             )
             yield from (defaults.container(user.service.spec.task_template).image or "" for user in writers)
+            may_receive = True
+        if may_receive:  # the node pulls these in advance
+            specs = (user.service.spec for user in data_map.list_users(view, volume.id))
+            for spec in filter(defaults.is_replicated, specs):
+                yield defaults.container(spec.task_template).image or ""

@@ -12,7 +12,7 @@ from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.errors import PermissionDenied
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.rpc.messages import BlobRange, CopyBlobs, ImageQuery
-from swarm_agent.images import retention
+from swarm_agent.images import catalog, retention
 from swarm_agent.images.blobs import PIECE
 from swarm_agent.images.copies import SENDERS
 from swarm_agent.images.manifests import OCI_MANIFEST
@@ -32,7 +32,7 @@ from tests.lib.sim_images import (
     put_blob,
     upload,
 )
-from tests.sim.data.test_sim_volumes import simulate
+from tests.sim.data.test_sim_volumes import GROUPED, GroupWorld, simulate
 
 NAME = "swarm.internal/shop/web"
 BASE = make_layer(0, PIECE + 20_000)
@@ -513,6 +513,22 @@ def test_target_of_a_volume_move_pulls_the_image_before_the_task_stops():
         assert not [task.status.err for task in cluster.tasks("db") if task.status.err]
 
     simulate(scenario)
+
+
+def test_standby_pulls_an_uploaded_image_in_advance():
+    async def scenario(world):
+        cluster = world.cluster
+        _, standby = await world.deploy(GROUPED)
+        await world.await_standby()
+        unused = await push(cluster["m1"], f"{NAME}-other", SECOND_IMAGE)
+        image = await push(cluster["m1"], NAME, FIRST)
+        await cluster.set_image("worker", image)
+        await world.until("it is pulled", lambda: cluster[standby].engine.loopback.received)
+        assert world.owner != standby
+        assert not catalog.may_read(cluster.store, cluster[standby].node_id, unused)
+        assert not catalog.may_read(cluster.store, cluster["m1"].node_id, image)
+
+    simulate(scenario, kind=GroupWorld)
 
 
 @pytest.mark.slow

@@ -397,8 +397,20 @@ class _GrpcCall:
     """Implements ``Call``."""
 
     def __init__(self, call: Any, addr: str) -> None:
-        self._call = call
+        self._live = call
+        self._failure: grpc.aio.AioRpcError | None = None
         self._addr = addr
+
+    @property
+    def _call(self) -> Any:
+        if self._failure is not None:
+            raise translate(self._failure, self._addr)
+        return self._live
+
+    def _fail(self, err: grpc.aio.AioRpcError) -> SwarmError:
+        """Release the failed call, so that a caller who keeps the error does not keep the connection."""
+        self._live, self._failure = None, err
+        return translate(err, self._addr)
 
     async def connected(self) -> None:
         await self._run(self._call.wait_for_connection())
@@ -417,20 +429,21 @@ class _GrpcCall:
             async for message in self._call:
                 yield message
         except grpc.aio.AioRpcError as err:
-            raise translate(err, self._addr) from err
+            raise self._fail(err) from err
 
     async def reply(self) -> Any:
         await self._run(self._call.done_writing())
         return await self._run(self._call)
 
     async def ended(self) -> None:
-        await self._call.code()
+        if self._failure is None:
+            await self._call.code()
 
     async def _run(self, work: Awaitable[Any]) -> Any:
         try:
             return await work
         except grpc.aio.AioRpcError as err:
-            raise translate(err, self._addr) from err
+            raise self._fail(err) from err
         except (asyncio.InvalidStateError, grpc.aio.InternalError) as err:  # of a call that has ended
             raise await self._why() from err
 
@@ -463,4 +476,5 @@ def _refusal(status: str, text: str | None, metadata: Any) -> WireError:
 
 def translate(err: grpc.aio.AioRpcError, addr: str) -> SwarmError:
     """A gRPC failure as one of our errors."""
+    err.__traceback__ = None  # its frames hold the call, which keeps even a closed channel's connection open
     return error_of(_refusal(err.code().name, err.details(), err.trailing_metadata()), addr)

@@ -219,6 +219,7 @@ def print_parts(parts: list[Part], reasons: dict[str, str]) -> None:
 
 
 def main(command: str, *arguments: str) -> int:
+    arguments = tuple(sorted(arguments, key=_OWN_FLAGS.__contains__))  # these may precede the parts
     words = list(itertools.takewhile(lambda word: not word.startswith("-"), arguments))
     flags = [word for word in arguments[len(words) :] if word != "--"]
     options = [word for word in flags if word not in _OWN_FLAGS]

@@ -141,6 +141,12 @@ def test_failure_in_a_selection_ends_a_pass(project):
     assert project.list_stale() == ["raft"]
 
 
+@pytest.mark.parametrize("flag", ["--serial", "--stale"])
+def test_own_flag_may_precede_the_parts(project, flag):
+    assert runner.main("test-all", flag, "dns", "-x") == 0
+    assert (project.ran, project.list_stale()) == (["dns"], ["raft"])
+
+
 def repeat(project, **outcomes):
     project.commit("raft/log.py")
     project.outcomes["raft"] = [(kind, f"raft::{name}") for name, kind in outcomes.items()]

@@ -107,6 +107,11 @@ def _prune(user, command):
     """Engine 20.10 removes a volume that it has restarted under only after another restart."""
     for _ in user.state.hosts:
         result = user.attempt(command)
+        if re.search(
+            r"in progress \((backup|rekey|verify)\)", result.output
+        ):  # a scheduled one hides that error
+            user.wait_for_volume()
+            result = user.attempt(command)
         found = re.search(r"on \S+-(\d+): the Docker Engine has miscounted", result.output)
         if not found:
             break

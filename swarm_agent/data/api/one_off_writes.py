@@ -14,7 +14,7 @@ from swarm_agent.core.api.leader import service_rows
 from swarm_agent.core.api.leader.writes import get_author
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.slot_volumes import sketch_task
-from swarm_agent.core.control.tasks import invalid_node, live
+from swarm_agent.core.control.tasks import live
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.commands import CreateOneOff, RenewOneOff
@@ -23,7 +23,7 @@ from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.stored.one_off_records import OneOff
 from swarm_agent.core.objects.stored.records import Service, Task, TaskStatus
 from swarm_agent.core.store import Group, Put, View
-from swarm_agent.data.placement.one_off_jobs import derive_job, describe_wait
+from swarm_agent.data.placement.one_off_jobs import derive_job, describe_end, describe_wait
 
 SHOWN = 100  # characters of a program's name in the audit log
 
@@ -98,6 +98,4 @@ def _describe(view: View, task: Task) -> OneOffView:
         return OneOffView(state.word, ended=True, exit_code=code, error=error)
     if live(task) and not state.terminal:
         return OneOffView(state.word, error=describe_wait(view, task) or status.err)
-    cause = invalid_node(view.nodes.get(task.node_id)) if task.node_id else ""
-    cause = cause or status.err or "its node or one of its volumes is no longer available to it"
-    return OneOffView(state.word, ended=True, error=cause)
+    return OneOffView(state.word, ended=True, error=describe_end(view, task))

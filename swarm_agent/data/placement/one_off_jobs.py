@@ -16,6 +16,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control.impairment import is_impaired
 from swarm_agent.core.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.core.control.tasks import get_mounts, invalid_node, live
 from swarm_agent.core.objects.commands import CreateOneOff
@@ -94,6 +95,19 @@ def describe_wait(view: View, task: Task) -> str:
         if node is not None and (state := state_of(node)):
             return f"the task must run on node {node.description.hostname}, which is {state}"
     return ""
+
+
+def describe_end(view: View, task: Task) -> str:
+    """Return why a task has ended without the command's result, and name its node."""
+    node, error = view.nodes.get(task.node_id), task.status.err
+    if node is None:
+        return "its node was removed" if task.node_id else error or "it was stopped before it had a node"
+    name = node.description.hostname
+    if invalid_node(node) or (is_impaired(node) and not error):
+        return f"its node {name} is {state_of(node)}"
+    if error:
+        return f"on {name}: {error}"
+    return f"its node {name} or one of its volumes is no longer available to it"
 
 
 def _choose_slot(view: View, source: Service, wanted: int) -> Task:

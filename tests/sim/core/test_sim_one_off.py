@@ -141,7 +141,28 @@ def test_lost_task_is_not_replaced(cause):
         await client.wait()
         await asyncio.sleep(6)
         status = await client.send("start")
-        assert (status["ExitCode"], status["Error"], client.task.id) == (None, cause, first)
+        error = f"its node {client.host.name} is {'drained' if cause == 'drain' else 'down'}"
+        assert (status["ExitCode"], status["Error"], client.task.id) == (None, error, first)
+
+    simulate(story)
+
+
+def test_unstarted_task_on_a_failed_engine_ends_with_that_cause_and_is_not_replaced():
+    async def story(world):
+        cluster = world.cluster
+        await cluster.start(1, 2)
+        await cluster.create("web", 0, TaskTemplate=ON_WORKERS)
+        client = await Client(cluster).create("web")
+        await client.wait("ready")
+        first, host = client.task.id, client.host
+        host.engine.go_down()
+        status = await client.wait()
+        assert status["Error"].startswith(f"its node {host.name} is unschedulable (")
+        assert "Docker Engine" in status["Error"]
+        host.engine.come_up()
+        await asyncio.sleep(20)
+        assert client.task.id == first
+        assert host.name in (await client.send())["Error"]
 
     simulate(story)
 

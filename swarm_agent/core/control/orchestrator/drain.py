@@ -171,7 +171,7 @@ def _reassign(p: Transaction, service: Service, task: Task) -> None:
     aim(p, task, TaskState.SHUTDOWN)
     others = _list_others(p, task)
     outdated = service.job is not None and task.iteration != service.job.iteration
-    if task.preset or outdated or (others and not _follows_another(p, task)):
+    if task.preset or service.one_off is not None or outdated or (others and not _follows_another(p, task)):
         return  # nothing follows it, or its successor exists
     make(
         p,

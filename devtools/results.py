@@ -26,6 +26,7 @@ _HEADER = (
 )
 _SAME_TESTS = re.compile(r"-[xvqs]+|-n\d|-r\w+|--(exitfirst|verbose|quiet)|--(tb|durations|maxfail|color)=.*")
 _SAME_HOSTS = ("SWARM_TEST_PREFIX", "SWARM_TEST_SUBNET", "SWARM_VM_SUBNET", "SWARM_DEMO_", "SWARM_LINTED")
+_SEED = "SWARM_OPERATIONS_SEED"  # one of those that the part draws from, and the way to repeat a failure
 
 
 class PartResult(NamedTuple):
@@ -133,7 +134,7 @@ def find_selection(part: Part, options: Sequence[str], environment: Mapping[str,
         return f"the option {other[0]}"
     defaults = dict(word.split("=") for word in shlex.split(part.env))
     for name, value in environment.items():
-        if name.startswith(("SWARM_", "PYTEST_ADDOPTS")) and not name.startswith(_SAME_HOSTS):
+        if name.startswith(("SWARM_", "PYTEST_ADDOPTS")) and not name.startswith((*_SAME_HOSTS, _SEED)):
             default = defaults.get(name, "")
             is_more = value.isdecimal() and default.isdecimal() and int(value) > int(default)
             if value != default and not is_more:

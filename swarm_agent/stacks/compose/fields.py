@@ -47,9 +47,9 @@ class ComposeFields:
         node = self._nodes.get(key)
         return None if node is None or node.value is None else node
 
-    def has_written(self, key: str) -> bool:
-        """Unlike ``in``, this does not make the field a known one."""
-        return key in self._nodes
+    def list_written(self) -> list[str]:
+        """Unlike ``in``, this makes no field a known one."""
+        return list(self._nodes)
 
     def is_mapping(self, key: str) -> bool:
         node = self._node(key)

@@ -10,7 +10,7 @@ from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.recommended import RECOMMENDED
 from swarm_agent.core.objects.spec.project_files import DATA_KEY
 from swarm_agent.core.objects.spec.specs import StackSpec
-from swarm_agent.stacks.compose import backups, resources, services, stack_defaults, standbys
+from swarm_agent.stacks.compose import backups, own_keys, resources, services, stack_defaults, standbys
 from swarm_agent.stacks.compose.advice import add_advice, condense_warnings
 from swarm_agent.stacks.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.stacks.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
@@ -208,7 +208,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         defaults=chosen,
         warnings=condense_warnings(reading.warnings),
         cautions=(
-            *standbys.list_cautions(project, (entries | jobs).values()),
+            *own_keys.list_cautions(project, (entries | jobs).values()),
             *list_case_cautions(project, names),
         ),
         notes=tuple(reading.notes),

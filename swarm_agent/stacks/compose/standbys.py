@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
@@ -11,10 +11,8 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec, StackStandbys
 from swarm_agent.stacks.compose.backups import resolve_entry
 from swarm_agent.stacks.compose.fields import ComposeFields
 from swarm_agent.stacks.compose.names import StackNames
-from swarm_agent.stacks.compose.sources import Remark
 
 KEY = "x-swarm-standbys"
-_MISSPELLINGS = ("x-swarm-standby", "x-swarm-standbies", "x-standbys")
 _SETTINGS = (f"{PREFIX}replication-interval", FAILOVER_LABEL)
 
 
@@ -59,14 +57,3 @@ def complete_labels(
         return replace(spec, labels={GROUP_LABEL: stack, **spec.labels})
 
     return {key: complete(spec) for key, spec in specs.items()}
-
-
-def list_cautions(project: ComposeFields, sections: Iterable[ComposeFields]) -> Iterator[Remark]:
-    """Other ``x-`` fields are ignored, so a slip would leave the stack without standbys, unnoticed."""
-    for key in _MISSPELLINGS:
-        if project.has_written(key):
-            yield Remark(*project.place_of(key), key, f"has no effect: did you mean {KEY}")
-    for section in sections:
-        if section.has_written(KEY):
-            text = "has no effect here: write it at the top level of the file"
-            yield Remark(*section.place_of(KEY), f"{section.path}.{KEY}", text)

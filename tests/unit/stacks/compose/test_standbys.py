@@ -102,9 +102,3 @@ def test_service_that_cannot_fail_over_stays_out_with_its_fellow_writers(blocked
 def test_invalid_value_is_rejected(standbys, error):
     with pytest.raises(BadProject, match=error):
         read({"db": service("data:/d")}, standbys)
-
-
-def test_misplaced_or_misspelled_key_gets_a_warning_that_passes_strict():
-    project = read({"db": service("data:/d") | {"x-swarm-standbys": 1}}, None, **{"x-swarm-standby": 1})
-    assert not project.warnings
-    assert [one.path for one in project.cautions] == ["x-swarm-standby", "services.db.x-swarm-standbys"]

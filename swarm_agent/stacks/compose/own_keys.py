@@ -1,0 +1,36 @@
+"""Warns of our top-level keys where they are misspelled or misplaced.
+
+Unknown ``x-`` fields are ignored, so such a slip would leave a stack without backups or standbys, unnoticed.
+"""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Iterable, Iterator
+
+from swarm_agent.core.objects.spec.project_files import DATA_KEY
+from swarm_agent.stacks.compose import backups, stack_defaults, standbys
+from swarm_agent.stacks.compose.fields import ComposeFields
+from swarm_agent.stacks.compose.sources import Remark
+
+KEYS = (backups.KEY, DATA_KEY, stack_defaults.KEY, stack_defaults.PLACEMENT_KEY, standbys.KEY)
+_BY_ENDING = {key.removeprefix("x-swarm-"): key for key in KEYS}
+_PREFIX = re.compile(r"x-swarm[-_]?(agent[-_])?|x-(?=standbys$)")  # x-backup and x-data are common anchors
+
+
+def list_cautions(project: ComposeFields, sections: Iterable[ComposeFields]) -> Iterator[Remark]:
+    for key in project.list_written():
+        if key not in KEYS and (intended := _find_intended(key)):
+            yield Remark(*project.place_of(key), key, f"has no effect: did you mean {intended}")
+    for section in sections:
+        for key in filter(KEYS.__contains__, section.list_written()):
+            text = "has no effect here: write it at the top level of the file"
+            yield Remark(*section.place_of(key), f"{section.path}.{key}", text)
+
+
+def _find_intended(key: str) -> str:
+    """Compare only the endings, because the prefix would make any two keys similar."""
+    prefix = _PREFIX.match(key)
+    close = difflib.get_close_matches(key[prefix.end() : 100], _BY_ENDING, n=1, cutoff=0.8) if prefix else []
+    return _BY_ENDING[close[0]] if close else ""

@@ -1,0 +1,41 @@
+"""A misspelled or misplaced key of ours gets a warning that passes --strict."""
+
+import pytest
+
+from swarm_agent.stacks.compose.own_keys import KEYS
+from tests.unit.stacks.compose.test_standbys import read, service
+
+
+@pytest.mark.parametrize(
+    ("written", "intended"),
+    [
+        ("x-swarm-backups", "x-swarm-backup"),
+        ("x-swarm-bakup", "x-swarm-backup"),
+        ("x-swarm_backup", "x-swarm-backup"),
+        ("x-swarm-agent-backup", "x-swarm-backup"),
+        ("x-swarm-standby", "x-swarm-standbys"),
+        ("x-swarm-standbies", "x-swarm-standbys"),
+        ("x-standbys", "x-swarm-standbys"),
+        ("x-swarm-default", "x-swarm-defaults"),
+        ("x-swarm-datas", "x-swarm-data"),
+        ("x-swarm-data_placement", "x-swarm-data-placement"),
+    ],
+)
+def test_misspelled_key_gets_a_caution(written, intended):
+    project = read({"db": service("data:/d")}, None, **{written: "offsite"})
+    assert not project.warnings
+    assert [(one.path, one.text) for one in project.cautions] == [
+        (written, f"has no effect: did you mean {intended}")
+    ]
+
+
+@pytest.mark.parametrize("anchor", ["x-backup", "x-data", "x-defaults", "x-swarm", "x-swarm-deploy"])
+def test_anchor_gets_no_caution(anchor):
+    assert not read({"db": service("data:/d")}, None, **{anchor: {"replicas": 1}}).cautions
+
+
+@pytest.mark.parametrize("key", KEYS)
+def test_key_in_a_service_gets_a_caution(key):
+    project = read({"db": service("data:/d") | {key: "offsite"}}, None)
+    assert not project.warnings
+    assert [one.path for one in project.cautions] == [f"services.db.{key}"]

@@ -42,6 +42,7 @@ LEVEL_10 = 10
 LEVEL_11 = 11
 LEVEL_12 = 12
 LEVEL_13 = 13
+ADVICE = "upgrade every manager; if swarm_agent_feature_level is set, remove it and run swarm.cluster.site"
 
 
 class Level(NamedTuple):

@@ -199,7 +199,7 @@ async def parse_stack_restore(backend: Reader, request: Request, wanted: str) ->
 
 def require_restore_plans(backend: Reader) -> None:
     if backend.store.feature_level < features.LEVEL_13:  # the leader might ignore a part of the request
-        raise Unimplemented("plans of restores and OnlyLost need feature level 13: upgrade every manager")
+        raise Unimplemented(f"plans of restores and OnlyLost need feature level 13: {features.ADVICE}")
 
 
 def _parse_condition(backend: Reader, body: _RestoreRequest) -> dict[str, Any]:

@@ -262,8 +262,7 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
     needed, what = features.above(level, spec)
     if what:
         raise Unimplemented(
-            f"{what} needs feature level {needed}, and this swarm is at level {level}: upgrade every manager "
-            "(swarmctl status shows each one's level)"
+            f"{what} needs feature level {needed}, and this swarm is at level {level}: {features.ADVICE}"
         )
     with backend.admission.check_around(backend.store, spec):
         private_ports.check_spec(view, spec, before)

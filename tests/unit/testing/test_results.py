@@ -125,6 +125,7 @@ def test_failure_or_skip_is_no_pass(project, outcome, stale):
         ((), {"SWARM_SIM_SEEDS": "5"}, True),
         ((), {"SWARM_TEST_ENGINE": "/opt/engine"}, True),
         ((), {"SWARM_SIM_SEEDS": "500", "SWARM_TEST_PREFIX": "other"}, False),
+        ((), {"SWARM_OPERATIONS_SEED": "7"}, False),
     ],
 )
 def test_selection_records_no_pass(project, monkeypatch, capsys, options, variables, stale):

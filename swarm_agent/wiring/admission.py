@@ -48,6 +48,7 @@ ADMISSION = Admission(
         Rule(changes.AcceptedService, http_admission.list_warnings),
         Rule(changes.AcceptedService, update_forecast.list_warnings),
         Rule(changes.AcceptedService, volumes.list_change_warnings),
+        Rule(changes.AcceptedService, volume_admission.list_server_warnings),
         Rule(changes.AcceptedService, standbys.list_service_warnings),
         Rule(changes.AcceptedRollback, update_forecast.list_obstacles),
         Rule(Content, http_admission.list_version_warnings),

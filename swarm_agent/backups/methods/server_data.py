@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
@@ -17,6 +18,11 @@ class ServerData(NamedTuple):
     product: str  # "": an unknown image, which mounts the usual directory of a database
     source: str  # of the mount
     path: PurePosixPath  # within the source
+
+    @property
+    def has_variable_path(self) -> bool:
+        """Whether the directory can differ for each task."""
+        return bool(re.search(r"\{\{|[$`]", str(self.path)))
 
 
 def is_database_path(mount: Mount) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 
 from swarm_agent.backups.methods.server_data import ServerData, list_server_data
@@ -17,8 +16,6 @@ from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.diagnostics.findings.findings import Finding, finding
 from swarm_agent.stacks.recommended.successors import get_repository
-
-_VARIABLE = re.compile(r"\{\{|[$`]")  # a directory with one can differ for each task
 
 
 def find_problems(view: View, service: Service, images: Mapping[str, ImageFacts]) -> Iterator[Finding]:
@@ -49,7 +46,7 @@ def _list_data(service: Service, images: Mapping[str, ImageFacts]) -> set[Server
     if defaults.is_job(service.spec) or not list_mounts(template):
         return set()
     found = list_server_data(defaults.container(template), images)
-    return {data for data in found if not _VARIABLE.search(str(data.path))}
+    return {data for data in found if not data.has_variable_path}
 
 
 def _group_by_files(

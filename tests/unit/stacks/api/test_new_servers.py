@@ -72,3 +72,40 @@ def test_deployed_service_gets_a_finding(image, target, has_data):
     (service,) = cluster.store.services.all()
     found = doctor.find_in_service(cluster.store, service, cluster.now, IMAGES)
     assert ("VOLUME_SECOND_SERVER" in {one.code for one in found}) == has_data
+
+
+def build_plain_spec(replicas=2, source="data", kind="volume", order="stop-first", limit=0, **container):
+    """Return a database without labels of ours."""
+    mount = {"Type": kind, "Source": source, "Target": f"{HOME}/data"}
+    container = {"Image": "postgres:15", "Mounts": [mount], **container}
+    template = {"ContainerSpec": container, "Placement": {"MaxReplicas": limit}}
+    spec = build_spec("", "", replicas) | {"TaskTemplate": template, "UpdateConfig": {"Order": order}}
+    return spec | {"Labels": {"com.docker.stack.namespace": "shop"}}
+
+
+@pytest.mark.parametrize(
+    ("settings", "remedy"),
+    [
+        ({}, "use one replica"),
+        ({"kind": "bind", "source": "/srv/db"}, "use one replica"),
+        ({"replicas": 1, "order": "start-first"}, "use the order stop-first"),
+        ({"replicas": 1}, ""),
+        ({"limit": 1}, ""),
+        ({"source": "data-{{.Task.Slot}}"}, ""),
+        ({"source": "data-{{.Task.ID}}"}, ""),
+        ({"Env": [f"PGDATA={HOME}/data/{{{{.Task.Slot}}}}"]}, ""),
+        ({"Command": ["sleep", "infinity"]}, ""),
+    ],
+)
+@pytest.mark.parametrize("is_stack", [False, True])
+def test_second_server_without_standbys_gets_a_warning(tmp_path, settings, remedy, is_stack):
+    async def story(home):
+        await prepare(home)
+        spec = build_plain_spec(**settings)
+        stack = ("/swarm-agent/stacks/shop/deploy", {"Spec": {"Services": [spec]}})
+        status, response = await home.ask("POST", *(stack if is_stack else ("/services/create", spec)))
+        assert status == (200 if is_stack else 201), response
+        warnings = [one for one in response["Warnings"] or () if "two database servers" in one]
+        assert [remedy in one for one in warnings] == [True] * bool(remedy)
+
+    play(tmp_path, story)

@@ -55,6 +55,16 @@ def format_recovery(view: View, volume: ManagedVolume, now: int = 0) -> str:
     return "".join(errors) + "; ".join((*remedies, *_list_older_choice(view, volume)))
 
 
+def list_owner_return(view: View, volume: ManagedVolume) -> list[str]:
+    """Offer to wait for an owner that is down, if every other choice would be older than its data."""
+    owner = view.nodes.get(volume.owner)
+    if owner is None or not lost_node(owner) or rehearsal.is_production_node(view, owner.id):
+        return []
+    if volume.standbys or _find_leading(view, volume) or managed.is_missing(view, volume):
+        return []
+    return [f"to keep its latest writes, bring {volume.hostname} back"]
+
+
 def _format_empty_start(view: View, volume: ManagedVolume) -> str:
     """Return how to give up a volume that the owner's engine still lists, although its pool lacks it."""
     return (

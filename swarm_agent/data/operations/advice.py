@@ -51,16 +51,17 @@ def format_recovery(view: View, volume: ManagedVolume, now: int = 0) -> str:
         if owners.find_rewind(view, volume) == NO_DATA and not lost_node(view.nodes.get(volume.owner)):
             remedies.append(_format_empty_start(view, volume))
     else:
-        remedies = [*_list_absent_standbys(view, volume), _format_restores(view, volume)]
+        returns = (*_list_owner_return(view, volume), *_list_absent_standbys(view, volume))
+        remedies = [*returns, _format_restores(view, volume)]
     return "".join(errors) + "; ".join((*remedies, *_list_older_choice(view, volume)))
 
 
-def list_owner_return(view: View, volume: ManagedVolume) -> list[str]:
+def _list_owner_return(view: View, volume: ManagedVolume) -> list[str]:
     """Offer to wait for an owner that is down, if every other choice would be older than its data."""
     owner = view.nodes.get(volume.owner)
     if owner is None or not lost_node(owner) or rehearsal.is_production_node(view, owner.id):
         return []
-    if volume.standbys or _find_leading(view, volume) or managed.is_missing(view, volume):
+    if volume.standbys or managed.is_missing(view, volume):
         return []
     return [f"to keep its latest writes, bring {volume.hostname} back"]
 

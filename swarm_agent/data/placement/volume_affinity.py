@@ -153,8 +153,7 @@ def _describe_unavailable(view: View, service: Service, task: Task, volume: Mana
         return f'volume "{name}" is switching to the copy on {managed.get_hostname(view, node_id)}'
     missing = managed.is_missing(view, volume) and not managed.may_start_empty(view, volume)
     if missing or lost_node(view.nodes.get(volume.owner)) or owners.is_rewound(view, volume):
-        choices = (*advice.list_owner_return(view, volume), advice.format_recovery(view, volume))
-        return f"{managed.format_location(view, volume)}: {'; '.join(choices)}"
+        return f"{managed.format_location(view, volume)}: {advice.format_recovery(view, volume)}"
     if state := owners.describe_closed_pool(view, volume):
         return f'volume "{name}" is on node {volume.hostname}, whose pool is {state}'
     others = managed.list_tasks(view, volume) if _writes(view, service, task, name) else []

@@ -5,13 +5,11 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.core.control.slot_volumes import sketch_task
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.operations import advice, selection, surveys
-from swarm_agent.data.placement import volume_affinity
 from swarm_agent.diagnostics.findings import volumes
 from tests.lib.data_world import (
     BACKUP,
@@ -183,7 +181,7 @@ def test_newer_copy_of_a_volume_from_the_same_backup_is_named(world):
     world.report("b", "n2")
     world.record("b", "n1", results=result("move"))
     text = advice.format_recovery(world.store, world.record("a", "n1"))
-    assert re.match(r"it is backed up together with b, .* age is unknown; the volume was last moved", text)
+    assert re.search(r"it is backed up together with b, .* age is unknown; the volume was last moved", text)
 
 
 @pytest.mark.parametrize(
@@ -225,10 +223,8 @@ def test_split_volumes_are_moved_to_the_node_with_most_of_them(world):
 
 
 @pytest.mark.parametrize(("standbys", "is_offered"), [({}, True), ({"n2": SNAPSHOT}, False)])
-def test_waiting_task_offers_the_return_of_its_owner_before_a_restore(world, standbys, is_offered):
+def test_return_of_the_owner_is_offered_before_a_restore(world, standbys, is_offered):
     world.place("db", "a", "n1", BACKUP | (STANDBYS if standbys else {}))
     world.lose("n1")
-    volume = world.record("a", "n1", standbys, lost_at=world.now)
-    (service,) = world.store.services.all()
-    text = volume_affinity._describe_unavailable(world.store, service, sketch_task(service, 1), volume)
-    assert ("which is down: to keep its latest writes, bring n1 back; " in text) == is_offered
+    text = advice.format_recovery(world.store, world.record("a", "n1", standbys, lost_at=world.now))
+    assert text.startswith("to keep its latest writes, bring n1 back; ") == is_offered

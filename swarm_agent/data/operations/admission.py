@@ -85,7 +85,7 @@ def check_server(view: View, service: Service, images: Mapping[str, ImageFacts])
 
 
 def list_server_warnings(_view: View, accepted: AcceptedService) -> list[str]:
-    """Warn of a second database server where it is accepted, because its tasks may run on different nodes."""
+    """Warn if two tasks of a database could open the same files. Only a placed service is refused that."""
     template = accepted.service.spec.task_template
     if template.placement and template.placement.max_replicas == 1:
         return []

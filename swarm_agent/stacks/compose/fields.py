@@ -48,7 +48,7 @@ class ComposeFields:
         return None if node is None or node.value is None else node
 
     def list_written(self) -> list[str]:
-        """Unlike ``in``, this makes no field a known one."""
+        """Return the keys in the file. Unlike ``in``, this marks none of them as known."""
         return list(self._nodes)
 
     def is_mapping(self, key: str) -> bool:

@@ -30,7 +30,7 @@ def list_cautions(project: ComposeFields, sections: Iterable[ComposeFields]) -> 
 
 
 def _find_intended(key: str) -> str:
-    """Compare only the endings, because the prefix would make any two keys similar."""
+    """Return the key of ours that this one resembles, if any. The common prefix does not count."""
     prefix = _PREFIX.match(key)
     close = difflib.get_close_matches(key[prefix.end() : 100], _BY_ENDING, n=1, cutoff=0.8) if prefix else []
     return _BY_ENDING[close[0]] if close else ""

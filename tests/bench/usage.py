@@ -16,6 +16,7 @@ from swarm_agent.core.agent.engine.engine_client import EngineClient
 from swarm_agent.core.agent.usage.usage_sampler import KernelUsageReader, UsageSampler
 from swarm_agent.core.dispatcher.usage_history import UsageHistory
 from swarm_agent.core.objects.samples import NodeSample, UsageSample
+from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.records import ContainerStatus, Task
 from tests.bench.machine import describe_engine
 from tests.bench.sections import write_section
@@ -65,19 +66,20 @@ def measure_node(seconds):
         return float((host.folder / "sampler.log").read_text())
 
 
-def measure_leader():
-    """Share of a core and megabytes for decoding and recording the reports of 1,000 nodes."""
+def measure_leader(nodes=1000):
+    """Share of a core and megabytes for decoding and recording the reports of the nodes."""
     view = SimpleNamespace(nodes={}, tasks={}, services=dict.fromkeys(map(str, range(3000)), True))
-    usage = UsageSample(10**8, 10**8, 10**8, 10**4, 10**4)
-    for node in range(1000):
+    usage, reports = UsageSample(10**8, 10**8, 10**8, 10**4, 10**4), {}
+    for node in range(nodes):
         ids = [f"{30 * node + number:025}" for number in range(30)]
-        view.nodes[f"n{node}"] = msgspec.msgpack.encode(NodeSample(usage, dict.fromkeys(ids, usage)))
+        view.nodes[f"n{node}"] = SimpleNamespace(spec=NodeSpec())
+        reports[f"n{node}"] = msgspec.msgpack.encode(NodeSample(usage, dict.fromkeys(ids, usage)))
         for id_ in ids:
             view.tasks[id_] = SimpleNamespace(id=id_, node_id=f"n{node}", service_id=str(int(id_) % 3000))
     history, decoder = UsageHistory(view, 0), msgspec.msgpack.Decoder(NodeSample)
 
     def record(now):
-        for node_id, report in view.nodes.items():
+        for node_id, report in reports.items():
             history.record(node_id, decoder.decode(report), now)
 
     tracemalloc.start()

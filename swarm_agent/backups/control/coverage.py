@@ -216,6 +216,7 @@ def _judge(view: View, service: Service, store: DataStore, mount: Mount) -> Data
         if store.kind != "host path":
             remedy += (
                 " and choose its copy with swarmctl volume use, or put {{.Task.Slot}} in the volume's name"
+                " to give each replica a new, empty volume"
             )
         return store._replace(problem=f"{split}: {remedy}")
     return store._replace(problem=_explain_labels(view, service))

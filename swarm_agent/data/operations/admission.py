@@ -29,6 +29,10 @@ from swarm_agent.data.map import data_map, groups, managed, sharing
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import other_stacks
 
+_REPLICA_ADVICE = (
+    "use one replica, or put {{.Task.Slot}} in its name to give each replica a new, empty volume"
+)
+
 
 def check_service(view: View, service: Service) -> None:
     """Raises UserError. Two requests can race past this, so the scheduler checks for writers too."""
@@ -188,7 +192,7 @@ def _find_second_server(
         if mount.source in sources and sharing.starts_first(service.spec):
             return f"{text}: use the order stop-first"
         if mount.source in sources and has_replicas and ".Task.Slot" not in (mount.source or ""):
-            return f"{text}: use one replica, or put {{{{.Task.Slot}}}} in its name"
+            return f"{text}: {_REPLICA_ADVICE}"
     return ""
 
 
@@ -299,7 +303,7 @@ def _find_second_writer(
         )
     for name, mount in written.items():
         if defaults.replicas(spec) > 1 and ".Task.Slot" not in (mount.source or ""):
-            return f"volume {name} allows one writer: use one replica, or put {{{{.Task.Slot}}}} in its name"
+            return f"volume {name} allows one writer: {_REPLICA_ADVICE}"
         if classify_mount(mount).digest:
             return f"volume {name} has driver options, so Docker does not hold its data"
     return ""

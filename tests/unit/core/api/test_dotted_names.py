@@ -45,3 +45,12 @@ def test_dot_needs_feature_level_11(shop, path, body):
         )
 
     shop(story)
+
+
+def test_refused_service_names_the_variable_that_holds_the_level(shop):
+    async def story(s):
+        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=features.LEVEL_10))
+        _, response = await s.home.ask("POST", "/services/create", SERVICE)
+        assert "if swarm_agent_feature_level is set, remove it" in response["message"]
+
+    shop(story)

@@ -109,3 +109,21 @@ def test_second_server_without_standbys_gets_a_warning(tmp_path, settings, remed
         assert [remedy in one for one in warnings] == [True] * bool(remedy)
 
     play(tmp_path, story)
+
+
+@pytest.mark.parametrize("way", ["scale", "update"])
+def test_scaled_database_is_warned_that_slot_volumes_start_empty(tmp_path, way):
+    async def story(home):
+        await prepare(home)
+        await home.ask("POST", "/services/create", build_plain_spec(replicas=1))
+        _, service = await home.ask("GET", "/services/shop_db")
+        requests = {
+            "scale": ("/swarm-agent/services/control", {"Action": "scale", "Replicas": {"shop_db": 2}}),
+            "update": (f"/services/shop_db/update?version={service['Version']['Index']}", build_plain_spec()),
+        }
+        status, response = await home.ask("POST", *requests[way])
+        assert status == 200, response
+        (warning,) = [one for one in response["Warnings"] if "two database servers" in one]
+        assert "a new, empty volume" in warning
+
+    play(tmp_path, story)

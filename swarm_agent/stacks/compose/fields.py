@@ -47,10 +47,6 @@ class ComposeFields:
         node = self._nodes.get(key)
         return None if node is None or node.value is None else node
 
-    def list_written(self) -> list[str]:
-        """Return the keys in the file. Unlike ``in``, this marks none of them as known."""
-        return list(self._nodes)
-
     def is_mapping(self, key: str) -> bool:
         node = self._node(key)
         return node is not None and isinstance(node.value, dict)
@@ -96,7 +92,10 @@ class ComposeFields:
         return [key for key in self._nodes if key not in self._known and not key.startswith("x-")]
 
     def finish(self) -> None:
-        """Refuse the fields that nobody has asked for."""
+        """Refuse the fields that nobody has asked for, and record the ignored ``x-`` fields."""
+        for key, node in self._nodes.items():
+            if key.startswith("x-") and key not in self._known:
+                self.reading.ignored_extensions[self.path, key] = node.place
         for key in self.others():
             close = difflib.get_close_matches(key[:100], self._known, n=1)
             self.error(key, f"there is no such field{f'; did you mean {close[0]}' if close else ''}")

@@ -7,26 +7,26 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from swarm_agent.core.objects.spec.project_files import DATA_KEY
 from swarm_agent.stacks.compose import backups, stack_defaults, standbys
-from swarm_agent.stacks.compose.fields import ComposeFields
-from swarm_agent.stacks.compose.sources import Remark
+from swarm_agent.stacks.compose.sources import Reading, Remark
 
 KEYS = (backups.KEY, DATA_KEY, stack_defaults.KEY, stack_defaults.PLACEMENT_KEY, standbys.KEY)
 _BY_ENDING = {key.removeprefix("x-swarm-"): key for key in KEYS}
 _PREFIX = re.compile(r"x-swarm[-_]?(agent[-_])?|x-(?=standbys$)")  # x-backup and x-data are common anchors
 
 
-def list_cautions(project: ComposeFields, sections: Iterable[ComposeFields]) -> Iterator[Remark]:
-    for key in project.list_written():
-        if key not in KEYS and (intended := _find_intended(key)):
-            yield Remark(*project.place_of(key), key, f"has no effect: did you mean {intended}")
-    for section in sections:
-        for key in filter(KEYS.__contains__, section.list_written()):
-            text = "has no effect here: write it at the top level of the file"
-            yield Remark(*section.place_of(key), f"{section.path}.{key}", text)
+def list_cautions(reading: Reading) -> Iterator[Remark]:
+    for (section, key), place in sorted(reading.ignored_extensions.items()):
+        if not (intended := _find_intended(key)):
+            continue
+        if section:
+            text = f"has no effect here: write {intended} at the top level of the file, without indentation"
+            yield Remark(*place, f"{section}.{key}", text)
+        elif key != intended:
+            yield Remark(*place, key, f"has no effect: did you mean {intended}")
 
 
 def _find_intended(key: str) -> str:

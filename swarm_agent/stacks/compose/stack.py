@@ -207,10 +207,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         spec=spec,
         defaults=chosen,
         warnings=condense_warnings(reading.warnings),
-        cautions=(
-            *own_keys.list_cautions(project, (entries | jobs).values()),
-            *list_case_cautions(project, names),
-        ),
+        cautions=(*own_keys.list_cautions(reading), *list_case_cautions(project, names)),
         notes=tuple(reading.notes),
         builds=tuple(builds.values()),
         fields=fields,

@@ -3,6 +3,8 @@
 import pytest
 
 from swarm_agent.stacks.compose.own_keys import KEYS
+from swarm_agent.stacks.compose.sources import Sources
+from swarm_agent.stacks.compose.stack import read_stack
 from tests.unit.stacks.compose.test_standbys import read, service
 
 
@@ -39,3 +41,24 @@ def test_key_in_a_service_gets_a_caution(key):
     project = read({"db": service("data:/d") | {key: "offsite"}}, None)
     assert not project.warnings
     assert [one.path for one in project.cautions] == [f"services.db.{key}"]
+
+
+@pytest.mark.parametrize("key", [*KEYS, "x-swarm-standby"])
+@pytest.mark.parametrize(
+    ("ending", "section"),
+    [
+        ("    deploy:\n      replicas: 1\n      ", "services.db.deploy"),
+        ("    healthcheck:\n      test: [CMD, ready]\n      ", "services.db.healthcheck"),
+        ("    volumes: [data:/d]\nvolumes:\n  data:\n    ", "volumes.data"),
+        ("volumes:\n  unused:\n    ", "volumes.unused"),
+        ("volumes:\n  outside:\n    external: true\n    ", "volumes.outside"),
+        ("networks:\n  default:\n    ", "networks.default"),
+        ("networks:\n  unused:\n    ", "networks.unused"),
+        ("secrets:\n  key:\n    external: true\n    ", "secrets.key"),
+        ("configs:\n  site:\n    content: text\n    ", "configs.site"),
+    ],
+)
+def test_key_appended_after_trailing_spaces_gets_a_caution(ending, section, key):
+    text = f"services:\n  db:\n    image: app:1\n{ending}{key}: 1\n"
+    project = read_stack(Sources(files=("/c.yaml",), contents={"/c.yaml": text.encode()}), "shop")
+    assert [(one.path, one.line) for one in project.cautions] == [(f"{section}.{key}", text.count("\n"))]

@@ -92,10 +92,10 @@ class ComposeFields:
         return [key for key in self._nodes if key not in self._known and not key.startswith("x-")]
 
     def finish(self) -> None:
-        """Refuse the fields that nobody has asked for, and record the ignored ``x-`` fields."""
+        """Report each unread field as an error, except ``x-`` fields, which are recorded as ignored."""
         for key, node in self._nodes.items():
             if key.startswith("x-") and key not in self._known:
-                self.reading.ignored_extensions[self.path, key] = node.place
+                self.reading.ignored_extensions.setdefault((node.place, key), self.path)
         for key in self.others():
             close = difflib.get_close_matches(key[:100], self._known, n=1)
             self.error(key, f"there is no such field{f'; did you mean {close[0]}' if close else ''}")

@@ -19,10 +19,13 @@ _PREFIX = re.compile(r"x-swarm[-_]?(agent[-_])?|x-(?=standbys$)")  # x-backup an
 
 
 def list_cautions(reading: Reading) -> Iterator[Remark]:
-    for (section, key), place in sorted(reading.ignored_extensions.items()):
+    """Yield a warning for each ignored ``x-`` key that is one of ours or resembles one."""
+    for (place, key), section in sorted(reading.ignored_extensions.items()):
         if not (intended := _find_intended(key)):
             continue
-        if section:
+        if section == "include":
+            yield Remark(*place, key, f"has no effect in an included file: write {intended} in the main file")
+        elif section:
             text = f"has no effect here: write {intended} at the top level of the file, without indentation"
             yield Remark(*place, f"{section}.{key}", text)
         elif key != intended:

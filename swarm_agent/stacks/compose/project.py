@@ -221,11 +221,13 @@ class _Loader:
         """Add what is included. The including file overrides it, and so does an earlier include."""
         self._reading.input.charge_copy(item.place, _count_entries(tree))
         out = dict(tree.mapping)
-        for key in (backups.KEY, DATA_KEY):
-            if node := included.mapping.get(key):
+        for key, node in included.mapping.items():
+            if key in (backups.KEY, DATA_KEY):  # unlike the others, these fail --strict
                 self._reading.warn(
                     node.place, key, "has no effect in an included file: move it to the main file"
                 )
+            elif key.startswith("x-"):
+                self._reading.ignored_extensions[node.place, key] = "include"
         for section in SECTIONS:
             theirs = included.mapping.get(section)
             if theirs is None or not theirs.mapping:

@@ -72,7 +72,8 @@ class Reading:
         self.warnings: dict[Remark, None] = {}  # above all, what the files ask for and a swarm does not do
         self.notes: dict[Remark, None] = {}  # advice, which does not fail --strict
         self.needed: dict[str, None] = {}
-        self.ignored_extensions: dict[tuple[str, str], Place] = {}  # by the mapping's path and the x- key
+        # By each ignored x- key and its place: the path of the first mapping that has it, or "include".
+        self.ignored_extensions: dict[tuple[Place, str], str] = {}
         self.has_inactive = False  # whether a service is left out because of its profiles
         self.unset: dict[str, set[Place]] = {}  # where each variable without a value is used
         self.defaulted: dict[str, set[Place]] = {}  # the same for those that have a default there

@@ -62,3 +62,20 @@ def test_key_appended_after_trailing_spaces_gets_a_caution(ending, section, key)
     text = f"services:\n  db:\n    image: app:1\n{ending}{key}: 1\n"
     project = read_stack(Sources(files=("/c.yaml",), contents={"/c.yaml": text.encode()}), "shop")
     assert [(one.path, one.line) for one in project.cautions] == [(f"{section}.{key}", text.count("\n"))]
+
+
+@pytest.mark.parametrize("key", ["x-swarm-standbys", "x-swarm-defaults", "x-swarm-backups"])
+def test_key_in_an_included_file_gets_a_caution(key):
+    included = f"services:\n  db:\n    image: app:1\nx-logging: 1\n{key}: 1\n"
+    contents = {"/c.yaml": b"include: [/db.yaml]\n", "/db.yaml": included.encode(), "/.env": None}
+    project = read_stack(Sources(files=("/c.yaml",), contents=contents), "shop")
+    assert not project.warnings
+    (caution,) = project.cautions
+    assert (caution.file, caution.line, caution.path) == ("/db.yaml", 5, key)
+    assert caution.text.endswith("in the main file")
+
+
+def test_key_in_an_anchor_gets_one_caution():
+    text = b"x-app: &app\n  image: app:1\n  x-swarm-standbys: 1\nservices:\n  a: *app\n  b: *app\n"
+    project = read_stack(Sources(files=("/c.yaml",), contents={"/c.yaml": text}), "shop")
+    assert [one.line for one in project.cautions] == [3]

@@ -42,6 +42,7 @@ LEVEL_10 = 10
 LEVEL_11 = 11
 LEVEL_12 = 12
 LEVEL_13 = 13
+LEVEL_14 = 14
 ADVICE = "upgrade every manager; if swarm_agent_feature_level is set, remove it and run swarm.cluster.site"
 
 
@@ -217,6 +218,7 @@ LEVELS: dict[int, Level] = {
             "notifications of failovers and of kills by a lease",
         )
     ),
+    LEVEL_14: Level(("restarts of an agent that the leader waits for, without a longer heartbeat period",)),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))
 

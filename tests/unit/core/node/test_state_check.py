@@ -18,6 +18,7 @@ from devtools.released import (
     LAST_0_7_1,
     LAST_0_8,
     LAST_0_9,
+    LAST_0_10,
     LATEST,
 )
 from swarm_agent.core.config import AgentConfig, parse_config
@@ -59,7 +60,8 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
         LAST_0_7: 9,
         LAST_0_8: 10,
         LAST_0_9: 11,
-        LATEST: 12,
+        LAST_0_10: 12,
+        LATEST: 13,
     }
     assert report.required_level == levels.get(release, 4)
     assert read_files(tmp_path) == before

@@ -142,7 +142,7 @@ def explained(answer: Json) -> list[str]:
     for task in answer["Tasks"]:
         where = f" on {task['Node']}" if task["Node"] and task["Slot"] else ""
         runs = task["State"] == "running"
-        said = task["Err"] or ("" if runs else task["Message"])
+        said = task["Err"] or ("" if runs or task["Message"] == task["State"] else task["Message"])
         state = "running, but" if runs and (said or task["Reasons"]) else task["State"]
         lines.append(f".{task['Slot'] or task['Node']}  {state}{where}  {said}".rstrip())
         lines += _reasons(task)

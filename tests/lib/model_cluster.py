@@ -46,6 +46,8 @@ class ModelCluster(ClusterModel):
 
     def __init__(self, seed: int = 1, start: int = 1_000_000 * SECOND, level: int = features.FIRST) -> None:
         super().__init__(Store(), CONTROL, start, seed)
+        self.stop_s = 0  # how long a running container takes to stop
+        self._stopping: dict[str, int] = {}  # when each has stopped, by task id
         self.keeps_volumes = False  # nodes hold, and tell of, the volumes of containers they made
         self.write(
             Cluster(
@@ -177,6 +179,24 @@ class ModelCluster(ClusterModel):
         return [t for t in self.tasks(service_id) if t.status.state == TaskState.RUNNING]
 
     # --- nodes that obey -----------------------------------------------------------------------------------------
+    def advance(self, seconds: float) -> None:
+        while self.stop_s and seconds > 1:  # no controller wakes for a container that stops
+            super().advance(1)
+            seconds -= 1
+        super().advance(seconds)
+
+    def _report(self) -> None:
+        self._due.update(dict.fromkeys(self._stopping))
+        super()._report()
+
+    def _obey(self, task: Task) -> TaskState | None:
+        state = super()._obey(task)
+        if state == TaskState.SHUTDOWN and task.status.state == TaskState.RUNNING:
+            if self.now < self._stopping.setdefault(task.id, self.now + self.stop_s * SECOND):
+                return None
+            del self._stopping[task.id]
+        return state
+
     def made(self, tasks: list[Task]) -> None:
         if self.keeps_volumes:
             self._tell_volumes(tasks)

@@ -18,7 +18,7 @@ import msgspec
 from swarm_agent.core.control import subnets
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, bare
-from swarm_agent.core.control.subnets import Exhausted
+from swarm_agent.core.control.subnets import NO_FREE_ADDRESS, Exhausted
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects import ipv6
 from swarm_agent.core.objects.causes.codes import Cause
@@ -141,30 +141,30 @@ def _underlay(p: Transaction) -> Underlay:
 
 
 # --- services --------------------------------------------------------------------------------------------------------
-def allocate(p: Transaction, service_id: str) -> str:
+def allocate(p: Transaction, service_id: str) -> Exhausted | None:
     """As :func:`allocate_service`, for the current revision of a service that may no longer exist."""
     service = p.view.services.get(service_id)
     if service is None:
-        return "the service no longer exists"
+        return Exhausted("the service no longer exists")
     revision = p.view.revisions.get(service.revision_id)
     if revision is None:
-        return f"revision {service.revision_id} is missing"
+        return Exhausted(f"revision {service.revision_id} is missing")
     p.view.group(service_id)
     return allocate_service(p, service, revision)
 
 
-def allocate_service(p: Transaction, service: Service, revision: Revision) -> str:
-    """Allocate a service's virtual IPs and published ports. Returns the reason if this is impossible, else ""."""
+def allocate_service(p: Transaction, service: Service, revision: Revision) -> Exhausted | None:
+    """Allocate a service's virtual IPs and published ports. Returns the reason if this is impossible."""
     current = service.endpoint or ServiceEndpoint()
     try:
         vips = _virtual_ips(p, current, revision)
         ports = _ports(p.usage, service, current, revision)
     except Exhausted as err:
-        return str(err)
+        return err
     endpoint = ServiceEndpoint(ports=ports, virtual_ips=vips)
     if endpoint != service.endpoint:
         p.put(msgspec.structs.replace(service, endpoint=endpoint))
-    return ""
+    return None
 
 
 def _virtual_ips(p: Transaction, current: ServiceEndpoint, revision: Revision) -> tuple[VirtualAddress, ...]:
@@ -386,7 +386,7 @@ def _free(usage: ClusterUsage, pool: str, parts: Sequence[_Part], taken: tuple[C
         if not any(address in some for some in taken):
             usage.cursors[pool] = position
             return f"{address}/{part.length}"
-    raise Exhausted(f"no free address in {', '.join(part.text for part in parts)}", Cause.NO_FREE_ADDRESS)
+    raise Exhausted(f"{NO_FREE_ADDRESS} in {', '.join(part.text for part in parts)}", Cause.NO_FREE_ADDRESS)
 
 
 def _place(parts: Sequence[_Part], position: int) -> tuple[_Part, int]:

@@ -218,7 +218,12 @@ LEVELS: dict[int, Level] = {
             "notifications of failovers and of kills by a lease",
         )
     ),
-    LEVEL_14: Level(("restarts of an agent that the leader waits for, without a longer heartbeat period",)),
+    LEVEL_14: Level(
+        (
+            "restarts of an agent that the leader waits for, without a longer heartbeat period",
+            "a reason code for tasks that lack a network or a published port",
+        )
+    ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))
 

@@ -14,8 +14,15 @@ from swarm_agent.core.control.orchestrator import dependencies, global_, jobs
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_exited, has_failed
 from swarm_agent.core.control.orchestrator.retry import is_backing_off
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason, is_unfinished
+from swarm_agent.core.control.orchestrator.upgrades import has_health_check
 from swarm_agent.core.control.scheduler.feasibility import demand_of, options_of, preferences_of
-from swarm_agent.core.control.scheduler.rejections import ADDRESS, Explanation, explain, refusal_of
+from swarm_agent.core.control.scheduler.rejections import (
+    ADDRESS,
+    ALLOCATION,
+    Explanation,
+    explain,
+    refusal_of,
+)
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import at_work, draining, live, lost_node, moved_from, runs_under_lease
 from swarm_agent.core.control.work_queue import Quarantine
@@ -83,6 +90,7 @@ def standing(
             continue
         found = _explained(view, usage, service, task, seen)
         notes = _task(view, task, now) + _describe_reboot(view, service, task, now)
+        notes += _describe_start(service, task)
         if found is not None and found.fits:
             notes.append(f"{found.fits} node{'' if found.fits == 1 else 's'} would accept it now")
         told.append(TaskReport(task, task.reasons if found is None else found.reasons, tuple(notes)))
@@ -143,7 +151,7 @@ def _explained(
     The reasons stored with the task are only updated when the counts change, so the nearest miss may be outdated there.
     """
     revision = view.revisions.get(task.revision_id)
-    if revision is None or task.node_id or not task.reasons or any(r.code == ADDRESS for r in task.reasons):
+    if revision is None or task.node_id or not task.reasons or task.reasons[0].code in (ADDRESS, ALLOCATION):
         return None
     if task.reasons[0].code == rehearsal.REASON:
         return Explanation(0, task.reasons)
@@ -304,7 +312,7 @@ def _list_conditions(
         if at_work(task) and not task.node_id:
             if any(reason.code == "volume" for reason in task.reasons):
                 relevant.update(task_data.locate_volumes(view, service, task).values())
-            elif all(reason.code != ADDRESS for reason in task.reasons):
+            elif all(reason.code not in (ADDRESS, ALLOCATION) for reason in task.reasons):
                 pending.add((task.revision_id, task.preset))
     for revision_id, preset in pending:
         if (revision := view.revisions.get(revision_id)) is not None:
@@ -329,6 +337,14 @@ def _list_conditions(
 def _repair(node: Node) -> Node:
     """Return the node as it would be without its conditions."""
     return replace(node, description=replace(node.description, conditions=(), trouble="", manager_trouble=""))
+
+
+def _describe_start(service: Service, task: Task) -> list[str]:
+    """Return what a starting task waits for, unless its node has reported that."""
+    if task.status.state != TaskState.STARTING or task.status.err or _get_detail(task):
+        return []
+    condition = "" if has_health_check(service.spec) else ", if its image has one"
+    return [f"waiting for the container to start and to pass its first health check{condition}"]
 
 
 def _describe_reboot(view: View, service: Service, task: Task, now: int) -> list[str]:

@@ -20,7 +20,7 @@ from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.scheduler.capacity import CapacityForecast, list_candidates
 from swarm_agent.core.control.scheduler.feasibility import static_refusal
 from swarm_agent.core.control.scheduler.pipeline import build_checks
-from swarm_agent.core.control.scheduler.rejections import ADDRESS
+from swarm_agent.core.control.scheduler.rejections import ADDRESS, ALLOCATION, lacks_allocation
 from swarm_agent.core.control.scheduler.start_order import starts_first
 from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.tasks import at_work, live
@@ -93,7 +93,7 @@ def describe_unplaced(p: Transaction, service: Service, task: Task) -> str:
     if (
         old
         and revision is not None
-        and not any(reason.code in (ADDRESS, "volume") for reason in task.reasons)
+        and not any(reason.code in (ADDRESS, ALLOCATION, "volume") for reason in task.reasons)
     ):
         forecast = CapacityForecast(p.view, p.usage, service, revision)
         for one in old:
@@ -123,6 +123,8 @@ class _Outlook:
         self._known: dict[Hashable, bool] = {}  # results, which many slots of a large service share
 
     def may_fit(self, task: Task, old: list[Task], began: int) -> bool:
+        if lacks_allocation(task):
+            return False
         codes = frozenset(reason.code for reason in task.reasons)
         own = task.slot_key if task.preset or "volume" in codes else None
         patient = self._p.now < began + BRIEF_OUTAGE
@@ -149,7 +151,7 @@ class _Outlook:
                 return True
         if len(nodes) < len(p.usage.rows):
             return self._search(task, nodes, [], began)
-        key = (ADDRESS in codes, p.now < began + BRIEF_OUTAGE)
+        key = p.now < began + BRIEF_OUTAGE
         if key not in self._known:
             self._known[key] = self._search(task, nodes, [], began)
         return self._known[key]
@@ -162,8 +164,6 @@ class _Outlook:
             return False
         forecast = CapacityForecast(p.view, p.usage, self._service, revision)
         full = any(free <= 0 for free in forecast.free_addresses.values())
-        if not full and any(reason.code == ADDRESS for reason in task.reasons):
-            return False  # it lacks a network or a published port
         p.charge(len(nodes))
         nodes = [
             node

@@ -16,9 +16,10 @@ from swarm_agent.core.control.allocator import allocate
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.scheduler.feasibility import Requirements, static_refusal
-from swarm_agent.core.control.scheduler.rejections import ADDRESS, KNOWN_CODES
+from swarm_agent.core.control.scheduler.rejections import ADDRESS, ALLOCATION, KNOWN_CODES
 from swarm_agent.core.control.scheduler.scheduler import pend, place
 from swarm_agent.core.control.scheduler.usage import takes_tasks
+from swarm_agent.core.control.subnets import Exhausted
 from swarm_agent.core.control.tasks import live, same_for_tasks
 from swarm_agent.core.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
@@ -40,9 +41,19 @@ PATHS_CHANGED = Key(KeyKind.PENDING, "paths-changed")
 """A host path has appeared or vanished on a node."""
 _HELPS: Mapping[Key, frozenset[str]] = {
     TASK_ENDED: frozenset(
-        ("resources", "ports", "addresses", "max-replicas", "affinity", "moves", "volume", ADDRESS)
+        (
+            "resources",
+            "ports",
+            "addresses",
+            "max-replicas",
+            "affinity",
+            "moves",
+            "volume",
+            ADDRESS,
+            ALLOCATION,
+        )
     ),
-    OTHERS_CHANGED: frozenset(("affinity", "addresses", ADDRESS, HOST_PATH)),
+    OTHERS_CHANGED: frozenset(("affinity", "addresses", ADDRESS, ALLOCATION, HOST_PATH)),
     PATHS_CHANGED: frozenset((HOST_PATH,)),
 }
 """The codes of the reasons that each of these may take away. The other known ones depend on nodes alone."""
@@ -152,7 +163,7 @@ class PlacementController(Controller):
             ids[id_] = None
         p.charge(len(ids))
         ready: list[Task] = []
-        allocated: dict[str, str] = {}
+        allocated: dict[str, Exhausted | None] = {}
         for id_ in ids:
             task = p.view.tasks.get(id_)
             if task is None or task.node_id or not live(task) or task.status.state > TaskState.PENDING:
@@ -161,11 +172,11 @@ class PlacementController(Controller):
                 continue
             if task.service_id not in allocated:
                 allocated[task.service_id] = allocate(p, task.service_id)
-            if not allocated[task.service_id]:
+            if (trouble := allocated[task.service_id]) is None:
                 ready.append(task)
             elif p.room_for(task):
                 p.view.group(task.service_id)
-                pend(p, task, allocated[task.service_id])
+                pend(p, task, trouble)
             else:
                 self._waiting[id_] = None
         for task in place(p, ready):
@@ -187,7 +198,7 @@ class PlacementController(Controller):
             self.memory.rankings.requirements(revision, p.view),
             defaults.constraints(service.spec.task_template),
             broad=uses_volumes(service, revision.template)
-            or any(r.code in (ADDRESS, HOST_PATH) for r in task.reasons),
+            or any(r.code in (ADDRESS, ALLOCATION, HOST_PATH) for r in task.reasons),
             opaque=any(r.code not in KNOWN_CODES for r in task.reasons),
         )
         self._unschedulable.add(task.id, dependency)

@@ -21,15 +21,17 @@ from swarm_agent.core.control.scheduler.feasibility import (
 )
 from swarm_agent.core.control.scheduler.feasible_nodes import FeasibleNodes
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage, takes_bound_tasks, takes_tasks
+from swarm_agent.core.control.subnets import NO_FREE_ADDRESS
 from swarm_agent.core.objects import ports
 from swarm_agent.core.objects.spec.constraints import parse_constraint, value_of
 from swarm_agent.core.objects.stored.path_records import HOST_PATH
-from swarm_agent.core.objects.stored.records import Node, Reason, Revision, Service
+from swarm_agent.core.objects.stored.records import Node, Reason, Revision, Service, Task
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.policies import find_policy
 
-ADDRESS = "address"  # code of a reason that no node can help: an address, port or network is missing
-KNOWN_CODES = frozenset((*TEXTS, ADDRESS, HOST_PATH, rehearsal.REASON))
+ADDRESS = "address"  # a subnet has no free address; a task that ends may free one
+ALLOCATION = "allocation"  # a network, its subnet or a published port is missing; no node can help
+KNOWN_CODES = frozenset((*TEXTS, ADDRESS, ALLOCATION, HOST_PATH, rehearsal.REASON))
 """The reasons for which the scheduler knows what can help. Any change may remove another one."""
 
 
@@ -38,6 +40,17 @@ class Explanation(NamedTuple):
 
     fits: int
     reasons: tuple[Reason, ...]
+
+
+def lacks_allocation(task: Task) -> bool:
+    """Return whether a pending task lacks a network or a published port.
+
+    Below feature level 14, such a reason is stored with the code ``ADDRESS``, and only its text differs.
+    """
+    return any(
+        one.code == ALLOCATION or (one.code == ADDRESS and not one.text.startswith(NO_FREE_ADDRESS))
+        for one in task.reasons
+    )
 
 
 def explain(

@@ -21,10 +21,19 @@ from swarm_agent.core.control.scheduler.feasibility import (
     preferences_of,
 )
 from swarm_agent.core.control.scheduler.pipeline import PlacementFilter, PlacementRequest, TaskBinding
-from swarm_agent.core.control.scheduler.rejections import ADDRESS, count_refusals, reasons, refusal_of, texts
+from swarm_agent.core.control.scheduler.rejections import (
+    ADDRESS,
+    ALLOCATION,
+    count_refusals,
+    reasons,
+    refusal_of,
+    texts,
+)
 from swarm_agent.core.control.subnets import Exhausted
 from swarm_agent.core.control.tasks import moved_from
 from swarm_agent.core.control.transaction import PLACING, Transaction
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Node, Reason, Revision, Service, Task
 
@@ -128,7 +137,7 @@ def _place_bound(
         try:
             _assign(p, request, node)
         except Exhausted as err:
-            pend(p, task, str(err))
+            pend(p, task, err)
     return node is not None
 
 
@@ -143,7 +152,7 @@ def _place_group(p: Transaction, revision: Revision, avoid: str, tasks: list[Tas
     together = _keeps_together(service)
     left: list[Task] = []
     refused: Mapping[str, int] | None = None
-    trouble = ""
+    trouble: Exhausted | None = None
     for task in tasks:
         if not p.room_for(task):
             left.append(task)
@@ -155,7 +164,7 @@ def _place_group(p: Transaction, revision: Revision, avoid: str, tasks: list[Tas
             try:
                 _assign(p, PlacementRequest(task, revision, requirements, preferences), p.usage.rows[node_id])
             except Exhausted as err:
-                trouble = str(err)
+                trouble = err
             if trouble:
                 pend(p, task, trouble)
             elif group is not None:
@@ -198,9 +207,11 @@ def _assign(p: Transaction, request: PlacementRequest, node: Node) -> None:
 
 
 # --- tasks that must wait ---------------------------------------------------------------------------------------------------
-def pend(p: Transaction, task: Task, trouble: str) -> None:
+def pend(p: Transaction, task: Task, trouble: Exhausted) -> None:
     """Mark a task as waiting for something that no node can provide: an address, a port or a network."""
-    _pend(p, task, (Reason(code=ADDRESS, nodes=0, text=trouble),))
+    has_code = p.view.cluster is not None and p.view.cluster.feature_level >= features.LEVEL_14
+    code = ALLOCATION if has_code and trouble.cause_code != Cause.NO_FREE_ADDRESS else ADDRESS
+    _pend(p, task, (Reason(code=code, nodes=0, text=str(trouble)),))
 
 
 def _pend_refused(

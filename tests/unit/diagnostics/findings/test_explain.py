@@ -7,7 +7,13 @@ import pytest
 
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import PREFIX
-from swarm_agent.core.objects.spec.specs import ReplicatedJob, RestartPolicy, ServiceMode, UpdateConfig
+from swarm_agent.core.objects.spec.specs import (
+    Healthcheck,
+    ReplicatedJob,
+    RestartPolicy,
+    ServiceMode,
+    UpdateConfig,
+)
 from swarm_agent.core.objects.stored.records import Task
 from swarm_agent.diagnostics.findings.explain import ServiceReport, standing
 from tests.lib.model_cluster import ModelCluster
@@ -108,3 +114,17 @@ def test_why_an_update_did_not_succeed(cluster: ModelCluster, action: str) -> No
     notes = why(cluster, sid).notes
     assert notes[0].startswith({"pause": "paused: ", "rollback": "the last update was rolled back"}[action])
     assert notes[1].startswith("the last failure was ")
+
+
+@pytest.mark.parametrize(
+    ("check", "ending"), [(None, "check, if its image has one"), (Healthcheck(test=("CMD", "true")), "check")]
+)
+def test_starting_task_awaits_its_health_check(cluster, check, ending):
+    cluster.outcome = lambda task: TaskState.STARTING if task.status.state < TaskState.STARTING else None
+    spec = a_spec()
+    container = msgspec.structs.replace(spec.task_template.container_spec, healthcheck=check)
+    template = msgspec.structs.replace(spec.task_template, container_spec=container)
+    sid = cluster.create(msgspec.structs.replace(spec, task_template=template))
+    cluster.advance(5)
+    (told,) = why(cluster, sid).tasks
+    assert told.notes == (f"waiting for the container to start and to pass its first health {ending}",)

@@ -140,7 +140,7 @@ def test_a_leader_that_goes_leaves_a_gap_and_comes_back_without_one(lab: Lab) ->
         return found
 
     lab[leader].kill_agent()
-    gap = "warning: incomplete log stream: lines are missing from node"
+    gap = "warning: incomplete log stream: lines are delayed from node"
     until(lambda: gap in shown.read_text(), "a line about what is missing", 60)
     stuck = min(map(len, counted().values()))
     lab[leader].start_agent()

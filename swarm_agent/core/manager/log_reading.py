@@ -346,11 +346,16 @@ class LogReading:
         if waits or request.told:
             return []
         request.told = True
-        return [self._gap(first, node.description.hostname, len(request.sources), trouble)]
+        return [
+            self._gap(
+                first, node.description.hostname, len(request.sources), trouble, retries=self._query.follow
+            )
+        ]
 
-    def _gap(self, task: Task, node: str, tasks: int, trouble: str) -> LogLine:
+    def _gap(self, task: Task, node: str, tasks: int, trouble: str, *, retries: bool = False) -> LogLine:
         which = "" if tasks == 1 else f" of {tasks} tasks"
-        text = f"warning: incomplete log stream: lines{which} are missing from node {node}: {trouble}\n"
+        state = f"delayed from node {node}, retrying" if retries else f"missing from node {node}"
+        text = f"warning: incomplete log stream: lines{which} are {state}: {trouble}\n"
         return LogLine(task, STDERR, _rfc3339(self._now()), b"", text.encode(), gap=True, is_warning=True)
 
 

@@ -252,6 +252,9 @@ class Replica:
     def has_member(self, node_id: str) -> bool:
         return any(member.node_id == node_id for member in self.status.members)
 
+    def has_voter(self, node_id: str) -> bool:
+        return any(member.node_id == node_id and not member.learner for member in self.status.members)
+
     def may_lose(self, node_id: str) -> bool:
         """Whether a majority of the voters remains reachable without this manager."""
         status = self.status

@@ -44,8 +44,17 @@ def _may_demote(backend: Leader, node: Node) -> None:
     managers = [n for n in backend.store.nodes.all() if n.spec.role == "manager"]
     if len(managers) == 1:
         raise FailedPrecondition("attempting to demote the last manager of the swarm")
-    if not backend.manager.replica.may_lose(node.id):
-        raise FailedPrecondition("can't remove member from the raft: this would result in a loss of quorum")
+    replica = backend.manager.replica
+    if replica.may_lose(node.id):
+        return
+    refusal = "can't remove member from the raft: this would result in a loss of quorum"
+    joining = [n for n in managers if n.id != node.id and not replica.has_voter(n.id)]
+    if joining:
+        refusal += (
+            f", because the new manager {joining[0].description.hostname or joining[0].id} is still joining. "
+            "Try again when docker node ls shows it as Reachable"
+        )
+    raise FailedPrecondition(refusal)
 
 
 async def remove(backend: Leader, command: RemoveNode) -> Response:

@@ -111,6 +111,7 @@ class BackendDouble:
         self.view: NetworkView | None = None
         self.attachments: AttachmentWatcher | None = None
         self.quorum = True
+        self.joining: set[str] = set()  # managers that do not vote yet
         self.transmitted: list[Transmission] = []
         self.transmit_error = ""
         self.notifier_context = NotifierContext(self.store, NODE_ID, self.now, self._transmit)
@@ -318,6 +319,9 @@ class BackendDouble:
     async def _transmit(self, request: Transmission) -> str:
         self.transmitted.append(request)
         return self.transmit_error
+
+    def has_voter(self, node_id: str) -> bool:
+        return node_id not in self.joining
 
     def may_lose(self, node_id: str) -> bool:
         return self.quorum

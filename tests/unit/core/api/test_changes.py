@@ -169,7 +169,10 @@ def test_nodes_are_demoted_and_removed_with_care(tmp_path: Path) -> None:
         home.backend.put(a_node("m" * 25, "m", role="manager"), a_node("w" * 25, "w"))
         home.backend.quorum = False
         status, text = await update(**worker)
-        assert "loss of quorum" in text
+        assert text.endswith("loss of quorum")
+        home.backend.joining.add("m" * 25)
+        status, text = await update(**worker)
+        assert "loss of quorum, because the new manager m is still joining" in text
         for force in ("", "?force=1"):
             status, text = await home.refusal("DELETE", f"/nodes/m{force}")
             assert (status, text) == (

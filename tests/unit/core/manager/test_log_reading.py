@@ -282,7 +282,7 @@ def test_a_missing_node_is_told_once_and_the_others_go_on() -> None:
         await asyncio.sleep(4)
         assert client.texts == [], "its agent may just restart"
         await asyncio.sleep(60)
-        gap = "warning: incomplete log stream: lines of 2 tasks are missing from node host2: it has no session with the leader"
+        gap = "warning: incomplete log stream: lines of 2 tasks are delayed from node host2, retrying: it has no session with the leader"
         assert client.texts == [gap]
         assert client.got[0].task.id == "t2"
         swarm.say("t1", frame("still here"))

@@ -179,7 +179,7 @@ groups:
           swarm:findings{code=~"MANAGERS_DIFFER|PATH_BLOCKED|TUNNEL_CLOSED|NETWORK_BROKEN"} > 0
           or swarm:findings{code=~"NAMES_AWAY|FIREWALL_CLOSED|VOLUME_OPERATION_STUCK"} > 0
           or swarm:findings{code=~"VOLUME_BACKUP_DAMAGED|STATE_BACKUP_DAMAGED|IMAGE_UNAVAILABLE"} > 0
-          or swarm:findings{code=~"VOLUME_BACKUP_UNLOADABLE"} > 0
+          or swarm:findings{code=~"VOLUME_BACKUP_UNLOADABLE|ROOT_CA_EXPIRED"} > 0
           or swarm:findings{code=~"VOLUME_HAS_BACKUPS|VOLUME_BACKUPS_UNMOUNTED|DATABASE_SHARED|VOLUME_SECOND_SERVER"} > 0
           or swarm:findings{code="VOLUME_POOL_UNUSABLE"} > 0
         for: 1m
@@ -191,6 +191,7 @@ groups:
         expr: >-
           swarm:findings{code=~"NODE_SILENT|DISK_FILLING|NODE_CONDITION|CLOCK_OFF|LIVE_RESTORE_OFF"} > 0
           or swarm:findings{code=~"CERTIFICATE_REFUSED|ROTATION_WAITS|PATH_NARROW|DATA_SHARED"} > 0
+          or swarm:findings{code="ROOT_CA_EXPIRING"} > 0
           or swarm:findings{code=~"RESOLVER_UNREACHABLE|CONTAINER_STUCK|CONTAINER_MISSING"} > 0
           or swarm:findings{code=~"SUBNET_IN_USE|PORT_HELD|PORT_NOT_LISTENING|UPDATE_STUCK"} > 0
           or swarm:findings{code=~"UPDATE_ROLLED_BACK|SERVICE_FAILED|JOB_FAILED|JOB_OVERDUE"} > 0

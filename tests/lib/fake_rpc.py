@@ -19,7 +19,7 @@ import msgspec
 
 from swarm_agent.core.ca import ca
 from swarm_agent.core.ca.identity_files import NodeIdentity
-from swarm_agent.core.ca.join_server import Answering, JoinRefused
+from swarm_agent.core.ca.join_server import Anchor, Answering, JoinRefused
 from swarm_agent.core.objects.errors import PermissionDenied, SwarmError, Unavailable
 from swarm_agent.core.objects.limits import RAFT_PORT
 from swarm_agent.core.rpc import sizes
@@ -464,7 +464,9 @@ class FakeServer:
         now = self.endpoint.now()
         if not issued_by(identity.cert, own.root) or not issued_by(own.cert, identity.root):
             return "certificate verify failed"
-        if dated and (now > life_of(identity.cert).ends or now > life_of(own.cert).ends):
+        if dated and any(
+            now > life_of(pem).ends for pem in (identity.cert, own.cert, identity.root, own.root)
+        ):
             return "certificate has expired"
         if me.role != "manager" or server_name not in (ca.OU["manager"], me.node_id):
             return f"hostname mismatch, {me.node_id} is not {server_name}"
@@ -634,7 +636,7 @@ class RpcEndpoint:
         return close
 
     async def call(
-        self, addr: str, root: bytes | None, method: str, target: str, body: bytes
+        self, addr: str, root: Anchor | None, method: str, target: str, body: bytes
     ) -> tuple[int, bytes]:
         server = addr.rpartition(":")[0]
         try:
@@ -646,7 +648,9 @@ class RpcEndpoint:
                     raise Unavailable(f"cannot reach a manager at {addr}: connection refused")
                 identity, door, endpoint = found
                 if root is not None and (
-                    not issued_by(identity.cert, root) or self.now() > life_of(identity.cert).ends
+                    not issued_by(identity.cert, root.cert)
+                    or self.now() > life_of(identity.cert).ends
+                    or (self.now() > life_of(root.cert).ends and not root.expired)
                 ):
                     raise JoinRefused(f"cannot verify that the manager at {addr} belongs to the cluster")
                 answer: asyncio.Future[tuple[int, bytes]] = asyncio.get_running_loop().create_future()

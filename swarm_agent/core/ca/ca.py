@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.stored.records import RootCA
+from swarm_agent.core.objects.stored.records import Cluster, RootCA
 
 T = TypeVar("T")
 E = TypeVar("E", bound=x509.ExtensionType)
@@ -67,10 +67,26 @@ CertificateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 def private_key(pem: bytes) -> CertificateKey:
     """The key of a root. Raises ValueError, TypeError if it is encrypted."""
-    key = serialization.load_pem_private_key(pem, None)
+    key = serialization.load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
+    if isinstance(key, rsa.RSAPrivateKey) and not is_consistent(key.private_numbers()):
+        raise ValueError("the numbers of the RSA key do not match each other")
     if not isinstance(key, CertificateKey):
         raise ValueError("it is neither an ECDSA nor an RSA key")  # noqa: TRY004 - of the text, like all other faults
     return key
+
+
+def is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
+    """Return whether the numbers of an RSA key match each other.
+
+    OpenSSL's own check also tests the primes, which would block the leader for up to a second.
+    """
+    p, q, e = key.p, key.q, key.public_numbers.e
+    return (
+        min(p, q) > 1
+        and p * q == key.public_numbers.n
+        and (key.dmp1, key.dmq1) == (key.d % (p - 1), key.d % (q - 1))
+        and e * key.dmp1 % (p - 1) == e * key.dmq1 % (q - 1) == key.iqmp * q % p == 1
+    )
 
 
 def signed(certificate: x509.CertificateBuilder, key: CertificateKey) -> bytes:
@@ -220,6 +236,11 @@ def life_of(cert_pem: bytes) -> Life:
         int(certificate.not_valid_before_utc.timestamp()) * 1_000_000_000,
         int(certificate.not_valid_after_utc.timestamp()) * 1_000_000_000,
     )
+
+
+def read_root_expiry(cluster: Cluster | None) -> int:
+    """Return when the cluster's root expires, in nanoseconds since the epoch; 0 if the record has no root."""
+    return life_of(cluster.root_ca.cert).ends if cluster is not None and cluster.root_ca.cert else 0
 
 
 def read_x509(load: Callable[[bytes], T], data: bytes) -> T:

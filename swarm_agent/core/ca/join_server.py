@@ -16,16 +16,17 @@ import hmac
 import logging
 import socket
 import ssl
+import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 import h11
 import msgspec
 
-from swarm_agent.core.ca.ca import SERVER_NAME
+from swarm_agent.core.ca.ca import SERVER_NAME, life_of
 from swarm_agent.core.ca.identity_files import NodeIdentity
-from swarm_agent.core.ca.tls import load_pair
+from swarm_agent.core.ca.tls import certificate_of_peer, load_pair, whatever_date
 from swarm_agent.core.ca.tokens import parse_token, root_digest
 from swarm_agent.core.http.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.core.http.http_connection import ServerConnection
@@ -117,6 +118,13 @@ class Answering(Protocol):
     async def answer(self, method: str, target: str, body: bytes, address: str) -> tuple[int, bytes]: ...
 
 
+class Anchor(NamedTuple):
+    """The root certificate against which a client verifies a join server."""
+
+    cert: bytes
+    expired: bool = False  # only the dates of the server's own certificate count, not those of the CAs
+
+
 class JoinTransport(Protocol):
     """How calls reach a join server. ``Https`` is the real one, ``tests.lib.fake_rpc`` its double."""
 
@@ -127,7 +135,7 @@ class JoinTransport(Protocol):
         ...
 
     async def call(
-        self, addr: str, root: bytes | None, method: str, target: str, body: bytes
+        self, addr: str, root: Anchor | None, method: str, target: str, body: bytes
     ) -> tuple[int, bytes]:
         """Make one call. The connection is verified against ``root``, unless that is None. Raises JoinRefused, Unavailable."""
         ...
@@ -209,9 +217,9 @@ class Https:
         return functools.partial(gate.close, CLOSE_TIMEOUT_S)
 
     async def call(
-        self, addr: str, root: bytes | None, method: str, target: str, body: bytes
+        self, addr: str, root: Anchor | None, method: str, target: str, body: bytes
     ) -> tuple[int, bytes]:
-        return await _https(addr, _client_context(root), method, target, body)
+        return await _https(addr, root, method, target, body)
 
 
 async def _serve(door: Answering, context: ssl.SSLContext, sock: socket.socket, visitor: Visitor) -> None:
@@ -247,14 +255,16 @@ def server_context(identity: NodeIdentity) -> ssl.SSLContext:
 
 
 # --- client ----------------------------------------------------------------------------------------------------------
-def _client_context(root: bytes | None) -> ssl.SSLContext:
+def _client_context(root: Anchor | None) -> ssl.SSLContext:
     if root is None:
         unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         unverified.check_hostname = False
         unverified.verify_mode = ssl.CERT_NONE
         return unverified
     verified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    verified.load_verify_locations(cadata=root.decode())
+    verified.load_verify_locations(cadata=root.cert.decode())
+    if root.expired:
+        whatever_date(verified)
     verified.minimum_version = ssl.TLSVersion.TLSv1_2
     return verified
 
@@ -284,7 +294,7 @@ async def shown_root(transport: JoinTransport, addr: str) -> bytes:
 
 
 async def ask_for_reissue(
-    transport: JoinTransport, addr: str, root: bytes, request: ReissueRequest
+    transport: JoinTransport, addr: str, root: Anchor, request: ReissueRequest
 ) -> Issued:
     """A new certificate for a member that managers do not accept any more. ``root``: the one that it trusts; a manager of a later one proves its descent.
 
@@ -300,7 +310,7 @@ async def ask_for_certificate(
     transport: JoinTransport, addr: str, root: bytes, request: IssueRequest
 ) -> Issued:
     """Send the token and the signing request, over a connection verified against ``root``."""
-    answer = await _call(transport, addr, root, "POST", "/v1/issue", msgspec.json.encode(request))
+    answer = await _call(transport, addr, Anchor(root), "POST", "/v1/issue", msgspec.json.encode(request))
     return _decoded(addr, answer, Issued)
 
 
@@ -314,7 +324,7 @@ def _decoded(addr: str, answer: bytes, kind: type[A]) -> A:
 
 
 async def _call(
-    transport: JoinTransport, addr: str, root: bytes | None, method: str, target: str, body: bytes
+    transport: JoinTransport, addr: str, root: Anchor | None, method: str, target: str, body: bytes
 ) -> bytes:
     status, answer = await transport.call(addr, root, method, target, body)
     if status >= 400:
@@ -328,16 +338,16 @@ async def _call(
     return answer
 
 
-async def _https(
-    addr: str, context: ssl.SSLContext, method: str, target: str, body: bytes
-) -> tuple[int, bytes]:
+async def _https(addr: str, root: Anchor | None, method: str, target: str, body: bytes) -> tuple[int, bytes]:
     host, _, port = addr.rpartition(":")
     try:
         async with slowness.timeout(CALL_TIMEOUT_S):
             reader, writer = await asyncio.open_connection(
-                host.strip("[]"), int(port), ssl=context, server_hostname=SERVER_NAME
+                host.strip("[]"), int(port), ssl=_client_context(root), server_hostname=SERVER_NAME
             )
             try:
+                if root is not None and root.expired:
+                    _check_date(addr, writer.get_extra_info("ssl_object"))
                 head = f"{method} {target} HTTP/1.1\r\nHost: {SERVER_NAME}\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n"
                 writer.write(head.encode() + body)
                 await writer.drain()
@@ -353,10 +363,24 @@ async def _https(
         raise Unavailable(
             f"the manager at {addr} did not answer within {CALL_TIMEOUT_S:g} s: check that port {port} is open"
         ) from err
-    except (OSError, h11.ProtocolError) as err:
+    except (ssl.SSLError, ConnectionResetError, h11.ProtocolError) as err:
+        raise Unavailable(
+            f"cannot reach a manager at {addr}: the server closed the connection without a valid response. Check that {port} is "
+            "the join port (2377 by default), which docker swarm join-token shows"
+        ) from err
+    except OSError as err:
         raise Unavailable(
             f"cannot reach a manager at {addr}: {err}. Check the address, that swarm-agent runs there and that port {port} is open"
         ) from err
+
+
+def _check_date(addr: str, session: ssl.SSLObject) -> None:
+    """Raise JoinRefused unless the server's own certificate is valid now."""
+    life = life_of(certificate_of_peer(session))
+    if not life.begins <= time.time_ns() <= life.ends:
+        raise JoinRefused(
+            f"the certificate of the manager at {addr} has expired or is not valid yet: check the clocks of both hosts"
+        )
 
 
 async def _read_answer(reader: asyncio.StreamReader) -> tuple[int, bytes]:

@@ -2,6 +2,8 @@
 
 The certificate of a new root is signed by the root before it, too. Nodes present it along with their own certificate, so that a node that
 still trusts only the former root accepts them. This is also how a node that was off during the change finds back.
+
+A *renewal* is another certificate for the present root's name and key. It verifies all existing node certificates, so it takes effect at once.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from swarm_agent.core.ca.ca import (
     Source,
     Subject,
     as_issuer,
+    certificate_in,
     certificates_in,
     extension_of,
     key_id,
@@ -44,6 +47,7 @@ from swarm_agent.core.objects.stored.records import RootCA
 
 ROOT_YEARS = 20
 SHORTEST_REST = datetime.timedelta(days=365)  # of the validity of a root that a user gives
+EXTENSION = datetime.timedelta(days=365)  # of an expired root, for the rotation that replaces it
 FORMER_ROOTS = 3  # so many changes of the root may pass while a node is off
 TRIAL_NS = 3600 * 10**9
 _HASHES = ("sha256", "sha384", "sha512")
@@ -141,7 +145,7 @@ def _check(certificate: x509.Certificate, now: datetime.datetime) -> None:
         raise InvalidSpec(f"unsupported signature algorithm: {certificate.signature_algorithm_oid}", _CERT)
     if certificate.not_valid_after_utc < now + SHORTEST_REST:
         raise InvalidSpec(
-            f"CA certificate expires too soon: on {certificate.not_valid_after_utc:%Y-%m-%d}; it has to last for a year",
+            f"CA certificate expires too soon: on {certificate.not_valid_after_utc:%Y-%m-%d}; it has to be valid for more than {SHORTEST_REST.days} days from now",
             _CERT,
         )
     if certificate.not_valid_before_utc > now:
@@ -210,6 +214,7 @@ class Roots(NamedTuple):
 def wanted_roots(roots: Roots, before: CAConfig, wanted: CAConfig, source: Source = SYSTEM) -> Roots:
     """The roots after an update of the cluster's spec. A new one is made if ``force_rotate`` has another value than before, unless one is given.
     If an external CA has the present root's key, it has still to sign the new root's certificate (``descended``).
+    An expired root is extended for the rotation, because nodes report their new certificates over connections that it has to verify.
 
     Raises:
         InvalidSpec: the given root cannot be used.
@@ -228,10 +233,12 @@ def wanted_roots(roots: Roots, before: CAConfig, wanted: CAConfig, source: Sourc
     if new.cert == roots.now.cert:
         known = msgspec.structs.replace(roots.now, key=new.key or roots.now.key)
         return Roots(known, None)  # a rotation that has begun is taken back
+    if as_issuer(new.cert).public_key == as_issuer(roots.now.cert).public_key:
+        return Roots(_renew(roots.now, new), None)
+    if certificate_in(roots.now.cert).not_valid_after_utc <= moment(source):
+        roots = Roots(_extend(roots.now, source), None)
     if roots.next is not None and new.cert == roots.next.cert:
         return roots
-    if as_issuer(new.cert).public_key == as_issuer(roots.now.cert).public_key:
-        raise InvalidSpec("Cannot update to a cert with an identical key", _CERT)
     if roots.now.key:
         return Roots(roots.now, successor(roots.now, new, source))
     if not new.key:
@@ -240,6 +247,41 @@ def wanted_roots(roots: Roots, before: CAConfig, wanted: CAConfig, source: Sourc
             _CERT,
         )
     return Roots(roots.now, new)
+
+
+def _renew(now: RootCA, new: RootCA) -> RootCA:
+    """Return ``now`` with the certificate of ``new``, which has the same key. Raises InvalidSpec if nodes' certificates would not match it."""
+    before, after = certificate_in(now.cert), certificate_in(new.cert)
+    if (after.subject, key_id(after)) != (before.subject, key_id(before)):
+        raise InvalidSpec(
+            "Cannot update to a cert with an identical key, but another subject or subject key identifier: "
+            "renew the present certificate with openssl x509 -in OLD -signkey KEY -days 3650 -out NEW",
+            _CERT,
+        )
+    return msgspec.structs.replace(new, key=new.key or now.key, cross_signed=now.cross_signed)
+
+
+def _extend(now: RootCA, source: Source) -> RootCA:
+    """Return a renewal of an expired root. Raises InvalidSpec if only an external CA has its key."""
+    before = certificate_in(now.cert)
+    if not now.key:
+        raise InvalidSpec(
+            f"the root CA expired on {before.not_valid_after_utc:%Y-%m-%d}, and only an external CA has its key: "
+            "first give a renewed certificate for that key (--ca-cert, with --external-ca)",
+            _CERT,
+        )
+    certificate = x509.CertificateBuilder(
+        issuer_name=before.subject,
+        subject_name=before.subject,
+        public_key=before.public_key(),
+        serial_number=source.serial(),
+        not_valid_before=before.not_valid_before_utc,
+        not_valid_after=moment(source) + EXTENSION,
+        # an authority key identifier may name the old serial number
+        extensions=[e for e in before.extensions if not isinstance(e.value, x509.AuthorityKeyIdentifier)],
+    )
+    pem = signed(certificate, private_key(now.key))
+    return msgspec.structs.replace(now, cert=pem, digest=root_digest(pem))
 
 
 def _split(pem: bytes) -> list[bytes]:

@@ -77,6 +77,17 @@ class LeaderClient:
     async def unary(self, name: str, request: Any) -> Any:
         return await (await self.client()).unary(name, request)
 
+    def _require_valid_root(self) -> None:
+        """Raise Unavailable if this manager cannot connect to the leader because the root CA has expired."""
+        replica = self._replica
+        leader = replica.status.leader
+        node = replica.store.nodes.get(leader.node_id) if leader is not None else None
+        if node is not None and 0 < ca.read_root_expiry(replica.store.cluster) <= replica.now():
+            raise Unavailable(
+                "this manager cannot connect to the leader, because the swarm's root CA has expired: run "
+                f"docker swarm ca --rotate on the leader, {node.description.hostname} ({node.status.addr})"
+            )
+
     async def ask_node(self, node_id: str, wanted: LogsWanted | TunnelWanted) -> bool:
         """Have the leader pass a request on to a node; returns whether the node has a session with it."""
         leadership = self._replica.leadership
@@ -101,6 +112,7 @@ class LeaderClient:
                 reply: CommandReply = await call.read()
             except (Redirect, NotTaken, NotLeading):
                 if asyncio.get_running_loop().time() > deadline:
+                    self._require_valid_root()
                     raise
                 await asyncio.sleep(0.02)
             else:

@@ -1,7 +1,8 @@
 """Renews this host's certificate: before it expires, when its role changes, and when the cluster changes its root.
 
 A host whose certificate managers do not accept any more, because it was off for too long, proves that it owns it and gets another one
-from a manager's join server.
+from a manager's join server. So does a host whose root has expired: the root's key still identifies the managers, and the response has
+the new root.
 """
 
 from __future__ import annotations
@@ -204,11 +205,12 @@ class Certificate:
         announced = self._announced
         request = ReissueRequest(identity.cert, csr, ca.prove(identity.key, csr), environment.now())
         issued = await self._surroundings.reissue_here(request)
+        root = join_server.Anchor(identity.root, expired=environment.now() >= ca.life_of(identity.root).ends)
         error: SwarmError = Unavailable("no manager is known")
         for manager in self._node_files.membership.managers if issued is None else ():
             try:
                 issued = await join_server.ask_for_reissue(
-                    environment.join_transport, manager.addr, identity.root, request
+                    environment.join_transport, manager.addr, root, request
                 )
                 break
             except NodeRemoved:

@@ -11,6 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 
 from swarm_agent.backups.control import migrations
+from swarm_agent.core.ca import ca
 from swarm_agent.core.control import allocator, subnets
 from swarm_agent.core.control.admission import ingress_holders
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
@@ -45,6 +46,7 @@ from swarm_agent.diagnostics.findings import (
     volumes,
 )
 from swarm_agent.diagnostics.findings.findings import Finding, finding
+from swarm_agent.https.certificates.bundles import format_time
 
 CLOCK_OFF = 60 * defaults.SECOND  # the playbook refuses such hosts, too
 CLOCK_REFUSED = 10 * 60 * defaults.SECOND  # a node with such a clock cannot join
@@ -53,6 +55,7 @@ LATE_RENEWAL = 0.15  # remaining part of a certificate's life, which is renewed 
 LATEST_RENEWAL = (
     3 * 24 * 3600 * defaults.SECOND
 )  # ... and at most: the certificate may be older than the present setting
+ROOT_NOTICE_DAYS = (90, 30, 7)  # before the root CA expires; each is a higher degree, which ends a mute
 DISK_LOW = 0.1  # free share of the engine's disk, ...
 DISK_LOW_BYTES = 20 << 30  # ... unless so much is free
 DISK_RECOVERY = 1.2  # times both, so that a disk at the limit does not flap
@@ -97,6 +100,7 @@ def find_in_nodes(
             found = _examined(name(node), examined[node.id], away)
             yield from (one for one in found if not _is_explained(one, node))
         yield None
+    yield from _find_root_expiry(view, now)
     yield from _releases(nodes)
     yield from _managers(nodes)
     yield from _states(view, nodes, examined)
@@ -255,6 +259,15 @@ def _certificate(view: View, node: Node, now: int) -> Iterator[Finding]:
         what = "the node's certificate expires soon or has expired, and was not renewed"
         degree = 2 if node.cert_not_after <= now else 1
         yield finding("CERTIFICATE_LATE", name(node), "certificate", what, degree=degree, again=again)
+
+
+def _find_root_expiry(view: View, now: int) -> Iterator[Finding]:
+    ends = ca.read_root_expiry(view.cluster)
+    degree = sum(ends - now <= days * 24 * 3600 * defaults.SECOND for days in ROOT_NOTICE_DAYS)
+    if ends and degree:
+        code, verb = ("ROOT_CA_EXPIRING", "expires") if now < ends else ("ROOT_CA_EXPIRED", "expired")
+        what = f"the swarm's root CA {verb} at {format_time(ends)}"
+        yield finding(code, "", "root certificate", what, degree=degree)
 
 
 def _clock(host: str, off: int) -> Iterator[Finding]:

@@ -34,8 +34,19 @@ _FETCH = (
     "on {node}: systemctl restart swarm-agent, which resyncs the node while containers keep running; "
     "please report this bug"
 )
+_REPLACE_ROOT = (
+    "docker swarm ca --rotate --ca-cert FILE --ca-key FILE, with a renewed or a new certificate; "
+    "without these options, the swarm generates a root. With Ansible: swarm.cluster.rotate_ca"
+)
 
 CODES: Final[dict[str, Code]] = {
+    # first, because it explains why nodes are down
+    "ROOT_CA_EXPIRED": Code(
+        CRITICAL,
+        "The swarm's root CA has expired",
+        "nodes cannot connect to the managers, and go down; they return by themselves once the root is valid",
+        f"on the leader: {_REPLACE_ROOT}",
+    ),
     # nodes
     "NODE_DOWN": Code(
         CRITICAL,
@@ -175,6 +186,12 @@ CODES: Final[dict[str, Code]] = {
         "node has renewed",
         "fix the reported error; the node retries automatically",
         examined=True,
+    ),
+    "ROOT_CA_EXPIRING": Code(
+        WARNING,
+        "The swarm's root CA expires within 90 days",
+        "from then on, nodes cannot connect to the managers",
+        _REPLACE_ROOT,
     ),
     "ROTATION_WAITS": Code(
         WARNING,

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from prometheus_client import Metric as Family
 
 from swarm_agent.backups.control import verification
+from swarm_agent.core.ca import ca
 from swarm_agent.core.manager.manager import Manager
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.findings import SEVERITIES, Finding, Severity
@@ -132,12 +133,13 @@ def collect_certificates(store: Store) -> Family:
 
 
 def first_expiry(store: Store) -> int:
-    """When the first certificate expires, nanoseconds since the epoch; 0 if none is known.
+    """When the root or the first node certificate expires, nanoseconds since the epoch; 0 if none is known.
 
     Nodes that are down renew theirs when they come back.
     """
     up = (node for node in store.nodes.all() if node.status.state != NodeState.DOWN)
-    return min((node.cert_not_after for node in up if node.cert_not_after), default=0)
+    times = (ca.read_root_expiry(store.cluster), *(node.cert_not_after for node in up))
+    return min(filter(None, times), default=0)
 
 
 def collect_volumes(store: Store) -> list[Family]:

@@ -168,7 +168,7 @@ MANAGER_UPDATES = _gauge(
 )
 CERTIFICATE_EXPIRY = _gauge(
     "swarm_manager_first_certificate_expiry_timestamp_seconds",
-    "When the first certificate of the nodes that are not down expires, as seconds since the epoch",
+    "When the root CA or the first certificate of a node that is not down expires, as Unix time",
 )
 VOLUME_AVAILABLE = _gauge(
     "swarm_volume_available", "1 if the owner of a managed volume is up and has it, else 0"

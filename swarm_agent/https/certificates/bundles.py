@@ -86,23 +86,12 @@ def _read_key(pem: bytes) -> ca.CertificateKey:
     except (ValueError, UnsupportedAlgorithm):
         raise BadBundle("has a damaged private key") from None
     if isinstance(key, rsa.RSAPrivateKey) and key.key_size >= MIN_RSA_BITS:
-        if not _is_consistent(key.private_numbers()):
+        if not ca.is_consistent(key.private_numbers()):
             raise BadBundle("has a damaged private key")
         return key
     if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1 | ec.SECP384R1):
         return key
     raise BadBundle(f"needs an RSA key of at least {MIN_RSA_BITS} bits, or an ECDSA key on P-256 or P-384")
-
-
-def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
-    """OpenSSL's own check tests the primes, which would block the leader for up to a second."""
-    p, q, e = key.p, key.q, key.public_numbers.e
-    return (
-        min(p, q) > 1
-        and p * q == key.public_numbers.n
-        and (key.dmp1, key.dmq1) == (key.d % (p - 1), key.d % (q - 1))
-        and e * key.dmp1 % (p - 1) == e * key.dmq1 % (q - 1) == key.iqmp * q % p == 1
-    )
 
 
 def _name_issuer(certificate: x509.Certificate) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import datetime
 import os
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -17,6 +18,7 @@ from swarm_agent.core.node.state import NodeStateFiles
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.stored.records import Cluster
 from tests.lib.optional import unwrap
+from tests.lib.own_roots import DAY, own_root
 from tests.lib.sim_chaos import SimPlan, chaos
 from tests.lib.sim_cluster import SimCluster, simulation
 from tests.lib.sim_host import SimHost
@@ -166,6 +168,37 @@ def test_the_whole_swarm_was_off_for_longer_than_certificates_last() -> None:
         await c.any_leader(60)
         for name in names:
             await c.until(f"{name} is back", lambda name=name: _trouble(c, c[name]), 120)  # type: ignore[misc]
+
+    play(story)
+
+
+@pytest.mark.parametrize(("days", "is_renewal"), [(300, True), (600, True), (600, False)])
+def test_root_is_replaced_before_or_after_its_end(days: int, is_renewal: bool) -> None:
+    """After 600 days, the root and all node certificates have expired."""
+
+    async def story(c: SimCluster) -> None:
+        await c.start(2, 1)
+        today = ca.moment(c["m1"].daemon.certificates)
+        starts = today - datetime.datetime.now(datetime.UTC) - DAY
+        cert, key = own_root(starts=starts, ends=today + 400 * DAY)
+        await settings(c, SigningCACert=cert, SigningCAKey=key)
+        await rotated(c, "m1", "m2", "w1")
+        await all_off(c, days * 24 * HOUR_NS)
+        c["m1"].start()
+        c["m2"].start()
+        await c.any_leader(60)
+        await asyncio.sleep(60)
+        assert unwrap(c["m1"].daemon.member).in_session() == (days < 400)
+        renewed, _ = own_root(ca.private_key(key.encode()), starts=starts, ends=today + 4000 * DAY)
+        swarm = await c.leader().api("GET", "/swarm")
+        change = {"SigningCACert": renewed, "SigningCAKey": key} if is_renewal else {"ForceRotate": 1}
+        swarm["Spec"]["CAConfig"].update(change)
+        await c.leader().api("POST", "/swarm/update", swarm["Spec"], f"version={swarm['Version']['Index']}")
+        root = await rotated(c, "m1", "m2")
+        assert (root == renewed.encode()) == is_renewal
+        assert record(c).root_ca.digest in record(c).join_tokens.worker
+        c["w1"].start()
+        await rotated(c, "w1")
 
     play(story)
 

@@ -38,10 +38,11 @@ async def update(backend: Leader, command: UpdateSwarm) -> Response:
 
     def change(now: Cluster) -> list[Put | Delete]:
         backend.admission.check(backend.store, filled)
-        tokens, digest = now.join_tokens, now.root_ca.digest
-        if command.rotate_worker_token:
+        renewed = roots.now.digest != known.now.digest  # a token pins the root's certificate
+        tokens, digest = now.join_tokens, (roots.now if renewed else now.root_ca).digest
+        if command.rotate_worker_token or renewed:
             tokens = msgspec.structs.replace(tokens, worker=new_token(digest, backend.certificates.bits))
-        if command.rotate_manager_token:
+        if command.rotate_manager_token or renewed:
             tokens = msgspec.structs.replace(tokens, manager=new_token(digest, backend.certificates.bits))
         unlock = now.unlock
         if not filled.encryption_config.auto_lock_managers:

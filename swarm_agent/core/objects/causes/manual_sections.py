@@ -77,6 +77,8 @@ _CODES_BY_SECTION: Final = {
         "STANDBY_IMAGE_MISSING",
     ],
     "docs/troubleshooting.md#a-backup-fails": ["VOLUME_BACKUP_FAILED", "VOLUME_BACKUP_OVERDUE"],
+    "docs/security.md#renew-your-own-root-ca": ["ROOT_CA_EXPIRING"],
+    "docs/security.md#if-the-root-ca-has-expired": ["ROOT_CA_EXPIRED"],
     "docs/recovery.md#a-host-is-lost": ["ROTATION_WAITS"],
     "docs/recovery.md#the-disk-is-full": [
         "NODE_FULL",

@@ -19,6 +19,7 @@ from swarm_agent.core.ca.tokens import new_tokens
 from swarm_agent.core.objects.errors import InvalidSpec, Unavailable
 from swarm_agent.core.objects.spec.specs import CAConfig, ClusterSpec, ExternalCA
 from swarm_agent.core.objects.stored.records import Cluster, RootCA
+from tests.lib.own_roots import own_root
 
 WORKER = Subject("n1", "worker", "c")
 HOUR_NS = 3600 * 10**9
@@ -122,6 +123,16 @@ def test_external_cas_of_another_root_are_not_asked() -> None:
     cert, _ = asyncio.run(external.sign(cluster(own, config(THEIRS)), csr, WORKER, SYSTEM, server.signer))
     assert ca.issued_by(cert, own.cert)
     assert not server.asked
+
+
+def test_renewal_needs_no_key() -> None:
+    cert, key = own_root(days=400)
+    old = given_root(cert, key, moment(SYSTEM))
+    new = given_root(*own_root(ca.private_key(old.key)), moment(SYSTEM))
+    wanted = config(new, signing_ca_cert=new.cert.decode())
+    now = cluster(without_key(old), config(old))
+    roots = asyncio.run(external.wanted_roots(now, wanted, SYSTEM, Server(new).signer))
+    assert roots == (without_key(new), None)
 
 
 def test_there_and_back_again() -> None:

@@ -12,17 +12,20 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from swarm_agent.core.ca import ca, join_server
+from swarm_agent.core.ca import ca, join_server, tls
 from swarm_agent.core.ca.ca import Subject
 from swarm_agent.core.ca.identity_files import NodeIdentity
 from swarm_agent.core.ca.join_server import (
+    Anchor,
     Https,
     Issued,
     IssueRequest,
     JoinRefused,
     JoinServer,
     ManagerAddress,
+    ReissueRequest,
     ask_for_certificate,
+    ask_for_reissue,
     fetch_root,
 )
 from swarm_agent.core.ca.root import make_root
@@ -116,6 +119,40 @@ def test_a_token_of_another_cluster() -> None:
                 await fetch_root(Https(), home.addr, new_token(make_root().digest))
             assert home.addr in str(err.value)
             assert home.asked == [], "the token was not sent"
+
+    asyncio.run(run())
+
+
+class LongAgo(ca.Source):
+    def now(self) -> int:
+        return super().now() - 21 * 365 * 24 * HOUR
+
+
+def test_expired_root_still_identifies_its_managers() -> None:
+    old, request = make_root(LongAgo()), ReissueRequest(b"cert", b"csr", b"proof")
+
+    async def ask(shown: NodeIdentity, *, expired: bool = True) -> Issued:
+        async with house(identity=lambda _: shown) as home:
+            return await ask_for_reissue(Https(), home.addr, Anchor(old.cert, expired), request)
+
+    assert asyncio.run(ask(identity_of(old))) == ISSUED
+    with pytest.raises(JoinRefused, match="certificate has expired"):
+        asyncio.run(ask(identity_of(old), expired=False))
+    with pytest.raises(JoinRefused, match=r"certificate of the manager at .* has expired"):
+        asyncio.run(ask(identity_of(old, life=-HOUR // 2)))
+    for other in (identity_of(make_root()), identity_of(old, "worker")):
+        with pytest.raises(JoinRefused, match="cannot verify"):
+            asyncio.run(ask(other))
+
+
+def test_join_at_a_port_for_members_names_the_join_port() -> None:
+    async def run() -> None:
+        root = make_root()
+        context = tls.mutual_server(identity_of(root))
+        async with await asyncio.start_server(lambda *_: None, "127.0.0.1", 0, ssl=context) as server:
+            port = server.sockets[0].getsockname()[1]
+            with pytest.raises(Unavailable, match=f"Check that {port} is the join port"):
+                await fetch_root(Https(), f"127.0.0.1:{port}", new_token(root.digest))
 
     asyncio.run(run())
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 import datetime
 import functools
+import ssl
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from cryptography.x509.oid import NameOID
 
 from swarm_agent.core.ca import ca, tls
 from swarm_agent.core.ca.ca import Subject
@@ -23,56 +24,13 @@ from swarm_agent.core.objects.spec.specs import CAConfig
 from swarm_agent.core.objects.stored.records import RootCA
 from swarm_agent.core.rpc.grpc import Grpc, Method
 from swarm_agent.core.rpc.messages import Nothing
+from tests.lib.own_roots import own_root, pem_of
 
 NOW = datetime.datetime.now(datetime.UTC)
 DAY = datetime.timedelta(days=1)
 HOUR_NS = 3600 * 10**9
 SIGNS_NOTHING = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
 ONLY_EXAMPLE = x509.NameConstraints([x509.DNSName("example.org")], None)
-
-
-def own_root(
-    key: Any = None,
-    *,
-    days: int = 3650,
-    starts: datetime.timedelta = -DAY,
-    is_ca: bool = True,
-    plain: bool = False,
-    name: str = "Example Ltd",
-    below: int | None = None,
-    more: x509.ExtensionType | None = None,
-    hashed: Any = None,
-) -> tuple[str, str]:
-    """What a user has: certificate and key."""
-    key = key or ec.generate_private_key(ec.SECP384R1())
-    named = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, name)])
-    builder = (
-        x509.CertificateBuilder()
-        .subject_name(named)
-        .issuer_name(named)
-        .public_key(key.public_key())
-        .serial_number(7)
-        .not_valid_before(NOW + starts)
-        .not_valid_after(NOW + days * DAY)
-    )
-    if not plain:
-        builder = builder.add_extension(x509.BasicConstraints(ca=is_ca, path_length=below), critical=True)
-    if more is not None:
-        builder = builder.add_extension(more, critical=True)
-    certificate = builder.sign(
-        key, hashed or (None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
-    )
-    return certificate.public_bytes(serialization.Encoding.PEM).decode(), pem_of(key)
-
-
-def pem_of(key: Any, locked: bytes = b"") -> str:
-    how = serialization.BestAvailableEncryption(locked) if locked else serialization.NoEncryption()
-    text: bytes = key.private_bytes(
-        serialization.Encoding.PEM,
-        serialization.PrivateFormat.TraditionalOpenSSL if locked else serialization.PrivateFormat.PKCS8,
-        how,
-    )
-    return text.decode()
 
 
 def identity_of(signer: RootCA, trusted: RootCA, node_id: str = "n1", role: str = "manager") -> NodeIdentity:
@@ -110,7 +68,7 @@ def test_a_root_of_ones_own(make: Callable[[], Any]) -> None:
         (lambda: own_root(rsa.generate_private_key(65537, 1024)), "too short: 1024 bits"),
         (lambda: own_root(ec.generate_private_key(ec.SECP256K1())), "is on the curve secp256k1"),
         (lambda: own_root(ed25519.Ed25519PrivateKey.generate()), "neither an ECDSA nor an RSA key"),
-        (lambda: own_root(days=300), "expires too soon"),
+        (lambda: own_root(days=364), "expires too soon: .* more than 365 days from now"),
         (lambda: own_root(starts=DAY), "is not valid before"),
         (lambda: own_root(is_ca=False), "is not the certificate of a CA"),
         (lambda: own_root(plain=True), "is not the certificate of a CA"),
@@ -199,6 +157,64 @@ def test_what_an_update_asks_for() -> None:
     cert, key = own_root(ca.private_key(now.now.key))
     with pytest.raises(InvalidSpec, match="identical key"):
         wanted_roots(now, before, CAConfig(signing_ca_cert=cert, signing_ca_key=key))
+
+
+def test_renewal_takes_effect_at_once() -> None:
+    cert, key = own_root(days=400)
+    old = successor(make_root(), given_root(cert, key, NOW))
+    renewed, _ = own_root(ca.private_key(old.key))
+    wanted = CAConfig(signing_ca_cert=renewed, signing_ca_key=key)
+    new, following = wanted_roots(Roots(old, None), CAConfig(), wanted)
+    assert (new.cert.decode(), new.cross_signed, following) == (renewed, old.cross_signed, None)
+    assert new.digest != old.digest
+    assert tls.refusal(identity_of(old, old), identity_of(new, new)) == ""
+
+
+class Later(ca.Source):
+    def now(self) -> int:
+        return super().now() + 401 * 24 * HOUR_NS
+
+
+@pytest.mark.parametrize("was_rotating", [False, True])
+def test_expired_root_is_extended_for_its_rotation(was_rotating: bool) -> None:
+    old, wanted = given_root(*own_root(days=400), NOW), given_root(*own_root(name="next"), NOW)
+    roots = Roots(old, successor(old, wanted) if was_rotating else None)
+    extended, new = wanted_roots(roots, CAConfig(), given(wanted), Later())
+    assert new is not None
+    assert (ca.as_issuer(extended.cert), new.cert) == (ca.as_issuer(old.cert), wanted.cert)
+    assert min(ca.life_of(extended.cert).ends, ca.life_of(new.cross_signed).ends) > Later().now()
+    assert tls.refusal(identity_of(old, old), identity_of(new, extended)) == ""
+
+
+def test_expired_root_of_an_external_ca_has_to_be_renewed() -> None:
+    old = given_root(own_root(days=400)[0], "", NOW, external=True)
+    with pytest.raises(InvalidSpec, match="first give a renewed certificate"):
+        wanted_roots(Roots(old, None), CAConfig(), CAConfig(force_rotate=1), Later())
+
+
+def test_primes_of_an_rsa_key_are_never_tested(monkeypatch: pytest.MonkeyPatch) -> None:
+    """That test would block the event loop, for 0.3 s with 4096 bits."""
+    cert, key = own_root(rsa.generate_private_key(65537, 2048))
+    load = Mock(wraps=serialization.load_pem_private_key)
+    monkeypatch.setattr(serialization, "load_pem_private_key", load)
+    root = given_root(cert, key, NOW)
+    identity_of(root, root)
+    assert {call.kwargs.get("unsafe_skip_rsa_key_validation") for call in load.call_args_list} == {True}
+
+
+@pytest.mark.parametrize("damaged", ["p", "q", "d", "dmp1", "dmq1", "iqmp"])
+def test_damaged_rsa_key_is_refused(damaged: str) -> None:
+    key = rsa.generate_private_key(65537, 2048)
+    good = key.private_numbers()
+    numbers = {name: getattr(good, name) for name in ("p", "q", "d", "dmp1", "dmq1", "iqmp")}
+    der = key.private_bytes(
+        serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    size = (numbers[damaged].bit_length() + 7) // 8
+    der = der.replace(numbers[damaged].to_bytes(size, "big"), (numbers[damaged] ^ 2).to_bytes(size, "big"))
+    pem = ssl.DER_cert_to_PEM_cert(der).replace("CERTIFICATE", "PRIVATE KEY")
+    with pytest.raises(InvalidSpec, match="invalid CA key"):
+        given_root(own_root(key)[0], pem, NOW)
 
 
 def given(root: RootCA) -> CAConfig:

@@ -22,3 +22,12 @@
         external_cas: "{{ cluster_external_cas | default(omit) }}"
         wait_timeout: "{{ cluster_timeout | default(600) }}"
       run_once: true
+      # The other managers cannot forward a command once the root CA has expired.
+      delegate_to: "{{ cluster_leader_hosts | first | default(inventory_hostname) }}"
+      vars:
+        cluster_leader_ids: >-
+          {{ cluster_asked.nodes | selectattr('ManagerStatus.Leader', 'defined') | selectattr('ManagerStatus.Leader')
+             | map(attribute='ID') | list }}
+        cluster_leader_hosts: >-
+          {{ ansible_play_hosts | map('extract', hostvars) | selectattr('cluster_asked.node_id', 'defined')
+             | selectattr('cluster_asked.node_id', 'in', cluster_leader_ids) | map(attribute='inventory_hostname') | list }}

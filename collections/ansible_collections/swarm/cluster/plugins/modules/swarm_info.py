@@ -82,6 +82,11 @@ nodes:
   returned: success
   type: list
   elements: dict
+root_ca:
+  description: The swarm's root CA, with C(certificate) (PEM), and whether it is C(rotating) or signs through C(external) CAs.
+  returned: on a manager
+  type: dict
+  version_added: 0.12.0
 service_count:
   description: The number of services.
   returned: when O(count_services=true), on a manager
@@ -122,6 +127,13 @@ def look(client, with_tokens):
         "managers": [m["Addr"] for m in swarm.get("RemoteManagers") or ()],
         "nodes": client.get("/nodes") if manager else [],
     }
+    cluster = swarm.get("Cluster") or {}
+    if "TLSInfo" in cluster:
+        result["root_ca"] = {
+            "certificate": cluster["TLSInfo"]["TrustRoot"],
+            "rotating": cluster["RootRotationInProgress"],
+            "external": bool(cluster["Spec"]["CAConfig"].get("ExternalCAs")),
+        }
     if with_tokens and manager:
         tokens = client.get("/swarm")["JoinTokens"]
         result["tokens"] = {"manager": tokens["Manager"], "worker": tokens["Worker"]}

@@ -166,6 +166,7 @@ options:
   signing_ca_cert:
     description:
       - The certificate of your own root CA, PEM. Starts a rotation if it differs from the current one.
+        A renewed certificate with the same key replaces the current one at once.
     type: str
   signing_ca_key:
     description:
@@ -367,10 +368,19 @@ def root_changes(params, swarm):
     }
 
 
+def is_root_settled(client):
+    """Return whether the rotation has ended, and the nodes that are not down trust its root. After an expiry, all may still be down."""
+    swarm = client.get("/swarm")
+    if swarm["RootRotationInProgress"]:
+        return False
+    up = [node for node in client.get("/nodes") if node["Status"]["State"] != "down"]
+    return {node["Description"]["TLSInfo"]["TrustRoot"] for node in up} == {swarm["TLSInfo"]["TrustRoot"]}
+
+
 def wait_for_root(client, seconds):
     """Wait until the new root CA is the only one; returns whether it is."""
     deadline = time.monotonic() + seconds
-    while client.get("/swarm")["RootRotationInProgress"]:
+    while not is_root_settled(client):
         if time.monotonic() > deadline:
             return False
         time.sleep(0.5)

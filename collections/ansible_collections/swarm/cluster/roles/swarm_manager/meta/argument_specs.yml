@@ -133,8 +133,8 @@ argument_specs:
         elements: str
       swarm_signing_ca_cert:
         description: >-
-          Root CA certificate (PEM) for a new swarm. Generated if unset. Change it later with
-          C(rotate_ca.yml).
+          Root CA certificate (PEM) for a new swarm. Generated if unset. An existing swarm takes a later certificate
+          for the same key; for another key, run C(rotate_ca.yml).
         type: str
       swarm_signing_ca_key:
         description: Unencrypted private key (PEM) of that CA. Store it in Ansible Vault.

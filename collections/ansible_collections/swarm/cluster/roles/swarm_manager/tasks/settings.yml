@@ -1,6 +1,6 @@
 ---
 # The swarm's own settings, which the play's first host declares. The loops leave out what the inventory lacks.
-- name: Declare the access rules, and install skopeo
+- name: Declare the access rules and the root CA, and install skopeo
   ansible.builtin.include_tasks: "{{ swarm_manager_part }}.yml"
   loop: "{{ swarm_manager_parts | dict2items | selectattr('value') | map(attribute='key') }}"
   loop_control:
@@ -8,6 +8,7 @@
   vars:
     swarm_manager_parts:
       access: "{{ swarm_manager_declares and (swarm_stack_policies is defined or swarm_identities is defined) }}"
+      root_ca: "{{ swarm_manager_declares and swarm_signing_ca_cert | default('', true) | length > 0 }}"
       skopeo: "{{ swarm_keep_images | default(false) | bool }}"
 
 - name: Declare the swarm's settings

@@ -2,6 +2,8 @@
 
 Run as a program, it records each module and each probe in the file ``calls`` of the working directory.
 The file ``results.json`` there may have the results of modules, by module or by "HOST MODULE".
+Its key "HOST MODULE N" applies only to the Nth such call. A result with ``unreachable`` ends the connection.
+The calls of the modules that it lists under "record arguments" are recorded with all their arguments.
 """
 
 import ast
@@ -29,6 +31,7 @@ FIT_FOR_AGENT = {
     "kernel": {"wireguard": True},
     "units": {"swarm-agent.service": {"there": True}},
     "proxy": {"installed": False, "present": True, "version": [3, 0], "users": []},
+    "address": "192.0.2.1",
     "selinux": False,
     "unfinished_upgrade": False,
     "free_mb": {},
@@ -63,11 +66,16 @@ def record(host, what, arguments=None):
         print(json.dumps([host, what, arguments]), file=file)
 
 
+def count_calls(host, name):
+    return sum(json.loads(line)[:2] == [host, name] for line in Path("calls").read_text().splitlines())
+
+
 def run_module(host, kind):
     text = sys.stdin.read()
     name = re.search(r"(?:plugins|ansible)\.modules\.(\w+)", text)[1]
     arguments = {key: f'"{key}": true' in text for key in ("new_swarm", "_ansible_check_mode")}
-    if name == "swarm_settings":
+    results = json.loads(Path("results.json").read_text()) if Path("results.json").exists() else {}
+    if name == "swarm_settings" or name in results.get("record arguments", ()):
         sent = json.loads(ast.literal_eval(re.search(r"""'{"ANSIBLE_MODULE_ARGS".*'""", text)[0]))
         arguments = {key: value for key, value in sent["ANSIBLE_MODULE_ARGS"].items() if key[0] != "_"}
     record(host, name, arguments)
@@ -76,9 +84,12 @@ def run_module(host, kind):
             os.getppid(), signal.SIGALRM
         )  # as the task's timeout does; without one, Ansible's worker dies
         return
-    results = json.loads(Path("results.json").read_text()) if Path("results.json").exists() else {}
-    result = {**results.get(name, {}), **results.get(f"{host} {name}", {})}
-    if name == "swarm_host_info":
+    result = {}
+    for key in (name, f"{host} {name}", f"{host} {name} {count_calls(host, name)}"):
+        result |= results.get(key, {})
+    if result.get("unreachable"):
+        sys.exit(255)
+    if name == "swarm_host_info" and not result.get("failed"):
         result = {"ansible_facts": {"cluster_host": {**build_facts(kind), **result}}}
     print(json.dumps({"changed": False, **result}))
 

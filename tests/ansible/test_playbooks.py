@@ -64,7 +64,7 @@ def test_whom_a_task_is_delegated_to_is_a_host_even_if_the_task_is_skipped() -> 
     for path in FILES:
         for task in tasks(yaml.safe_load(path.read_text())):
             to = task.get("delegate_to", "{{ item }}")
-            certain = to in ("{{ item }}", "{{ ansible_play_hosts | first }}", "localhost")
+            certain = to in ("{{ item }}", "localhost")
             assert certain or "inventory_hostname" in to, f"{path}: {to}"
 
 

@@ -30,7 +30,7 @@ options:
     default: present
   remote_addrs:
     description:
-      - Addresses of managers to join through, such as V(10.0.0.11:2377). If omitted, a host that is not a member creates a new swarm.
+      - Addresses of managers to join through, such as V(10.0.0.11:2377). If omitted or empty, a host that is not a member creates a new swarm.
     type: list
     elements: str
   join_token:

@@ -3,6 +3,7 @@
 
 1. A setting of the swarm is taken from the first manager of a run, so all managers define it or none does.
 2. A setting of a new swarm changes no existing one, so only the managers that define it are compared.
+   Their value applies, whichever manager creates the swarm.
 3. A setting that all agents must share has its default where it is undefined. With
    ``swarm_keep_settings``, it has the host's present value instead, and is not compared.
 4. Values are compared after conversion to their type. If one cannot be evaluated yet, the templates are

@@ -12,6 +12,7 @@
              | map(attribute='inventory_hostname') | list)) | unique }}
     swarm_manager_seed: ""
     swarm_manager_swarm: {}
+    swarm_manager_founder: ""
   vars:
     swarm_manager_known: >-
       {{ q('swarm.cluster.swarm_hosts', 'managers') | map('extract', hostvars) | selectattr('swarm_manager_seed', 'defined')

@@ -21,7 +21,7 @@
   swarm.cluster.swarm_member:
     advertise_addr: "{{ swarm_advertise_addr | default(ansible_facts.cluster_host.address) }}"
     data_path_addr: "{{ swarm_data_path_addr | default(omit) }}"
-    remote_addrs: "{{ swarm_manager_swarm.managers | default(['to be known then']) }}"
+    remote_addrs: "{{ swarm_manager_swarm | swarm.cluster.swarm_join_addresses(ansible_check_mode) }}"
     join_token: "{{ swarm_manager_swarm.tokens.worker | default(omit) }}"
   register: swarm_worker_joined
 

@@ -1,0 +1,79 @@
+"""Whichever task of the creation fails, at most one swarm exists afterwards, with the inventory's settings."""
+
+import json
+
+import pytest
+from ansible.errors import AnsibleFilterError
+from ansible_collections.swarm.cluster.plugins.filter.swarm_join_addresses import get_join_addresses
+
+from tests.ansible.fake_hosts import run_playbook
+from tests.ansible.test_site_summary import build_node
+
+LONG = pytest.mark.part("unit-long")
+POOL = ["172.28.0.0/16"]
+HOSTS = f"""[managers]
+blank-1 swarm_default_addr_pool="{POOL}"
+blank-[2:3]
+[workers]
+blank-4
+[all:vars]
+swarm_agent_probe_ports=false
+"""
+SWARM = {
+    "state": "active",
+    "nodes": [build_node("blank-1", "manager")],
+    "managers": ["192.0.2.1:2377"],
+    "tokens": {"manager": "m", "worker": "w"},
+}
+FAULTS = {"fails": {"failed": True, "msg": "injected fault"}, "is lost": {"unreachable": True}}
+# The first manager's calls, from the preflight checks to the swarm's nodes at the end of its role.
+STEPS = ["swarm_host_info 1", "swarm_host_info 2", "swarm_member 1", "swarm_info 1", "swarm_node 1"]
+
+
+def create(folder, **faults):
+    """Return the run, the arguments of each creation, and the hosts that have joined."""
+    results = {"record arguments": ["swarm_member"], "swarm_info": SWARM, **faults}
+    results["swarm_member"] = {"changed": True, "node_id": "id"}
+    (folder / "results.json").write_text(json.dumps(results))
+    run = run_playbook(folder, HOSTS, "swarm.cluster.site", "--tags=membership")
+    calls = [(host, arguments) for host, what, arguments in run.calls if what == "swarm_member"]
+    created = [arguments for _host, arguments in calls if not arguments.get("remote_addrs")]
+    return run, created, [host for host, arguments in calls if arguments.get("remote_addrs")]
+
+
+@LONG
+def test_one_manager_creates_the_swarm_and_the_steps_are_complete(tmp_path):
+    run, created, joined = create(tmp_path)
+    assert (run.code, len(created), joined) == (0, 1, ["blank-2", "blank-3", "blank-4"])
+    first = [what for host, what in run.list_calls() if host == "blank-1"]
+    assert first[: len(STEPS)] == [step.split()[0] for step in STEPS]
+
+
+def test_failed_creation_ends_the_run_with_its_error(tmp_path):
+    run, created, joined = create(tmp_path, **{"blank-1 swarm_member": FAULTS["fails"]})
+    assert (run.code, len(created), joined) == (2, 1, [])
+    assert "injected fault" in run.output
+    assert run.list_calls()[-1] == ("blank-1", "swarm_member")
+
+
+@LONG
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("step", STEPS)
+def test_no_failure_leads_to_a_second_swarm_or_to_other_settings(tmp_path, step, fault):
+    run, created, _joined = create(tmp_path, **{f"blank-1 {step}": FAULTS[fault]})
+    assert run.code != 0
+    assert [arguments["default_addr_pool"] for arguments in created] in ([], [POOL])
+
+
+@LONG
+def test_manager_that_returns_no_address_gets_no_host_joined(tmp_path):
+    run, created, joined = create(tmp_path, **{"blank-1 swarm_info": {"managers": [], "nodes": []}})
+    assert (run.code, len(created), joined) == (2, 1, [])
+    assert "no manager has returned an address" in run.output
+
+
+@pytest.mark.parametrize("swarm", [{}, {"managers": []}])
+def test_join_never_gets_an_empty_list_of_addresses(swarm):
+    assert get_join_addresses(swarm, check_mode=True)
+    with pytest.raises(AnsibleFilterError, match="was not joined"):
+        get_join_addresses(swarm)

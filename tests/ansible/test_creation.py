@@ -1,4 +1,4 @@
-"""Whichever task of the creation fails, at most one swarm exists afterwards, with the inventory's settings."""
+"""Whichever task fails, at most one swarm exists, and it has the inventory's settings."""
 
 import json
 

@@ -2,9 +2,11 @@
 
 import json
 import re
+from pathlib import Path
 
 import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
+from ansible_collections.swarm.cluster.plugins.modules import swarm_installed_info
 
 from tests.ansible.fake_hosts import run_playbook, write_members
 from tests.ansible.test_playbooks import ROOT
@@ -26,6 +28,7 @@ BESIDE_PLAYBOOK = ("shop/group_vars/all.yml", "shop/group_vars/managers/vault", 
 BESIDE_INVENTORY = tuple(name.removeprefix("shop/") for name in BESIDE_PLAYBOOK)
 PLACES = (*BESIDE_PLAYBOOK, *BESIDE_INVENTORY, "host", "group", "import", "extra", "include_vars")
 FACTS = {"ansible_facts": {"module_setup": True, "ansible_eth1": {"ipv4": {"address": "192.0.2.1"}}}}
+INSTALLED = {"host": swarm_installed_info.inspect(Path("/nonexistent"), None)}
 LONG = pytest.mark.part("unit-long")
 
 
@@ -125,7 +128,7 @@ def test_every_unused_variable_beside_the_playbook_is_named(repository, place):
     repository.define(place, dict.fromkeys(SETTINGS | ALL_OPTIONS, "hunter2"))
     run = repository.run("--tags=workloads", line="")
     named = re.search(r"so the values of (.*?) are not used", run.output)[1]
-    assert set(named.split(", ")) == SETTINGS | ALL_OPTIONS
+    assert set(named.split(", ")) == SETTINGS | OPTIONS["site"]
     assert LINE in run.output
     assert "hunter2" not in run.output
 
@@ -137,6 +140,9 @@ def test_only_values_that_would_change_a_setting_are_named(repository):
     repository.define("host", {"swarm_subnet_size": 24})
     repository.define("import", {"swarm_keep_images": True, "swarm_kep_images": True, "swarm_services": None})
     others = {"swarm_subnet_size": 25, "swarm_keep_images": False, "swarm_mine": 1, "unrelated": 1}
+    others |= {"swarm_domain": "a", "swarm_agent_log_level": "info", "swarm_prune_workloads": False}
+    others |= {"cluster_backup": "file", "swarm_node_availability": "{{ 'active' }}"}
+    repository.define("group_vars/managers.yml", {"swarm_node_availability": "active"})
     repository.define("shop/group_vars/all.yml", {**same, **others, "email": "b"})
     repository.define("shop/group_vars/production.yml", {"swarm_encrypt_networks": True})
     output = repository.run("--tags=workloads", line="").output
@@ -201,7 +207,7 @@ def test_variables_of_two_projects_are_not_mixed(repository):
 @pytest.mark.parametrize("host", ["blank", "member"])
 def test_unused_variables_stop_only_a_new_swarm(repository, host):
     repository.inventory = f"[managers]\n{host}"
-    write_members(repository.folder, [build_node("member", "manager")])
+    write_members(repository.folder, [build_node("member", "manager")], swarm_installed_info=INSTALLED)
     repository.define("shop/group_vars/all.yml", {"swarm_defaults": "recommended"})
     run = repository.run(line="")
     assert LINE in run.output
@@ -240,9 +246,69 @@ def test_release_with_facts_in_a_template_survives_dead_hosts(repository, manage
 @LONG
 def test_unused_variables_stop_a_new_swarm_also_with_a_limit(repository):
     repository.inventory = "[managers]\nblank-[1:2]"
-    repository.write("results.json", {"swarm_info": {"state": "absent"}})
+    repository.write("results.json", {"swarm_info": {"state": "absent"}, "swarm_installed_info": INSTALLED})
     repository.define("shop/group_vars/all.yml", {"swarm_encrypt_networks": True})
     repository.define("group_vars/all.yml", {"swarm_agent_probe_ports": False})
     run = repository.run("--limit=blank-1", "--tags=membership", line="")
     assert (run.code, "no swarm was created" in run.output) == (2, True)
     assert ("blank-1", "swarm_member") not in run.list_calls()
+
+
+def run_without_variables(repository, *words, **unread):
+    """Run on a member whose agent logs at the level debug, and return the run and each module's arguments."""
+    installed = {"host": INSTALLED["host"] | {"config": 'log_level = "debug"\nedited = 1'}}
+    recorded = {"record arguments": ["swarm_drift_info", "swarm_workloads"]}
+    write_members(
+        repository.folder, [build_node("m1", "manager")], swarm_installed_info=installed, **recorded
+    )
+    repository.inventory = "[managers]\nm1"
+    repository.define("shop/group_vars/all.yml", unread)
+    run = repository.run(*words, line="")
+    assert run.code == 0
+    return run, {what: arguments for _host, what, arguments in run.calls}
+
+
+@pytest.mark.parametrize(
+    ("stated", "level"), [({}, "debug"), pytest.param({"swarm_keep_settings": False}, "info", marks=LONG)]
+)
+def test_run_without_the_variables_keeps_the_settings_of_hosts(repository, stated, level):
+    repository.define("group_vars/all.yml", stated)
+    run, sent = run_without_variables(repository, swarm_agent_log_level="debug")
+    assert f'log_level = "{level}"' in sent["swarm_drift_info"]["files"][0]["content"]
+    assert "were not read: swarm_agent_log_level." in run.output
+    assert ("kept the settings that the inventory does not define: m1." in run.output) == (not stated)
+
+
+@pytest.mark.parametrize(
+    ("unread", "prunes"),
+    [
+        ({"greeting": "hello"}, False),
+        pytest.param({"swarm_networks": [{"name": "shop"}]}, False, marks=LONG),
+        pytest.param({"swarm_agent_log_level": "debug", "unrelated": 1}, True, marks=LONG),
+    ],
+)
+def test_nothing_is_pruned_if_a_variable_about_workloads_is_unread(repository, unread, prunes):
+    repository.write("shop/page.j2", "{{ greeting | default('') }}")
+    configs = [{"name": "page", "data": "{{ lookup('template', 'page.j2') }}"}]
+    repository.define("group_vars/all.yml", {"swarm_configs": configs, "swarm_prune_workloads": True})
+    run, sent = run_without_variables(repository, "--tags=workloads", **unread)
+    assert (sent["swarm_workloads"]["prune"], "No workloads were pruned" in run.output) == (
+        prunes,
+        not prunes,
+    )
+
+
+@LONG
+def test_summary_names_new_hosts_that_got_defaults(repository):
+    repository.inventory = "[managers]\nm1\n[workers]\nblank"
+    write_members(repository.folder, [build_node("m1", "manager")], swarm_installed_info=INSTALLED)
+    repository.define("shop/group_vars/all.yml", {"swarm_agent_log_level": "debug"})
+    run = repository.run("--tags=smoke_test", line="")
+    assert "These new hosts got default settings in their place: blank." in run.output
+
+
+@LONG
+def test_own_variable_beside_the_playbook_does_not_prevent_a_new_swarm(repository):
+    repository.inventory = "[managers]\nblank swarm_agent_probe_ports=false"
+    repository.define("shop/group_vars/all.yml", {"swarm_domain": "example.org"})
+    assert ("blank", "swarm_member") in repository.run("--tags=membership", line="").list_calls()

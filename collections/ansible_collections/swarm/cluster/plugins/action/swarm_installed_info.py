@@ -21,8 +21,9 @@ class ActionModule(ActionBase):
         name, host = variables["inventory_hostname"], result.pop("host")
         # Unlike the task's variables, hostvars lack the roles' defaults.
         declared = {*variables["hostvars"][name], *self._task.args.get("ignore", ())}
+        is_requested = name not in variables.get("cluster_variable_check", {}).get("keeping_hosts", ())
         try:
-            return {**result, **installed_settings.derive(host, declared)}
+            return {**result, **installed_settings.derive(host, declared, is_requested=is_requested)}
         except ValueError as error:
             raise AnsibleActionFail(
                 f"the settings of {name} cannot be kept, so it is left unchanged: {error}. Correct that, "

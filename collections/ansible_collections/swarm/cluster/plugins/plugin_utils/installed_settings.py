@@ -4,6 +4,7 @@
 1. A variable that the inventory defines is not derived, and neither is one that it supersedes.
 2. Variables that name files on the controller cannot be derived. The host's copies are kept instead.
 3. A setting in agent.toml that no variable can express is an error, because the role would remove it.
+   It is removed as usual if the user has not asked for the settings to be kept.
 """
 
 from __future__ import annotations
@@ -53,10 +54,14 @@ _SUPERSEDED_BY = {
 _ADDRESSES = ("swarm_advertise_addr", "swarm_data_path_addr")
 
 
-def derive(host: Json, declared: set[str]) -> Json:
+def derive(host: Json, declared: set[str], *, is_requested: bool = True) -> Json:
     """Return the result of ``swarm_installed_info``. Raises ValueError if a setting would be lost."""
     record = _parse(json.loads, host["engine_record"], "/etc/swarm-agent/engine-before.json")
-    variables = {**_derive_agent(host), **_derive_engine(host, record), **_derive_repository(host)}
+    variables = {
+        **_derive_agent(host, is_requested),
+        **_derive_engine(host, record),
+        **_derive_repository(host),
+    }
     certificates = [
         {"name": name, "content": content}
         for name, content in sorted(host["registry_certificates"].items())
@@ -83,12 +88,13 @@ def _parse(loads: Callable[[str], Any], text: str, path: str) -> Json:
         raise ValueError(f"{path} is invalid ({error})") from None
 
 
-def _derive_agent(host: Json) -> Json:
+def _derive_agent(host: Json, is_requested: bool) -> Json:
     config = _parse(tomllib.loads, host["config"], "/etc/swarm-agent/agent.toml")
     if not config:
         return {}
     config.pop("advertise_addr", None)  # the template keeps it by itself
-    if unknown := [key for key, value in config.items() if key not in VARIABLES and _FIXED.get(key) != value]:
+    unknown = [key for key, value in config.items() if key not in VARIABLES and _FIXED.get(key) != value]
+    if unknown and is_requested:
         raise ValueError(f"/etc/swarm-agent/agent.toml sets {', '.join(unknown)}, which no variable can set")
     if config.get("engine_socket") in ("/var/run/docker.sock", "/run/docker-engine.sock"):
         del config["engine_socket"]  # it follows from swarm_agent_socket

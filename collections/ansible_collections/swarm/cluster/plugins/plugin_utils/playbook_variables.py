@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -20,13 +20,6 @@ from ansible import constants, context
 from ansible.errors import AnsibleError
 from ansible.template import Templar
 from ansible.utils.vars import load_extra_vars
-from ansible_collections.swarm.cluster.plugins.plugin_utils import (
-    inventory_groups,
-    shared_variables,
-    variable_references,
-    workload_variables,
-)
-from ansible_collections.swarm.cluster.plugins.plugin_utils.inventory_groups import Variables
 
 PLUGIN = "swarm.cluster.playbook_vars"
 _PLAYBOOKS = Path(__file__).resolve().parents[2] / "playbooks"
@@ -81,7 +74,7 @@ def _follow_imports(loader: Any, chain: Paths) -> Iterator[Paths]:
 
 
 @functools.cache
-def _list_alternatives(loader: Any) -> list[Paths]:
+def list_alternatives(loader: Any) -> list[Paths]:
     """Return the folders with variables on each way to the collection, in ascending precedence."""
     given = list_given_playbooks()
     ways = [[Path(constants.PLAYBOOK_DIR)]] if constants.PLAYBOOK_DIR and not given else []
@@ -97,7 +90,7 @@ def _has_variables(folder: Path) -> bool:
 
 def select_folders(loader: Any) -> Paths:
     """Raises AnsibleError if there is a choice, because a vars plugin does not know the current play."""
-    first, *others = _list_alternatives(loader) or [()]
+    first, *others = list_alternatives(loader) or [()]
     if others:
         advice = "run one of them at a time" if list_given_playbooks() else "set playbook_dir in ansible.cfg"
         raise AnsibleError(
@@ -105,41 +98,3 @@ def select_folders(loader: Any) -> Paths:
             f"playbooks both import swarm.cluster: {advice}"
         )
     return first
-
-
-def describe_unused(
-    templar: Templar, loader: Any, variables: Variables, hosts: Sequence[str], overridden: Collection[str]
-) -> tuple[list[str], list[str]]:
-    """Describe the values that these hosts would have in a play of the user's, and unreadable folders."""
-    if PLUGIN in constants.VARIABLE_PLUGINS_ENABLED:
-        return [], []
-    line = f"vars_plugins_enabled = {','.join([*constants.VARIABLE_PLUGINS_ENABLED, PLUGIN])}"
-    advice = f"To use these files, add this line under [defaults] in ansible.cfg: {line}"
-    unused, unreadable = [], []
-    for folder in sorted({one for way in _list_alternatives(loader) for one in way}):
-        subject = f"Ansible does not give the group_vars and host_vars in {folder} to the collection's plays"
-        names: set[str] = set()
-        for host in hosts:
-            used = variables["hostvars"].raw_get(host)
-            try:
-                with workload_variables.use_basedir(loader, str(folder)):
-                    meant = variables["hostvars"].raw_get(host)
-                names |= _compare(templar, used, meant).difference(overridden)
-            except AnsibleError:
-                unreadable.append(f"{subject}, and one is invalid or needs a Vault password. {advice}")
-        if names:
-            unused.append(f"{subject}, so the values of {', '.join(sorted(names))} are not used. {advice}")
-    return unused, unreadable
-
-
-def _compare(templar: Templar, used: Variables, meant: Variables) -> set[str]:
-    """Return the settings that differ, and the differing variables to which settings refer."""
-    options = {name for own in variable_references.load_playbook_options().values() for name in own}
-    names = {name for name in meant if name.startswith("swarm_") or name in options}
-    names.difference_update(inventory_groups.read_allowed(templar, meant))
-    names |= variable_references.list_references([meant[name] for name in names], meant)
-    return {
-        name
-        for name in names.intersection(meant) - {"playbook_dir"}
-        if name not in used or not shared_variables.is_equal(used[name], meant[name])
-    }

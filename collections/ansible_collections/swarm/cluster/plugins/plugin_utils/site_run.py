@@ -300,10 +300,22 @@ class SiteRun:
         lines = [
             *site_summary.describe_changes(changes, is_check=is_check, has_failed=bool(failed)),
             site_summary.describe_nodes(self._final_state.get("nodes") or workloads.get("nodes", ())),
+            *self._describe_unread(hosts),
             site_summary.describe_removal(() if is_check else removed),
             site_summary.describe_failure(failed) or self._describe_outlook(),
         ]
         return list(filter(None, lines))
+
+    def _describe_unread(self, hosts: dict[str, Variables]) -> list[str]:
+        check = self._get("cluster_variable_check", {})
+        facts = {} if self.skips_hosts else {host: run_facts.get_facts(own) for host, own in hosts.items()}
+        new = [host for host, one in facts.items() if one and port_plan.is_new(dict(one))]
+        return site_summary.describe_unread(
+            check.get("unread", ()),
+            kept=[host for host in facts if "swarm_agent_installed" in hosts[host] and host not in new],
+            new=new,
+            skips_pruning=bool(check.get("lacks_workloads")),
+        )
 
     def _describe_outlook(self) -> str:
         if self._get("ansible_check_mode"):

@@ -2,7 +2,7 @@
 """Report the settings that a run would ignore, as soon as that is known.
 
 1. Before any connection: undefined names, and unused files beside the user's playbook. The result is
-   registered as ``cluster_variable_check``.
+   registered as ``cluster_variable_check``. With such files, hosts keep their settings.
 2. After Ansible has gathered facts, if a setting needs them: the names that are still undefined.
 3. After the hosts' inspection: the unused files again, which stop the creation of a swarm.
 """
@@ -23,9 +23,11 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     workload_variables,
 )
 from ansible_collections.swarm.cluster.plugins.plugin_utils.inventory_groups import GroupNames, Variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils.unread_variables import UnreadSearch
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import UndefinedReference
 
 RESULT = "cluster_variable_check"
+_KEEP = "swarm_keep_settings"
 Settings = list[tuple[str, Variables, str]]  # a host, its variables, and the name of one
 
 
@@ -48,10 +50,10 @@ class VariableCheck:
         errors = {one: hosts for one, hosts in undefined.items() if not (one.may_be_fact and roles)}
         # The unused files may be those that name the groups.
         hosts = self._hosts or self._variables["ansible_play_hosts"]
-        unused, warnings = playbook_variables.describe_unused(
-            self._templar, self._loader, self._variables, hosts, self._overrides
-        )
-        warnings += [*unused, *self._warn_of_import_variables()]
+        hostvars = self._variables["hostvars"]
+        unread = UnreadSearch(self._templar, self._loader, hostvars, playbook, self._overrides).find(hosts)
+        warnings = [*unread.unreadable, *unread.messages, *self._warn_of_import_variables()]
+        may_create = playbook != "restore" and playbook_variables.list_given_playbooks()
         if not undefined:
             warnings += _warn_of_values(settings)
         return {
@@ -60,8 +62,17 @@ class VariableCheck:
             "playbook": playbook,
             "roles": sorted(roles),
             "needs_facts": bool(undefined),
-            "unused": unused if playbook != "restore" and playbook_variables.list_given_playbooks() else [],
+            "unused": unread.messages if may_create else [],
+            "unread": sorted(unread.names) or (["an unreadable file"] if unread.has_any else []),
+            "lacks_workloads": unread.has_workloads,
+            "keeping_hosts": self._list_undecided(hosts) if unread.has_any else [],
         }
+
+    def _list_undecided(self, hosts: Sequence[str]) -> list[str]:
+        """Return the hosts for which the user has not set ``swarm_keep_settings``."""
+        if _KEEP in self._overrides:
+            return []
+        return [host for host in hosts if _KEEP not in self._variables["hostvars"].raw_get(host)]
 
     def check_gathered(self) -> list[str]:
         """A host without facts is one that a release could not reach."""

@@ -4,7 +4,8 @@
   swarm.cluster.swarm_workloads:
     from_variables: true
     owner: "{{ swarm_workloads_owner | default('inventory') }}"
-    prune: "{{ swarm_prune_workloads | default(false) | bool }}"
+    # A list that lacks some of the user's variables may lack entries.
+    prune: "{{ swarm_prune_workloads | default(false) | bool and not cluster_variable_check.lacks_workloads | default(false) }}"
     new_swarm: "{{ ansible_check_mode and swarm_manager_seed | default(none) == '' }}"
     step: "{{ cluster_progress_interval | default(omit) }}"
   # In check mode, the managers that replace the absent ones have not joined.

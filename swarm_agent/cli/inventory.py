@@ -17,6 +17,7 @@ from swarm_agent.cli.links.ssh_options import KEEP_ALIVE
 from swarm_agent.cli.projects.commands import add_stack_option, choose_stack, report_project
 from swarm_agent.cli.projects.project_file import NAME, USER, ProjectFile, write_project
 from swarm_agent.cli.terminal import wrap
+from swarm_agent.version import compute_version
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 _KEEP_ALIVE = " ".join(f"-o {key}={value}" for key, value in KEEP_ALIVE.items())
@@ -87,6 +88,10 @@ def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool, workers:
     ]
     if lets_encrypt:
         lines += [f"swarm_acme_directory={_LETS_ENCRYPT}", "swarm_acme_agree_to_terms=true"]
+    lines += [
+        "# To stop runs that would install another version of the agent, uncomment the next line.",
+        f"# swarm_agent_version={compute_version()}",
+    ]
     return "".join(f"{line}\n" for line in lines)
 
 

@@ -25,7 +25,7 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _pip_settings, _wheels
 from ansible_collections.swarm.cluster.plugins.module_utils._kept_wheels import KeptWheel
 from ansible_collections.swarm.cluster.plugins.module_utils._programs import parse_release
-from ansible_collections.swarm.cluster.plugins.plugin_utils import _dependencies
+from ansible_collections.swarm.cluster.plugins.plugin_utils import _dependencies, version_pin
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_installation, digest_sources, read_sources, read_wheel
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import switch
@@ -75,6 +75,13 @@ class Source:
             raise AnsibleActionFail("%s is not a wheel: %s" % (self.wheel, error)) from None
         # The agent's own version, then a digest that also covers its dependencies.
         self.name = "%s+%s.%s" % (self.version, digest_sources(files), digest_installation(files, self.lock.read_bytes()))
+
+
+def find_source() -> Path:
+    """Return the source that the collection includes, as the role swarm_agent finds it."""
+    collection = Path(__file__).resolve().parents[2]
+    bundled = collection / "roles/swarm_agent/files/dist"
+    return bundled if bundled.is_dir() else (collection / "../../../..").resolve()
 
 
 def compute_version(source: str, cache: Path) -> str:
@@ -215,8 +222,10 @@ class ActionModule(ActionBase):
         # The URL may hold a password, so the host gets it only within the plan, which is not logged.
         setting = str(arguments.pop("index", None) or "none")
         index = _dependencies.offer_index(setting, _pip_settings.read(), is_offline=bool(arguments.get("wheels")))
+        version = compute_version(arguments["source"], Path(constants.DEFAULT_LOCAL_TMP))
+        if mismatch := version_pin.describe_mismatch(arguments.pop("pin", None), version):
+            raise AnsibleActionFail(mismatch)
         if switch(arguments, "source_only", False):
-            compute_version(arguments["source"], Path(constants.DEFAULT_LOCAL_TMP))
             return {**result, "changed": False}
         source = Source(arguments["source"])
         arguments["wanted"] = source.name

@@ -6,11 +6,10 @@ from __future__ import annotations
 import base64
 import io
 import zipfile
-from pathlib import Path
 from typing import Any
 
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
+from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, find_source
 
 # What the program imports from the core. An earlier release has no folder core, and may need fewer files.
 _SHARED = (
@@ -21,13 +20,6 @@ _SHARED = (
     "objects/images.py",
     "objects/json_types.py",
 )
-
-
-def find_source() -> Path:
-    """As the role swarm_agent finds it."""
-    collection = Path(__file__).resolve().parents[2]
-    bundled = collection / "roles/swarm_agent/files/dist"
-    return bundled if bundled.is_dir() else (collection / "../../../..").resolve()
 
 
 def build_program(source: Any) -> bytes:

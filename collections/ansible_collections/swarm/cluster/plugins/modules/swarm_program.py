@@ -75,6 +75,11 @@ options:
     elements: path
     default: []
     version_added: 0.2.0
+  pin:
+    description:
+      - Fail, without contacting the host, unless O(source) has this version.
+    type: str
+    version_added: 0.12.0
   source_only:
     description:
       - Whether to check only O(source), without contacting the host.
@@ -309,6 +314,7 @@ def main():
             "keep": {"type": "int", "default": 2},
             "activate": {"type": "bool", "default": True},
             "files": {"type": "list", "elements": "path", "default": []},
+            "pin": {"type": "str"},
             "source_only": {"type": "bool", "default": False},
             "archive": {"type": "path"},
             "wanted": {"type": "str"},

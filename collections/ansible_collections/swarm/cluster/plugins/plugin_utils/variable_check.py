@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Report the settings that a run would ignore, as soon as that is known.
 
-1. Before any connection: undefined names, and unused files beside the user's playbook. The result is
-   registered as ``cluster_variable_check``. With such files, hosts keep their settings.
+1. Before any connection: undefined names, unused files beside the user's playbook, and the pinned
+   version. The result is registered as ``cluster_variable_check``. With such files,
+   hosts keep their settings.
 2. After Ansible has gathered facts, if a setting needs them: the names that are still undefined.
 3. After the hosts' inspection: the unused files again, which stop the creation of a swarm.
 """
@@ -10,20 +11,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
+from ansible import constants
+from ansible.errors import AnsibleError
 from ansible.template import Templar
 from ansible.utils.vars import load_extra_vars
+from ansible_collections.swarm.cluster.plugins.action.swarm_program import compute_version, find_source
 from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     inventory_groups,
     node_states,
     playbook_variables,
     run_facts,
     variable_references,
+    version_pin,
     workload_variables,
 )
 from ansible_collections.swarm.cluster.plugins.plugin_utils.inventory_groups import GroupNames, Variables
-from ansible_collections.swarm.cluster.plugins.plugin_utils.unread_variables import UnreadSearch
+from ansible_collections.swarm.cluster.plugins.plugin_utils.unread_variables import Unread, UnreadSearch
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import UndefinedReference
 
 RESULT = "cluster_variable_check"
@@ -57,7 +63,7 @@ class VariableCheck:
         if not undefined:
             warnings += _warn_of_values(settings)
         return {
-            "problems": _describe(errors),
+            "problems": _describe(errors) or self._check_version(playbook, unread),
             "warnings": warnings,
             "playbook": playbook,
             "roles": sorted(roles),
@@ -67,6 +73,36 @@ class VariableCheck:
             "lacks_workloads": unread.has_workloads,
             "keeping_hosts": self._list_undecided(hosts) if unread.has_any else [],
         }
+
+    def _check_version(self, playbook: str, unread: Unread) -> list[str]:
+        """Refuse to install another version than the pinned one."""
+        found = []
+        for host in node_states.select_hosts(self._templar, self._variables, self._hosts):
+            own = {**self._variables["hostvars"].raw_get(host), **self._overrides}
+            is_pinned = version_pin.VARIABLE in own or version_pin.VARIABLE in unread.settings
+            if not is_pinned or not self._installs_agent(playbook, own):
+                continue
+            if version_pin.VARIABLE in unread.settings:
+                return [f"this run cannot check {version_pin.VARIABLE}", *unread.messages]
+            if version_pin.VARIABLE not in inventory_groups.read_allowed(self._templar, own):
+                found.append(self._compare_version({**own, "hostvars": self._variables["hostvars"]}))
+        return list(filter(None, dict.fromkeys(found)))
+
+    def _installs_agent(self, playbook: str, own: Variables) -> bool:
+        if playbook == "migrate":
+            return self._templar.template(own.get("cluster_step")) in ("install", "finish")
+        if playbook in ("site", "scale"):
+            return bool(variable_references.select_tags(["agent"], self._variables, self._play.tags))
+        return playbook in ("upgrade", "restore", "readdress")
+
+    def _compare_version(self, own: Variables) -> str:
+        try:
+            evaluate = self._templar.copy_with_new_env(available_variables=own).template
+            pin, source = evaluate(own[version_pin.VARIABLE]), evaluate(own.get("swarm_agent_source"))
+        except AnsibleError:
+            return ""  # the value needs facts, and the role compares it
+        version = compute_version(str(source or find_source()), Path(constants.DEFAULT_LOCAL_TMP))
+        return version_pin.describe_mismatch(pin, version)
 
     def _list_undecided(self, hosts: Sequence[str]) -> list[str]:
         """Return the hosts for which the user has not set ``swarm_keep_settings``."""

@@ -69,14 +69,18 @@ def load_playbook_options() -> dict[str, Any]:
     return dict(yaml.safe_load((_COLLECTION / "meta/options.yml").read_text()))
 
 
+def select_tags(tags: Collection[str], variables: Variables, import_tags: Collection[str]) -> set[str]:
+    """Return those of site.yml's tags that a run selects. ``import_tags``: those of the user's import."""
+    selected = set(variables["ansible_run_tags"])
+    found = set(tags).difference(variables["ansible_skip_tags"])
+    return found & selected if selected.isdisjoint({"all", "tagged", *import_tags} - {"always"}) else found
+
+
 def select_roles(playbook: str, variables: Variables, import_tags: Collection[str]) -> set[str]:
-    """Return the roles whose settings a run uses. ``import_tags``: those of the user's import."""
+    """Return the roles whose settings a run uses."""
     if playbook in ("upgrade", "readdress"):
         return set(_INSTALLERS)
-    selected = set(variables["ansible_run_tags"])
-    tags = _TAGS_BY_PLAYBOOK.get(playbook, set()).difference(variables["ansible_skip_tags"])
-    if selected.isdisjoint({"all", "tagged", *import_tags} - {"always"}):
-        tags &= selected
+    tags = select_tags(_TAGS_BY_PLAYBOOK.get(playbook, ()), variables, import_tags)
     return {role for tag in tags for role in _ROLES_BY_TAG[tag]}
 
 

@@ -5,3 +5,6 @@ db_memory: 2G
 
 ansible_user: admin
 ansible_become: true
+
+# To stop runs that would install another version of the agent, uncomment the next line.
+# swarm_agent_version: "0.12.0"

@@ -11,6 +11,7 @@
 - name: Install the program
   swarm.cluster.swarm_program:
     source: "{{ swarm_agent_found }}"
+    pin: "{{ swarm_agent_version }}"
     python: "{{ swarm_agent_python }}"
     wheels: "{{ swarm_agent_wheels or omit }}"
     index: "{{ swarm_agent_used_index }}"

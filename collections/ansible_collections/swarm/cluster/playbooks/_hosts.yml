@@ -13,6 +13,7 @@
     {{ '!all' if lookup('swarm.cluster.swarm_site', 'skips_hosts')
        else lookup('swarm.cluster.swarm_group', 'managers') }}
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars:
     cluster_configured: "{{ lookup('swarm.cluster.swarm_site', 'are_managers_configured') }}"
   pre_tasks:
@@ -35,6 +36,7 @@
     {{ '!all' if lookup('swarm.cluster.swarm_site', 'skips_workers')
        else lookup('swarm.cluster.swarm_group', 'workers') }}
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   pre_tasks:
     - name: Skip the role on workers without drift
       ansible.builtin.meta: end_host
@@ -50,6 +52,7 @@
     {{ '!all' if lookup('swarm.cluster.swarm_site', 'have_all_passed')
        else lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   any_errors_fatal: true
   serial: 3  # even the smallest subnet has room for the containers of so many hosts
   roles: [pipelining]
@@ -74,6 +77,7 @@
     {{ '!all' if lookup('swarm.cluster.swarm_site', 'matches_inventory')
        else lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Install or remove the reverse proxy

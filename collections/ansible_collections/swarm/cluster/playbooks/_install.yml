@@ -7,6 +7,7 @@
        else [lookup('swarm.cluster.swarm_group', 'managers', 'workers')]
             + lookup('swarm.cluster.swarm_site', 'departure.hosts_without_tools') }}
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars:
     cluster_installed: "{{ lookup('swarm.cluster.swarm_site', 'is_installed') }}"
     # The roles reuse the facts of the preflight checks, unless a migration has followed those.

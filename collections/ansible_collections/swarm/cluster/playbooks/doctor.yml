@@ -8,6 +8,7 @@
 - name: Run swarm diagnostics
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Find reachable managers

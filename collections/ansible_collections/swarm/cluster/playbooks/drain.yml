@@ -8,6 +8,7 @@
 - name: Set node availability
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: 1
   vars:
     cluster_node: >-

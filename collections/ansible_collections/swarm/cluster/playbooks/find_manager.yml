@@ -10,6 +10,7 @@
   tags: [always]
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: 1
   roles: [pipelining]
   tasks:
@@ -20,6 +21,7 @@
   tags: [always]
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   tasks:
     - name: Select a manager for later plays
       ansible.builtin.import_tasks: tasks/working_manager.yml

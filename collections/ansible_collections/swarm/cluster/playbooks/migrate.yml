@@ -4,6 +4,7 @@
   # As internal/check.yml, but the inventory may have no groups yet.
   hosts: all,localhost
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   tasks:
     - name: Check the options
       swarm.cluster.swarm_inventory:
@@ -14,6 +15,7 @@
   # The first check has no inventory yet: --inventory root@MANAGER,
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') if q('swarm.cluster.swarm_hosts', 'managers') else 'all' }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   any_errors_fatal: true
   vars:
     cluster_current_step: "{{ cluster_step | default('check') }}"
@@ -75,6 +77,7 @@
 - name: Choose the mode of the hosts
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') if cluster_step | default('') == 'install' else '!all' }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   tasks:
     - name: Share the engines with Docker Swarm
       ansible.builtin.set_fact:

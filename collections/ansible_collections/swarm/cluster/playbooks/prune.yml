@@ -8,6 +8,7 @@
 - name: Prune containers and images
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Remove stopped containers and unused images

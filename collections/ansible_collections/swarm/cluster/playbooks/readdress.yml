@@ -10,6 +10,7 @@
 - name: Find changed addresses
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars:
     cluster_stated: "{{ swarm_agent_advertise_addr | default('', true) or swarm_advertise_addr | default('', true) }}"
     cluster_known: "{{ ansible_facts.cluster_host.swarm.address }}"
@@ -110,6 +111,7 @@
 - name: Update advertise addresses one host at a time
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: 1
   roles: [pipelining]
   tasks:

@@ -9,6 +9,7 @@
 - name: Reboot hosts one at a time
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: 1
   vars:
     cluster_leaves: true

@@ -10,6 +10,7 @@
 - name: Inspect the hosts
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Gather facts about the host
@@ -73,6 +74,7 @@
 - name: Prepare the removal
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   any_errors_fatal: true
   roles: [pipelining]
   tasks:
@@ -182,6 +184,7 @@
 - name: Remove the workers
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Leave the swarm and remove the agent
@@ -190,6 +193,7 @@
 - name: Remove the managers
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Leave the swarm and remove the agent
@@ -198,6 +202,7 @@
 - name: Resume notifications
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: End the silence of notifications

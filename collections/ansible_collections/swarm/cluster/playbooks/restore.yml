@@ -11,6 +11,7 @@
 - name: Check the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   any_errors_fatal: true
   vars: &scratch
     cluster_scratch: /var/lib/swarm-agent/backup
@@ -119,6 +120,7 @@
 - name: Install the engine and the agent on the first manager
   hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   pre_tasks:
     - name: Run preflight checks
       ansible.builtin.include_role:
@@ -132,6 +134,7 @@
 - name: Restore the swarm on the first manager
   hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars: *scratch
   roles: [pipelining]
   tasks:
@@ -206,6 +209,7 @@
 - name: Remove stale node records
   hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     # A restored manager first gives the former nodes time to report.
@@ -254,6 +258,7 @@
 - name: Restore volumes and wait for the services
   hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars:
     # A backup target is for the loss of all hosts, so a former node that is not in the inventory counts as off.
     # A rehearsal shares no data with the former nodes.

@@ -10,6 +10,7 @@
 - name: Remove nodes that have left the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Skip removal if cluster_remove is empty

@@ -10,6 +10,7 @@
   tags: [always]
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   # A release needs only one manager.
   ignore_unreachable: "{{ cluster_variable_check.roles | default([]) == ['swarm_workloads'] }}"
   roles: [pipelining]
@@ -26,6 +27,7 @@
 - name: Find a manager if the tags select no work on hosts
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'searched_hosts') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: "{{ 1 if 'workloads' in ansible_run_tags else 0 }}"
   roles: [pipelining]
   tasks:
@@ -50,6 +52,7 @@
   tags: [workloads]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'workload_hosts') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Converge the workloads
@@ -66,6 +69,7 @@
 - name: Summarize the run
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Get the swarm's final state

@@ -11,6 +11,7 @@
 - name: Check the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Check groups and variables
@@ -21,6 +22,7 @@
 - name: Check for updates
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Keep the host's settings
@@ -52,6 +54,7 @@
 - name: Upgrade agents one at a time
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: 1
   vars: &node_vars
     cluster_leaves: true
@@ -95,6 +98,7 @@
 - name: Upgrade engines one at a time
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: 1
   vars:
     <<: *node_vars

@@ -7,6 +7,7 @@
     {{ q('swarm.cluster.swarm_group', 'managers', errors='ignore') | select('in', groups) | list
        + groups | select('search', 'managers$') | list + ['all', 'localhost'] }}
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   tasks:
     - name: Check the options
       swarm.cluster.swarm_inventory:

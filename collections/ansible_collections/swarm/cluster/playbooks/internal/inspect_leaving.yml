@@ -5,6 +5,7 @@
   tags: [membership]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.inspected_hosts') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [../roles/pipelining]
   tasks:
     # The next play reports the errors of present hosts. An absent one may be off since its removal.

@@ -3,6 +3,7 @@
 - name: Update the engine and the agent after the removal
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.postponed_hosts') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: 1
   roles:
     - role: ../roles/pipelining  # noqa: role-name[path]

@@ -4,6 +4,7 @@
   tags: [workloads]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.deploying_hosts') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [../roles/pipelining]
   tasks:
     - name: Skip the role without lists of workloads
@@ -19,6 +20,7 @@
   tags: [membership]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.removing_hosts') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [../roles/pipelining]
   tasks:
     - name: Fail if the run did not finish on a host that stays
@@ -71,6 +73,7 @@
   tags: [membership]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.staying_hosts') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [../roles/pipelining]
   tasks:
     - name: Skip hosts whose ports are not managed
@@ -92,6 +95,7 @@
   tags: [membership]
   hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.stopping_hosts') }}"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [../roles/pipelining]
   tasks:
     - name: Leave the swarm

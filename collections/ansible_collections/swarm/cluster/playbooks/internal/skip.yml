@@ -3,3 +3,4 @@
 - name: Leave the installation unchanged
   hosts: "!all"
   gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"

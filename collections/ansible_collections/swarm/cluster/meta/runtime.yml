@@ -29,6 +29,7 @@ action_groups:
     - swarm_service
     - swarm_service_info
     - swarm_settings
+    - swarm_smoke_network
     - swarm_smoke_test
     - swarm_stack
     - swarm_stack_info

@@ -7,37 +7,30 @@
     - swarm_agent_smoke_test | default(true) | bool
     - not ansible_check_mode
     - not ansible_facts.cluster_host.smoke_test.passed
-  vars:
-    cluster_test_network: swarm-agent-smoke-test-{{ (ansible_play_batch | first | hash('sha256'))[:12] }}
   block:
     - name: Create a temporary overlay network
-      swarm.cluster.swarm_network:
-        name: "{{ cluster_test_network }}"
-        attachable: true
+      swarm.cluster.swarm_smoke_network:
+        run_id: "{{ ansible_facts.cluster_host.run_id }}"
       delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
       run_once: true
-      changed_when: false
+      register: cluster_test_network
 
     - name: Start a container on it and resolve a name
       swarm.cluster.swarm_smoke_test:
-        network: "{{ cluster_test_network }}"
+        network: "{{ cluster_test_network.name }}"
       register: cluster_tested
       failed_when: false
 
     - name: Remove the temporary network
-      swarm.cluster.swarm_network:
-        name: "{{ cluster_test_network }}"
+      swarm.cluster.swarm_smoke_network:
+        run_id: "{{ ansible_facts.cluster_host.run_id }}"
         state: absent
       delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
       run_once: true
       register: cluster_removed
-      until: "'in use by' not in cluster_removed.msg | default('')"
-      retries: 15
-      delay: 2
-      changed_when: false
       # An error here must not hide why the test failed.
       failed_when:
-        - cluster_removed.network is not defined
+        - cluster_removed.name is not defined
         - ansible_play_batch | map('extract', hostvars) | map(attribute='cluster_tested.address', default='') is all
 
     - name: Fail if the host cannot run tasks

@@ -14,6 +14,7 @@ description:
     The agent connects it as it connects a task. The host may be a worker, and may be drained.
   - The image is made of the host's C(getent) and C library, so no registry is needed.
     Container and image are removed afterwards.
+  - Simultaneous tests of one host wait for each other.
 extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
@@ -54,10 +55,13 @@ address:
 """
 
 import contextlib
+import errno
 import io
 import re
+import socket
 import tarfile
 import time
+from collections.abc import Iterator
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
@@ -74,6 +78,28 @@ ALIAS = "swarm-agent-smoke-test-alias"
 # Before 2.34, glibc loads these at run time, so ldd does not list them.
 DNS_LIBRARIES = ("libnss_dns.so.2", "libresolv.so.2")
 POLL_INTERVAL_S = 0.5
+LOCK_TIMEOUT_S = 180
+
+
+@contextlib.contextmanager
+def exclude_other_tests() -> Iterator[None]:
+    """Hold this host's lock. An abstract socket needs no permission, and ends with the process."""
+    deadline = time.monotonic() + LOCK_TIMEOUT_S
+    with socket.socket(socket.AF_UNIX) as lock:
+        while True:
+            try:
+                lock.bind(f"\0{NAME}")
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+                if time.monotonic() >= deadline:
+                    raise OSError(
+                        f"the test of another run is still active after {LOCK_TIMEOUT_S} s"
+                    ) from None
+                time.sleep(POLL_INTERVAL_S)
+            else:
+                break
+        yield
 
 
 def build_rootfs(getent: str, ldd_output: str) -> bytes:
@@ -171,7 +197,9 @@ def main() -> None:
     }
     module = AnsibleModule(argument_spec=spec)
     try:
-        module.exit_json(**run(module))
+        with exclude_other_tests():
+            result = run(module)
+        module.exit_json(**result)
     except (ApiError, OSError) as error:
         module.fail_json(msg=f"swarm_smoke_test: {error}")
 

@@ -178,3 +178,18 @@ def test_next_step_follows_the_project(tmp_path, inventory, start):
     manager = {"inventory_hostname": "one", "ansible_host": "192.0.2.11"}
     manager |= {"ansible_user": "admin", "ansible_port": 2222}
     assert site_summary.describe_next_step(manager, tmp_path, "hosts.ini").startswith(start)
+
+
+def test_only_running_nodes_with_one_name_get_a_warning():
+    nodes = [build_node("ubuntu", Addr=f"192.0.2.{n}") for n in (1, 2)]
+    nodes += [build_node("rebuilt"), build_node("rebuilt", State="down")]
+    (warning,) = site_summary.describe_shared_names(nodes)
+    assert warning.startswith("the hosts at 192.0.2.1 and 192.0.2.2 are all named ubuntu")
+
+
+@LONG
+def test_unchanged_run_warns_of_two_hosts_with_one_name(tmp_path):
+    nodes = [build_node("m1", "manager"), build_node("worker") | {"Description": {"Hostname": "m1"}}]
+    write_members(tmp_path, nodes)
+    run = run_playbook(tmp_path, "[managers]\nm1\n[workers]\nworker", "swarm.cluster.site")
+    assert (run.code, "[WARNING]: the hosts at m1 and worker are all named m1" in run.output) == (0, True)

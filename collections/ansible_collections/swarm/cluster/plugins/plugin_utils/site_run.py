@@ -156,7 +156,8 @@ class SiteRun:
         if not hosts or not all(map(_is_configured, hosts.values())):
             return False
         nodes = json.loads(next(iter(hosts.values()))["swarm_manager_nodes"])
-        return len(nodes) == len(hosts) and all(
+        names = {node["Description"]["Hostname"] for node in nodes.values()}
+        return len(names) == len(nodes) == len(hosts) and all(
             _get_drift(own)["proxy_as_desired"]
             if host in proxies
             else not run_facts.get_facts(own)["proxy"]["installed"]

@@ -64,6 +64,23 @@ def describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> str:
     return f"The swarm has {size}. {states or 'All nodes are ready.'}"
 
 
+def describe_shared_names(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Warn of running nodes with one host name. A node that is down may be a rebuilt host's former one."""
+    addresses: dict[str, list[str]] = {}
+    for node in nodes:
+        if node["Status"]["State"] == "ready":
+            addresses.setdefault(node["Description"]["Hostname"], []).append(
+                node["Status"].get("Addr") or node["ID"]
+            )
+    return [
+        f"the hosts at {' and '.join(found)} are all named {name}, so commands and constraints cannot select "
+        "one of them by name. Give each its own name (hostnamectl set-hostname NAME), and restart docker "
+        "and swarm-agent on it"
+        for name, found in sorted(addresses.items())
+        if len(found) > 1
+    ]
+
+
 def _list_states(node: Mapping[str, Any]) -> Iterator[str]:
     if node["Status"]["State"] != "ready":
         yield "Not ready"

@@ -1,8 +1,10 @@
 """A declared service equals its task, and gets the current secrets and configs, in a simulated swarm."""
 
 import copy
+import re
 
 import pytest
+import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _compare,
     _exclusive,
@@ -16,6 +18,7 @@ from swarm_agent.core.control.revisions import canonical
 from swarm_agent.core.objects.labels import handover
 from swarm_agent.takeover import specs
 from tests.ansible import test_outcomes
+from tests.ansible.test_playbooks import ROOT
 
 swarm = test_outcomes.swarm
 
@@ -318,3 +321,14 @@ def test_second_run_changes_nothing(swarm, options):
     for stated in (options, {"mode": options.get("mode", "replicated")}, options):
         results = [declare(swarm, image, secrets=KEY, **stated) for _ in range(2)]
         assert (results[1]["changed"], results[1]["reset"]) == (False, [])
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/quick-start.md"])
+def test_first_example_closes_a_port_that_the_user_deletes(swarm, page):
+    plays = yaml.safe_load(re.search(r"(?s)```yaml\n(- name:.*?)```", (ROOT / page).read_text())[1])
+    options = plays[-1]["tasks"][0]["swarm.cluster.swarm_service"] | {"image": "web:1"}
+    swarm.run("swarm_service", **options)
+    assert read_spec(swarm)["EndpointSpec"]["Ports"]
+    del options["publish"]
+    assert swarm.run("swarm_service", **options)["changed"]
+    assert not read_spec(swarm)["EndpointSpec"].get("Ports")

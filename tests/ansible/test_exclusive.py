@@ -326,7 +326,8 @@ def test_second_run_changes_nothing(swarm, options):
 @pytest.mark.parametrize("page", ["README.md", "docs/quick-start.md"])
 def test_first_example_closes_a_port_that_the_user_deletes(swarm, page):
     plays = yaml.safe_load(re.search(r"(?s)```yaml\n(- name:.*?)```", (ROOT / page).read_text())[1])
-    options = plays[-1]["tasks"][0]["swarm.cluster.swarm_service"] | {"image": "web:1"}
+    options = plays[-1]["tasks"][0]["swarm.cluster.swarm_service"]
+    options |= {"image": "web:1", "resolve_image": "never"}
     swarm.run("swarm_service", **options)
     assert read_spec(swarm)["EndpointSpec"]["Ports"]
     del options["publish"]

@@ -33,7 +33,8 @@ def test_boolean_is_converted_wherever_it_is_used(name, all_tasks):
     uses = [expression for expression in expressions if re.search(rf"\b{name}\b", expression)]
     assert uses
     # With default(omit) it is a module's argument, which the module converts. NAME=true is advice.
-    unconverted = rf"\b{name}\b(?!( \| default\([\w ]+\))? \| bool| \| default\(omit\)| is defined|=true)"
+    converted = r"( \| default\([\w .]+\))? \| (bool|default\(omit\))| is defined|=true"
+    unconverted = rf"(?<!\.)\b{name}\b(?!{converted})"
     assert [use for use in uses if re.search(unconverted, use)] == []
 
 

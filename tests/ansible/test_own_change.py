@@ -83,7 +83,8 @@ def test_rotation_succeeds_only_with_its_own_root(run, root, superseded):
     pem = "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----".format
     swarm = {"Spec": {}, "RootRotationInProgress": False, "TLSInfo": {"TrustRoot": pem(root)}}
     options = {"signing_ca_cert": pem("ours"), "signing_ca_key": "KEY", "resume": {"root": True}}
-    result = run("swarm_settings", {"GET /swarm": [swarm]}, **options)
+    node = {"Status": {"State": "ready"}, "Description": {"TLSInfo": swarm["TLSInfo"]}}
+    result = run("swarm_settings", {"GET /swarm": [swarm], "GET /nodes": [[node]]}, **options)
     assert result.get("failed", False) == ("was superseded" in result.get("msg", "")) == superseded
 
 

@@ -141,6 +141,10 @@ def use_of(node_network: str, host: HostNet) -> str:
     return f"asks the name server {server}" if server else ""
 
 
+# The shared address space of RFC 6598. Mesh VPNs drop packets from it that arrive on other links than theirs.
+_LAST_RESORT = tuple(f"100.{second}.0.0/12" for second in (64, 80, 96, 112))
+
+
 def choose_node_network(host: HostNet, pools: Iterable[str]) -> str:
     """The first candidate that the host does not use and the address pools need not share. Wider routes are avoided if possible.
 
@@ -149,11 +153,15 @@ def choose_node_network(host: HostNet, pools: Iterable[str]) -> str:
     """
     taken = [ipaddress.IPv4Network(pool) for pool in pools]
     routes = [ipaddress.ip_network(used.subnet) for used in host.subnets]
-    possible = [
-        found
-        for found in map(ipaddress.IPv4Network, _candidates())
-        if not any(found.supernet_of(pool) for pool in taken) and not use_of(str(found), host)
-    ]
+
+    def select_free(candidates: Iterable[str]) -> list[ipaddress.IPv4Network]:
+        return [
+            found
+            for found in map(ipaddress.IPv4Network, candidates)
+            if not any(found.supernet_of(pool) for pool in taken) and not use_of(str(found), host)
+        ]
+
+    possible = select_free(_candidates()) or select_free(_LAST_RESORT)
     beyond = (found for found in possible if not any(found.overlaps(route) for route in routes))
     chosen = next(beyond, None) or next(iter(possible), None)
     if chosen is None:
@@ -165,7 +173,6 @@ def _candidates() -> Iterator[str]:
     """Private ranges, the widest first. Without those from which the engine and the default address pools take their first subnets."""
     yield NODE_NETWORK
     yield from (f"10.{second}.0.0/12" for second in range(224, 0, -16))
-    yield from (f"100.{second}.0.0/12" for second in (64, 80, 96, 112))
     yield from ("198.18.0.0/15", "172.16.0.0/16")
     yield from (f"10.{second}.0.0/16" for second in range(255, 0, -1))
 

@@ -118,7 +118,7 @@ async def describe(
         held_ports=held_ports,
         subnets=host_net.subnets,
         addresses=host_net.addresses,
-        mtu=host_net.mtus.get(data_addr, 0),
+        mtu=host_net.get_mtu(data_addr),
         ipv6=host_net.ipv6,
         tunnel_key=host_net.tunnel_key,
         tunnel_port=host_net.tunnel_port,

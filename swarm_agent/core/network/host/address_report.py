@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TypeVar
 
 from swarm_agent.core.network.dns import resolvconf
-from swarm_agent.core.network.kernel import host_ipv6
+from swarm_agent.core.network.kernel import host_ipv6, uplinks
 from swarm_agent.core.network.kernel.netlink import Netlink
 from swarm_agent.core.network.kernel.netlink_format import (
     IFA_ADDRESS,
@@ -78,6 +78,8 @@ def read() -> HostNet:
                 mtus[address] = link.mtu
                 if not link.name.startswith(_ENGINES):
                     addresses.add(address)
+        if default := links.get(uplinks.find_default_link(route)):
+            mtus[""] = default.mtu
         for subnet, device in _routes(route, links):
             found.setdefault(subnet, HostSubnet(subnet=subnet, device=device))
     return HostNet(

@@ -87,6 +87,7 @@ class NetworkRepair:
             str, float
         ] = {}  # when a bridge was last made anew, by namespace (time.monotonic)
         self._task_addresses: dict[str, str] = {}  # by containers' link; "" for a plain container
+        self._tunnel_source = ""  # the data address, once all tunnels have it as their source
         self._host_kept = math.inf  # since when the host's settings have been as they should
 
     def look(
@@ -101,6 +102,8 @@ class NetworkRepair:
         if thorough:
             self._checked.clear()
             self.restore_files(current)
+        with contextlib.suppress(*FAILURES):  # the checks below report a broken network
+            self._set_tunnel_sources(spaces, current)
         checked, self._checked = self._checked, {}
         troubles: dict[str, str] = {}
         gone = self._joined()
@@ -150,6 +153,20 @@ class NetworkRepair:
     def repaired(self) -> tuple[Trouble, ...]:
         """What other programs changed within the last hour."""
         return self._repairs.told(time.monotonic())
+
+    def _set_tunnel_sources(self, spaces: Spaces, current: Plan) -> None:
+        """Recreate the tunnels that were created before the host got its data address, as during a boot."""
+        node = current.node
+        if node is None or node.data_addr == self._tunnel_source:
+            return
+        if not spaces.has_had_address(node.data_addr):
+            return
+        if links.lacks_source(spaces.get(NODE_NETNS)):
+            links.make_node(spaces, node, rewrite=False)
+        for overlay in current.overlays.values():
+            if links.lacks_source(spaces.get(overlay.netns)):
+                links.make_overlay(spaces, overlay, rewrite=False)
+        self._tunnel_source = node.data_addr
 
     def _look_at_encryption(self, spaces: Spaces, encryption: EncryptionPlan) -> None:
         with self._noting(spaces.get(WIREGUARD_NETNS)):

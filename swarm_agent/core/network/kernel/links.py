@@ -82,7 +82,8 @@ def make_overlay(spaces: Spaces, overlay: OverlayPlan, *, rewrite: bool = True) 
     space.forget_links()
     route.ensure_link("lo")
     _make_bridge(route, mac_of(overlay.subnets[0].gateway), overlay.mtu)
-    tunnel = _Tunnel(overlay.vni, overlay.data_addr, overlay.vxlan_port, overlay.mtu)
+    source = overlay.data_addr if overlay.encrypted else _choose_source(spaces, overlay.data_addr)
+    tunnel = _Tunnel(overlay.vni, source, overlay.vxlan_port, overlay.mtu)
     _make_tunnel(_way_out(spaces, encrypted=overlay.encrypted), space, TUNNEL, tunnel)
     space.watch.tunnel = route.index(TUNNEL)
     route.ensure_link(TUNNEL, master=route.index("br0"), mtu=overlay.mtu)
@@ -171,7 +172,7 @@ def make_node(spaces: Spaces, node: NodePlan, *, rewrite: bool = True) -> None:
     route.ensure_link("lo")
     _make_bridge(route, mac_of(node.gateway), node.mtu)
     mac = mac_of(node.host_address)
-    end = node.host_address if node.encrypted else node.data_addr
+    end = node.host_address if node.encrypted else _choose_source(spaces, node.data_addr)
     tunnel = _Tunnel(NODE_VNI, end, node.underlay.vxlan_port, node.mtu, mac)
     _make_tunnel(_way_out(spaces, encrypted=node.encrypted), space, rules.SWING, tunnel)
     space.watch.tunnel = route.index(rules.SWING)
@@ -363,13 +364,28 @@ def _make_bridge(route: Netlink, mac: str, mtu: int) -> None:
 
 
 class _Tunnel(NamedTuple):
-    """A vxlan device. ``local``: this host's data address; ``port``: of UDP, on both ends."""
+    """A vxlan device. ``local``: its source address, if that is fixed; ``port``: of UDP, on both ends."""
 
     vni: int
     local: str
     port: int
     mtu: int
     mac: str | None = None
+
+
+def _choose_source(spaces: Spaces, data_addr: str) -> str:
+    """Return the source address of unencrypted tunnels; "" leaves it to the routes.
+
+    Peers accept only the data address, but behind 1:1 NAT the host cannot send from it. An address that the host
+    has lost stays the source, so that the traffic of a VPN that is down does not leave by the default route.
+    """
+    return data_addr if spaces.has_had_address(data_addr) else ""
+
+
+def lacks_source(space: NamespaceHandles) -> bool:
+    """Whether a network's tunnel exists, and has no fixed source address."""
+    tunnel = space.route.find_link(rules.SWING if space.name == NODE_NETNS else TUNNEL)
+    return tunnel is not None and not tunnel.local
 
 
 def _way_out(spaces: Spaces, *, encrypted: bool) -> NamespaceHandles:

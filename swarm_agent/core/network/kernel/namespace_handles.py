@@ -103,10 +103,17 @@ class Spaces:
 
     def __init__(self) -> None:
         self._open: dict[str | None, NamespaceHandles] = {}
+        self._own_addresses: set[str] = set()
         self.news = select.epoll()
 
     def host(self) -> NamespaceHandles:
         return self._get(None)
+
+    def has_had_address(self, address: str) -> bool:
+        """Whether the host has this IPv4 address, or had it at an earlier call."""
+        if address not in self._own_addresses and self.host().route.is_local(address):
+            self._own_addresses.add(address)
+        return address in self._own_addresses
 
     def get(self, name: str) -> NamespaceHandles:
         """The namespace with that name. If an open namespace has lost its name, the name is restored; its contents are unchanged."""

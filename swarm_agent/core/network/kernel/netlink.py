@@ -282,10 +282,13 @@ class Netlink:
     def make_vxlan(
         self, name: str, *, vni: int, local: str, port: int, mac: str | None, mtu: int, netns_fd: int
     ) -> None:
-        """Create a VXLAN device in the namespace ``netns_fd`` whose outer socket is in *this* namespace."""
+        """Create a VXLAN device in the namespace ``netns_fd`` whose outer socket is in *this* namespace.
+
+        With an empty ``local``, the route to each peer selects the source address.
+        """
         data = (
             attribute(IFLA_VXLAN_ID, u32(vni))
-            + attribute(IFLA_VXLAN_LOCAL, socket.inet_aton(local))
+            + attribute(IFLA_VXLAN_LOCAL, socket.inet_aton(local) if local else bytes(4))
             + attribute(IFLA_VXLAN_LEARNING, b"\0")
             + attribute(IFLA_VXLAN_PROXY, b"\1")
             + attribute(IFLA_VXLAN_PORT, struct.pack("!H", port))
@@ -492,10 +495,18 @@ class Netlink:
 
     def way_to(self, address: str) -> int:
         """Index of the link through which the kernel would send to an IPv4 address; 0 if there is no route."""
+        found = attributes(self._query_route(address)[12:])
+        return int(struct.unpack("=i", found.get(RTA_OIF, b"\0" * 4))[0])
+
+    def is_local(self, address: str) -> bool:
+        """Whether an IPv4 address is this namespace's own, on a link or through a local route."""
+        return self._query_route(address)[7:8] == bytes([RTN_LOCAL])
+
+    def _query_route(self, address: str) -> bytes:
+        """Return the kernel's route to an IPv4 address; empty if there is none."""
         body = struct.pack("=BBBBBBBBI", socket.AF_INET, 32, *([0] * 7))
         kind, data = self.ask(RTM_GETROUTE, body + attribute(RTA_DST, socket.inet_aton(address)))
-        found = attributes(data[12:]) if kind == RTM_NEWROUTE else {}
-        return int(struct.unpack("=i", found.get(RTA_OIF, b"\0" * 4))[0])
+        return data if kind == RTM_NEWROUTE else b""
 
     def route_message(self, route: Route, *, add: bool) -> Message:
         packed, length = split_prefix(route.destination)

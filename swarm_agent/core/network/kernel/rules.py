@@ -38,7 +38,7 @@ _ZONES = """map zones {{ typeof ether saddr : ct zone; {elements}}}
     iifname "swing" ct original zone set ether saddr map @zones
   }}"""
 _SEED = hex(SEED)
-# Where clouds serve metadata and credentials. AWS and Google Cloud use unique local addresses for IPv6.
+# Where clouds serve metadata and credentials. Some use unique local addresses for IPv6.
 _LINK_LOCAL = {"ip": "169.254.0.0/16", "ip6": "fe80::/10, fd00:ec2::254, fd20:ce::254"}
 
 
@@ -113,6 +113,7 @@ def tests() -> dict[str, str]:
         ),
         "nflog": ("inet", unanswered.CHAINS),
         "zones": ("ip", _ZONES.format(elements="")),
+        "ttl_rewriting": ("ip", _build_hop_chains(_IPV4, "192.0.2.0/24")),
         "ipv6": (
             "ip6",
             "chain test { type nat hook prerouting priority -105; ip6 daddr 2001:db8::1 dnat to 2001:db8::2; }",
@@ -254,7 +255,23 @@ def node_table(node: NodePlan) -> str:
     return guard + "".join(_node_table(family, node) for family in _of_node(node))
 
 
+def _build_hop_chains(family: _Family, subnet: str) -> str:
+    """Keep the hop through ov-node from using up a TTL, because a Docker bridge has no such hop.
+
+    Metadata servers send credentials with a TTL of 2, so that containers get them, or 1, which still ends at
+    the host. A raised packet goes to a local task, or to the host, which lowers it again, so routing loops end.
+    """
+    ttl = "ip6 hoplimit" if family.subnets6 else "ip ttl"
+    return f"""chain hop_in {{ type filter hook prerouting priority -140; policy accept;
+    {ttl} 1 iifname != "br0" {family.name} daddr {family.part(subnet)} {ttl} set 2
+  }}
+  chain hop_out {{ type filter hook forward priority -10; policy accept;
+    {ttl} 1 oifname "{NODE_LINK}" ct direction reply {ttl} set 2
+  }}"""
+
+
 def _node_table(family: _Family, node: NodePlan) -> str:
+    hops = _build_hop_chains(family, str(node.subnet)) if node.ttl_rewriting else ""
     zones = _ZONES.format(elements=_elements(_zone_elements(node.underlay, node.peers))) if node.zones else ""
     ip, reject = family.name, "icmpv6" if family.subnets6 else "icmp"
     outside = ""
@@ -286,6 +303,7 @@ def _node_table(family: _Family, node: NodePlan) -> str:
     )
     return f"""{family.clear}table {ip} swarm {{
   {zones}
+  {hops}
   {attached}
   {guard}
   map nodes {{ type ether_addr : mark; {_elements(_peer_elements(node.underlay, node.peers))}}}

@@ -26,9 +26,14 @@ def among(bridges: Iterable[str], links: Iterable[Link], ways: Collection[str]) 
     return frozenset(bridges) & leading
 
 
+def find_default_link(route: Netlink) -> int:
+    """Return the index of the default route's link; 0 if there is none."""
+    return route.way_to(_FAR)
+
+
 def look(bridges: Iterable[str], data_addr: str, route: Netlink) -> frozenset[str]:
     """Those of ``bridges`` that lead off the host. The link with the address ``data_addr`` and the link of the default route are known to.
     ``route``: a socket in the host's namespace."""
     links = route.links().values()
-    indexes = {route.holder(data_addr), route.way_to(_FAR)}
+    indexes = {route.holder(data_addr), find_default_link(route)}
     return among(bridges, links, {link.name for link in links if link.index in indexes})

@@ -45,6 +45,7 @@ class Kernel(Struct, frozen=True):
     zones: bool = True
     ipv6: bool = True
     nflog: bool = True  # report unanswered traffic
+    ttl_rewriting: bool = True
     source_guard: bool = False  # it can enforce that, and the host is configured to
 
 
@@ -132,6 +133,7 @@ class NodePlan(Struct, frozen=True):
     guarded: bool = False  # as ``Kernel.source_guard``
     # With the guard, only these reach link-local addresses: a container may outlive its entry in the view.
     unrestricted: tuple[str, ...] = ()
+    ttl_rewriting: bool = True  # as in ``Kernel``
 
     @property
     def shape(self) -> tuple[object, ...]:
@@ -278,6 +280,7 @@ def plan(
             internal=in_order(set(kept_in.values())),
             beside=in_order(set((beside or {}).values())),
             zones=kernel.zones,
+            ttl_rewriting=kernel.ttl_rewriting,
             underlay=view.underlay,
             ipv6=ipv6 if _has_ipv6(view, kernel) else None,
             encrypted=view.encrypted,

@@ -146,12 +146,16 @@ class HostNet(Part, frozen=True, kw_only=True):
 
     subnets: tuple[HostSubnet, ...] = ()
     addresses: tuple[str, ...] = ()
-    mtus: dict[str, int] = {}
+    mtus: dict[str, int] = {}  # "" has that of the default route, for an address behind NAT
     name_servers: tuple[str, ...] = ()
     ipv6: bool = True
     tunnel_key: bytes = b""
     tunnel_port: int = 0
     source_guard: bool = False  # it is enforced
+
+    def get_mtu(self, address: str) -> int:
+        """Return the MTU of the link that carries an address's traffic; 0 if it is unknown."""
+        return self.mtus.get(address) or self.mtus.get("", 0)
 
 
 class VolumeDetails(Part, frozen=True, kw_only=True):

@@ -214,7 +214,9 @@ _FEATURES = (
         HOSTS,
         "applications",
         setup=f"{UNPACK}, devtools.hosts.images.applications",
-        covers="tests/cluster/applications/ " + _NETWORK,
+        covers="tests/cluster/applications/ "
+        + _NETWORK
+        + _collection("roles/swarm_agent/files/swarm_agent.cil"),
     ),
     _cluster(
         "projects",

@@ -130,6 +130,7 @@ PLACES = {
     "tests/cluster/test_ports.py": "cluster-network",
     "tests/cluster/test_task_identity.py": "cluster-network",
     "tests/cluster/test_raft_processes.py": "cluster-faults",
+    "tests/cluster/test_selinux_policy.py": "cluster-network",
     "tests/cluster/network/": "cluster-network",
     "tests/cluster/network/test_data_path.py": "cluster-core",
     "tests/cluster/network/test_start_cost.py": "cluster-core",

@@ -26,7 +26,7 @@ _MASKED = (
     "systemd-hwdb-update.service systemd-journal-catalog-update.service systemd-sysusers.service"
 )
 # The policy of absent programs is disabled, because loading a module compiles all of it.
-_SELINUX_MODULES = (
+SELINUX_MODULES = (
     "base apt clock container docker firewalld getty hostname iptables lvm netutils shutdown ssh su sudo "
     "unconfined unprivuser staff xdg xserver"
 )
@@ -142,7 +142,7 @@ def _adapt_unit(root: Path) -> None:
 def _label(root: Path) -> None:
     """Label the files now: a relabelling boot takes minutes in emulation."""
     installed = {path.name for path in root.glob("var/lib/selinux/default/active/modules/100/*")}
-    unused = sorted(installed - set(_SELINUX_MODULES.split()))
+    unused = sorted(installed - set(SELINUX_MODULES.split()))
     (root / "root/lab.cil").write_text(_SELINUX_RULES)
     options = ["--noreload", "--install=/root/lab.cil", *(f"--disable={name}" for name in unused)]
     run(["chroot", str(root), "semodule", *options], timeout=900)

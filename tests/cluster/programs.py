@@ -26,6 +26,8 @@ PACKAGES = {
     "wrk": "wrk libluajit-5.1-2",
     "iperf3": "iperf3 libiperf0 libsctp1",
     "ufw": "ufw",
+    "selinux": "selinux-policy-default secilc policycoreutils checkpolicy selinux-utils sepol-utils "
+    "libsepol2 libselinux1 libpcre2-8-0 libc6",
     "old-skopeo": "skopeo",
     "firewalld": "firewalld python3-firewall python3-nftables python3-cap-ng python3-dbus python3-gi "
     "gir1.2-glib-2.0 libgirepository-1.0-1 libglib2.0-0 libffi8 "
@@ -34,6 +36,7 @@ PACKAGES = {
 SUITES = {
     "old-skopeo": "bullseye",  # its 1.2 is older than Ubuntu 22.04's 1.4
     "haproxy-3.0": "trixie",
+    "selinux": "trixie",  # the first with a module for the engine
 }
 
 

@@ -33,7 +33,7 @@ def plan(new, workers=("w1",), playing=None, opening=(), skipping=(), **options)
 def observe(address, **more):
     host = {"node_id": "", "address": address, "data_address": address, "sources": [address]}
     host |= {"address_lost": False, "interfaces": {}, "routes": [], "guarded": False, "firewall": "ufw"}
-    host |= {"other_tables": []}
+    host |= {"other_tables": [], "foreign": []}
     return {"observing": True, "host": host | more}
 
 
@@ -101,12 +101,22 @@ def test_running_swarms_vxlan_port_overrides_the_inventory():
     assert [probe["port"] for probe in sends["m1"]["probes"]] == [4790, 7947]
 
 
-def judge(collected, **probe):
-    observed = {"m1": observe("10.0.0.1"), "w1": observe("10.0.0.2")}
+def judge(collected, manager=None, **probe):
+    observed = {"m1": observe("10.0.0.1", **manager or {}), "w1": observe("10.0.0.2")}
     usual = {"target": "m1", "address": "10.0.0.1", "protocol": "tcp", "port": 2377, "point": "accepted"}
     usual |= {"optional": "", "source": "10.0.0.2", "source_port": 40000, "response": "refused"}
     sent = {"w1": {"sender": 1, "probes": [usual | probe]}}
     return port_verdict.judge(plan(["w1"]), observed, sent, {"m1": collected}, pending=set())
+
+
+def test_address_that_the_host_lacks_is_blamed_only_if_nothing_arrives():
+    manager = {"foreign": ["10.0.0.1"], "interfaces": {"lo": "127.0.0.1", "eth0": "10.0.0.7"}}
+    problem = judge({"seen": []}, manager)["problems"]["w1"]
+    assert "m1 does not have the address 10.0.0.1 (it has 10.0.0.7)" in problem
+    assert "--flush-cache" in problem
+    arrived, accepted = ([point, "tcp", 2377, "10.0.0.2", 40000] for point in ("arrived", "accepted"))
+    assert "the firewall of m1 blocks them" in judge({"seen": [arrived]}, manager)["problems"]["w1"]
+    assert judge({"seen": [arrived, accepted]}, manager) == {"problems": {}, "warnings": []}
 
 
 def test_only_evidence_refuses_a_host():
@@ -195,5 +205,7 @@ def test_unreachable_member_causes_only_warnings():
 def test_advice_names_tables_that_its_rule_does_not_affect():
     tables = list_other_tables(["ip filter", "ip nat", "inet swarm_guard", "ip docker-bridges", "inet mine"])
     probe = port_verdict.BlockedProbe("m1", "10.0.0.1", "w1", "10.0.0.2", "udp", 4789, True, "", 0)
-    text = port_verdict._describe([probe], {"w1": {"firewall": "iptables", "other_tables": tables}})
+    text = port_verdict._describe(
+        [probe], {"w1": {"firewall": "iptables", "other_tables": tables, "foreign": []}}
+    )
     assert text.endswith("so also check inet mine (nft list ruleset).")

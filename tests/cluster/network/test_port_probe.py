@@ -240,3 +240,20 @@ def test_ports_are_opened_in_ufw_and_firewalld_and_closed_again(network):
 
     assert network.play(playbook=RESET).changed == {"h1", "h2"}
     assert list_rules() == before
+
+
+def test_address_that_a_host_lacks_is_named_unless_nat_leads_it_there(network):
+    address = "10.92.0.{{ 9 if inventory_hostname == 'h3' else inventory_hostname[1] }}"
+    result = network.play(swarm_advertise_addr=address)
+    assert "h3" in result.failed
+    assert "h3 does not have the address 10.92.0.9 (it has 10.92.0.3)" in result.text
+    assert "cloud firewall" not in result.text
+
+    translate = """table ip provider {
+      chain in { type filter hook prerouting priority -300; ip daddr 10.92.0.9 ip daddr set 10.92.0.3; }
+      chain out { type filter hook postrouting priority 300; ip saddr 10.92.0.3 ip saddr set 10.92.0.9; }
+    }"""
+    network.hosts[3].run("nft", "-f", "-", input=translate)
+    for number in (1, 2):
+        network.hosts[number].run("ip", "route", "add", "10.92.0.9", "via", "10.92.0.3")
+    assert not network.play(swarm_advertise_addr=address).failed

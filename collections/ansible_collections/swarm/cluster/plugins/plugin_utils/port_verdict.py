@@ -6,6 +6,9 @@
 3. In check mode, it also passes if it arrived at a firewall that the run would open.
 4. Otherwise the new hosts of the pair are refused, or only warned about if the port is optional.
 
+If the packets do not arrive at an address that the target lacks, the message names that address first. It is
+no reason to refuse a host, because 1:1 NAT may lead it there.
+
 A member drops VXLAN packets of non-members before its firewall sees them, so these pass once they arrive. If
 that firewall blocks another port, the rules to add include the VXLAN port.
 """
@@ -137,19 +140,30 @@ def _describe_pair(probes: list[BlockedProbe], hosts: Json) -> str:
     sources = " and ".join(sorted({probe.source_address for probe in probes}))
     targets = " and ".join(sorted({probe.target_address for probe in probes}))
     pair = f"{first.source} ({sources}) cannot reach {first.target} ({targets}) on {ports}"
+    target = hosts[first.target]
+    foreign = sorted({probe.target_address for probe in probes}.intersection(target["foreign"]))
+    if foreign and not first.arrived:
+        own = [one for name, one in target["interfaces"].items() if not name.startswith(CONTAINER_LINKS)]
+        return (
+            f"{pair}: {first.target} does not have the address {' or '.join(foreign)} (it has "
+            f"{_shorten([one for one in own if not one.startswith('127.')]) or 'none'}). Correct "
+            "swarm_advertise_addr or swarm_data_path_addr, or add --flush-cache if the address comes from "
+            "cached facts. If the provider forwards that address to the host (1:1 NAT), allow the ports in "
+            "its firewall instead."
+        )
     if not first.arrived:
         return (
             f"{pair}: the packets do not arrive. Allow them in the cloud firewall or security group, and "
             f"check the routes and outgoing rules of {first.source}."
         )
-    firewall = hosts[first.target]["firewall"]
+    firewall = target["firewall"]
     commands = "; ".join(_build_rules(firewall, probes))
     rest = {
         "ufw": "or set swarm_agent_open_ports to true",
         "firewalld": "with --zone unless the default zone applies, or set swarm_agent_open_ports to true",
     }.get(firewall, "and save the rules for the next boot")
     text = f"{pair}: the firewall of {first.target} blocks them. Run `{commands}` there, {rest}."
-    if tables := hosts[first.target]["other_tables"]:
+    if tables := target["other_tables"]:
         text += f" Each nftables table must accept them, so also check {_shorten(tables)} (nft list ruleset)."
     return text
 

@@ -12,6 +12,7 @@ import yaml
 from ansible.errors import AnsibleActionFail
 from ansible.template import Templar, trust_as_template
 from ansible_collections.swarm.cluster.plugins.action import swarm_host_info, swarm_inventory, swarm_program
+from ansible_collections.swarm.cluster.plugins.module_utils import _platforms
 
 COLLECTION = Path(__file__).resolve().parents[2] / "collections/ansible_collections/swarm/cluster"
 
@@ -25,6 +26,7 @@ FIT: dict[str, Any] = {
     "confinement": {"namespaces": True, "container": False, "raspberry_pi": False},
     "free_mb": {"/var/lib/swarm-agent": 10_000},
     "ports": [],
+    "platform": {"kernel_modules": {}},
     "programs": {"systemctl": "252", "nft": "1.0.6"},
     "machine": "x86_64",
     "bits": 64,
@@ -92,6 +94,69 @@ def test_each_problem_is_named(changes: dict[str, Any], said: str) -> None:
 
 def test_a_kernel_part_that_nobody_could_look_for_is_no_problem_yet() -> None:
     assert problems(kernel=dict.fromkeys(FIT["kernel"])) == []
+
+
+NO_ENGINE = {"answers": False, "unit": {"there": False}}
+
+
+@pytest.mark.parametrize(
+    ("system", "changes", "advice"),
+    [
+        ("rocky", {}, ""),
+        ("rocky", {"engine": FIT["engine"]}, "(kernel-modules-extra-$(uname -r))"),
+        ("rocky", {"engine": NO_ENGINE | {"unit": {"there": True}}}, "(kernel-modules-extra-$(uname -r))"),
+        ("rocky", {"confinement": FIT["confinement"] | {"container": True}}, "modprobe -a br_netfilter"),
+        ("rocky", {"confinement": FIT["confinement"] | {"namespaces": False}}, "cannot be created"),
+        ("debian", {}, "the kernel lacks br_netfilter"),
+    ],
+)
+def test_kernel_modules_that_come_with_the_engine_are_not_required_before(system, changes, advice):
+    fresh = {"engine": NO_ENGINE, "kernel": FIT["kernel"] | {"br_netfilter": False}}
+    found = problems(platform=_platforms.build_fact(_platforms.PLATFORMS[system]), **fresh | changes)
+    assert [advice in problem for problem in found] == [True] * bool(advice)
+
+
+OLD_ENGINE = {"engine": FIT["engine"] | {"version": "19.03.15"}}
+OLD_NFT = {"programs": {"nft": "0.9.3"}}
+OLD_PROXY = {"present": False, "version": [2, 4], "users": []}
+
+
+@pytest.mark.parametrize(
+    ("changes", "pending", "guest", "accepted"),
+    [
+        (OLD_ENGINE, "engine_upgrade", False, True),
+        (OLD_ENGINE, "engine_upgrade", True, False),
+        (OLD_ENGINE, "package_files", False, False),
+        (OLD_NFT | {"engine": NO_ENGINE}, "package_files", False, True),
+        (OLD_NFT, "package_files", False, False),
+        ({"proxy": OLD_PROXY}, "package_files", False, True),
+        ({"proxy": OLD_PROXY | {"present": True}}, "package_files", False, False),
+    ],
+)
+def test_old_program_is_accepted_if_the_run_replaces_it(changes, pending, guest, accepted):
+    host = FIT | {"proxy": OLD_PROXY | {"version": [3, 0]}} | changes
+
+    def check(*planned):
+        return swarm_host_info.problems(host, [*ALL, "proxy"], 0, 60, 500, guest=guest, pending=planned)
+
+    (problem,) = check()
+    assert "too old" in problem
+    assert check(pending) == ([] if accepted else [problem])
+
+
+@pytest.mark.parametrize(
+    ("variables", "pending"),
+    [
+        ({}, []),
+        ({"swarm_engine_packages_dir": "debs", "swarm_engine_upgrade": "no"}, ["package_files"]),
+        ({"swarm_engine_upgrade": "yes"}, ["engine_upgrade"]),
+        ({"swarm_engine_upgrade": True, "swarm_agent_engine_is_final": True}, []),
+    ],
+)
+def test_preflight_names_what_the_run_installs(variables, pending):
+    (task,) = yaml.safe_load((COLLECTION / "roles/swarm_agent/tasks/facts.yml").read_text())
+    template = trust_as_template(task["swarm.cluster.swarm_host_info"]["pending"])
+    assert Templar(variables=variables).template(template) == pending
 
 
 def test_all_problems_are_told_at_once() -> None:

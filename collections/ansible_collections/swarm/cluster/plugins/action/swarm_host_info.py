@@ -21,8 +21,11 @@ SUDO_RS_ADVICE = (
 )
 
 
-def problems(host, checks, skew, max_skew, min_free_mb, guest=False, any_architecture=False):
-    """The problems, each with what to do about it; a pure function of the host's facts."""
+def problems(host, checks, skew, max_skew, min_free_mb, guest=False, any_architecture=False, pending=()):
+    """The problems, each with what to do about it; a pure function of the host's facts.
+
+    What the same run installs is no problem: the roles check again afterwards. ``pending`` is the module's option.
+    """
     found = []
     if not host["root"]:
         found.append("root is needed: connect as root or set ansible_become to true")
@@ -35,15 +38,23 @@ def problems(host, checks, skew, max_skew, min_free_mb, guest=False, any_archite
         if not host["systemd"]:
             found.append("systemd does not run here: the roles need it to run services")
     if "engine" in checks:
-        found += engine_problems(host, guest)
+        found += engine_problems(host, guest, pending)
     if "agent" in checks:
-        found += agent_problems(host, min_free_mb, any_architecture)
+        found += agent_problems(host, min_free_mb, any_architecture, pending)
     if "member" in checks:
         found += member_problems(host)
+    if "proxy" in checks:
+        proxy = host["proxy"]
+        uses_files = "package_files" in pending and not proxy["present"]  # instead of the mirrors' release
+        found += _haproxy.list_problems(dict(proxy, version=[]) if uses_files else proxy)
     return found
 
 
-def engine_problems(host, guest):
+def lacks_engine(host):
+    return not host["engine"]["answers"] and not host["engine"]["unit"]["there"]
+
+
+def engine_problems(host, guest, pending):
     found = []
     if host["daemon_json"]["error"]:
         found.append("%s: repair or remove it" % host["daemon_json"]["error"])
@@ -55,7 +66,8 @@ def engine_problems(host, guest):
     engine = host["engine"]
     if not engine["answers"]:
         return found
-    found += _programs.list_problems({"dockerd": engine["version"]})
+    if guest or "engine_upgrade" not in pending:
+        found += _programs.list_problems({"dockerd": engine["version"]})
     if host["systemd"] and not engine["unit"]["there"] and not guest:
         found.append(
             "the engine at %s has no unit docker.service, as with Ubuntu's snap or Podman: "
@@ -75,8 +87,20 @@ def engine_problems(host, guest):
     return found
 
 
-def agent_problems(host, min_free_mb, any_architecture):
-    found = _programs.list_problems(host["programs"])
+def kernel_problems(host):
+    lacking = [part for part in _confinement.MODULES if host["kernel"].get(part) is False]
+    confinement = host["confinement"]
+    if not host["root"] or not (lacking or confinement["namespaces"] is False):
+        return []
+    packages = sorted({names[0] for names in host["platform"]["kernel_modules"].values()})
+    if packages and lacks_engine(host) and not confinement["container"] and confinement["namespaces"] is not False:
+        return []  # they are installed with the engine
+    return [_confinement.advise_on_kernel(confinement, lacking, packages)]
+
+
+def agent_problems(host, min_free_mb, any_architecture, pending):
+    # All package files are installed with a new engine, and may replace these programs.
+    found = [] if "package_files" in pending and lacks_engine(host) else _programs.list_problems(host["programs"])
     if not any_architecture and (host["machine"] not in ARCHITECTURES or host["bits"] != 64):
         found.append(
             "a %d-bit system on %s is not supported: the agent's dependencies need a 64-bit system on %s"
@@ -97,9 +121,7 @@ def agent_problems(host, min_free_mb, any_architecture):
         found.append(host["agent_python"]["error"])
     if not host["libc"][0]:
         found.append("the C library is not glibc: there are no packages for it")
-    lacking = [part for part in _confinement.MODULES if host["kernel"].get(part) is False]
-    if host["root"] and (lacking or host["confinement"]["namespaces"] is False):
-        found.append(_confinement.advise_on_kernel(host["confinement"], lacking))
+    found += kernel_problems(host)
     for directory, free in sorted(host["free_mb"].items()):
         if free < min_free_mb:
             found.append("only %d MB are free for %s, %d are needed: free disk space" % (free, directory, min_free_mb))
@@ -160,9 +182,8 @@ class ActionModule(ActionBase):
             int(arguments.get("min_free_mb") or 500),
             guest=boolean(arguments.get("guest") or False),
             any_architecture=boolean(arguments.get("any_architecture") or False),
+            pending=arguments.get("pending") or [],
         )
-        if "proxy" in (arguments.get("checks") or []):
-            found += _haproxy.list_problems(host["proxy"])
         if "member" in (arguments.get("checks") or []):
             found += run_facts.list_cache_problems(task_vars)
             if node_states.read_state(self._templar, task_vars) != node_states.PRESENT:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -44,8 +45,11 @@ def inspect() -> dict[str, Any]:
     }
 
 
-def advise_on_kernel(facts: dict[str, Any], lacking: list[str]) -> str:
-    """Explain kernel features that could not be used. They are tried in a new network namespace."""
+def advise_on_kernel(facts: dict[str, Any], lacking: list[str], packages: Sequence[str] = ()) -> str:
+    """Explain kernel features that could not be used. They are tried in a new network namespace.
+
+    ``packages`` have the distribution's extra modules, as in ``Platform.kernel_modules``.
+    """
     if facts["namespaces"] is False:
         remedy = f"allow nesting for this container; {PROXMOX_FEATURES}"
         if not facts["container"]:
@@ -58,6 +62,8 @@ def advise_on_kernel(facts: dict[str, Any], lacking: list[str]) -> str:
             f"a container cannot load modules. Run `modprobe -a {modules}` on the machine that runs it, "
             "such as the Proxmox host, and list them in /etc/modules-load.d there"
         )
+    elif packages:
+        remedy += f" ({' '.join(packages).replace('{kernel}', '$(uname -r)')})"
     elif facts["raspberry_pi"]:
         remedy += " (Ubuntu: linux-modules-extra-raspi)"
     return f"the kernel lacks {', '.join(lacking)}: {remedy}"

@@ -84,6 +84,16 @@ options:
       - Accept a Docker Engine whose own swarm mode is in use.
     type: bool
     default: false
+  pending:
+    description:
+      - What the run installs later. The checks accept the old programs that this may replace.
+      - V(engine_upgrade) stands for a newer Docker Engine. V(package_files) stands for a directory of packages,
+        which are installed with a new engine or with HAProxy.
+    type: list
+    elements: str
+    choices: [engine_upgrade, package_files]
+    default: []
+    version_added: 0.12.0
   min_free_mb:
     description:
       - Minimum free disk space in megabytes.
@@ -449,6 +459,7 @@ def main():
         agent_python={"type": "str", "default": "auto"},
         max_clock_skew={"type": "int", "default": 60},
         guest={"type": "bool", "default": False},
+        pending={"type": "list", "elements": "str", "choices": ["engine_upgrade", "package_files"], "default": []},
         min_free_mb={"type": "int", "default": 500},
     )
     module = AnsibleModule(argument_spec=spec, supports_check_mode=True)

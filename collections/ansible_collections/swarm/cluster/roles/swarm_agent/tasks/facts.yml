@@ -19,3 +19,7 @@
     max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
     min_free_mb: "{{ swarm_agent_min_free_mb }}"
     guest: "{{ swarm_engine_guest | default(false) | bool }}"
+    pending: >-
+      {{ (['package_files'] if swarm_engine_packages_dir | default('', true) else [])
+         + (['engine_upgrade'] if swarm_engine_upgrade | default(false) | bool
+                                  and not swarm_agent_engine_is_final | default(false) else []) }}

@@ -14,6 +14,7 @@
     metrics_addr: "{{ swarm_agent_metrics_addr | default('127.0.0.1:9323') }}"
     engine_settings: "{{ swarm_engine_settings }}"
     guest: "{{ swarm_engine_guest | bool }}"
+    pending: "{{ ['engine_upgrade'] if swarm_engine_upgrade | bool else [] }}"
   # site.yml has gathered them in the same play. With private_role_vars, they lack this role's commands.
   when: not cluster_has_facts | default(false) or swarm_engine_required is not subset(ansible_facts.cluster_host.commands)
 

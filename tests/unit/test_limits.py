@@ -76,6 +76,7 @@ REACHED = {
     "DESCRIPTION_UNITS": f"{ROGUE}talks_without_end",
     "HELLO_UNITS": f"{ROGUE}connects_again_and_again",
     "LONGEST_PAUSE_S": f"{HERE}::test_a_pause_is_a_number_of_seconds",
+    "LONGEST_RESTART_S": f"{HERE}::test_a_planned_restart_is_limited",
     "TEXT": f"{ROGUE}writes_a_book",
     "ADDRESSES": f"{ROGUE}has_a_thousand_addresses",
     "LISTED": f"{ROGUE}has_a_thousand_addresses",
@@ -226,6 +227,11 @@ def test_the_pace_of_a_node() -> None:
 )
 def test_a_pause_is_a_number_of_seconds(said: float, taken: float) -> None:
     assert claims.pause(Pausing(said).seconds) == taken
+
+
+@pytest.mark.parametrize(("said", "taken"), [(240.0, 240.0), (1e9, 300.0), (-1.0, 0.0), (float("nan"), 0.0)])
+def test_a_planned_restart_is_limited(said: float, taken: float) -> None:
+    assert claims.limit_restart(said) == taken
 
 
 def test_what_is_within_the_limits_is_taken_as_it_is() -> None:

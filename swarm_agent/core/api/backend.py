@@ -64,6 +64,9 @@ class HostMembership(Protocol):
     async def unlock(self, unlock_key: bytes) -> None:
         """Unlock this manager and start it. If that fails, it stays locked. Only in state ``locked``."""
 
+    async def announce_restart(self, seconds: float) -> None:
+        """Return once the leader will wait up to ``seconds`` for this node's next process."""
+
 
 class ReplicaInfo(Protocol):
     @property

@@ -7,6 +7,7 @@ Each row has where the call runs, who may make it, its handler, and its descript
 from __future__ import annotations
 
 from swarm_agent.core.api.docker import attach, containers, events, info, networks, swarm
+from swarm_agent.core.api.native import restarts
 from swarm_agent.core.api.routing import (
     ADMIN,
     DEPLOYER,
@@ -167,6 +168,9 @@ ROUTES = (
           "Get the OpenAPI document", Json),
     route(NODE, ADMIN, "POST /swarm-agent/log-level", info.log_level,
           "Change the agent's log level until it restarts", takes=info.LogLevel),
+    route(NODE, ADMIN, "POST /swarm-agent/announce-restart", restarts.announce,
+          "Keep this node from being marked down until its agent has restarted, or for Seconds at most",
+          takes=restarts.RestartAnnouncement),
     route(LEADER, ADMIN, "POST /swarm-agent/rebalance", revisions.parse_rebalance,
           "Preview a rebalance, or start it with Apply", answers.MovesView, takes=openapi.RebalanceRequest),
     route(MANAGER, VIEWER, "GET /swarm-agent/services/{id}/revisions", revisions.list_,

@@ -21,6 +21,7 @@ from swarm_agent.core.objects.limits import (
     HELLO_UNITS,
     LISTED,
     LONGEST_PAUSE_S,
+    LONGEST_RESTART_S,
     TEXT,
     UNITS_A_SECOND,
     UNITS_AT_ONCE,
@@ -164,6 +165,11 @@ def examination(said: Examination, *, by_manager: bool) -> Examination:
 def pause(seconds: float) -> float:
     """For how long an agent that announces its restart may be silent."""
     return min(max(0.0, seconds), LONGEST_PAUSE_S) if math.isfinite(seconds) else 0.0
+
+
+def limit_restart(seconds: float) -> float:
+    """Limit the time that a node requests for a planned restart."""
+    return min(max(0.0, seconds), LONGEST_RESTART_S) if math.isfinite(seconds) else 0.0
 
 
 def units(message: Up) -> int:

@@ -157,7 +157,7 @@ class Dispatcher:
         session = NodeSession(self._store, node_id, self._new_id(), hello, self._extensions)
         self._heartbeats.connected.add(node_id)
         self._beat(session, compute_timing(self._store).period_s)
-        await self._register(node_id, hello, peer)
+        await self._register(node_id, hello, peer, session.restart_s)
         previous = self.sessions.get(node_id)
         if previous is not None:
             previous.closed = True
@@ -239,9 +239,9 @@ class Dispatcher:
                     if session.networks is not None:
                         session.networks.restart()
                 case Pausing(seconds):
-                    until = asyncio.get_running_loop().time() + claims.pause(seconds)
-                    self._liveness.excuse(node_id, until)
-                    await self.change_node(node_id, functools.partial(with_pause, self._store, seconds))
+                    pause_s = max(claims.pause(seconds), session.restart_s)
+                    self._liveness.excuse(node_id, asyncio.get_running_loop().time() + pause_s)
+                    await self.change_node(node_id, functools.partial(with_pause, self._store, pause_s))
                     return  # the end of the session confirms the announcement to the node
                 case Leaving():
                     session.leaving = True
@@ -423,6 +423,8 @@ class Dispatcher:
     def _beat(self, session: NodeSession, period_s: float) -> None:
         now = asyncio.get_running_loop().time()
         self._liveness.heard(session.node_id, now, period_s, session.timeout_factor)
+        if restart_s := session.restart_s:
+            self._liveness.excuse(session.node_id, now + restart_s)
 
     async def _record_slowness(self, session: NodeSession) -> None:
         """Store a slow node's grace for the next leader, and pass a manager's slowness to Raft."""
@@ -433,7 +435,7 @@ class Dispatcher:
             slowness.record_peer("follower", session.slowness)
         factor = session.slowness if session.slowness in slowness.STALL_S else 0
         grace = claims.pause(session.period_s * NEW_LEADER_GRACE * factor)
-        if node.status.pause != int(grace * defaults.SECOND):
+        if session.restart_s <= grace and node.status.pause != int(grace * defaults.SECOND):
             await self._keep_pace(node.id, limits.DESCRIPTION_UNITS)
             await self.change_node(node.id, functools.partial(with_pause, self._store, grace))
 
@@ -460,7 +462,7 @@ class Dispatcher:
             for session in self.sessions.values():
                 session.touch()
 
-    async def _register(self, node_id: str, hello: Hello, peer: str) -> None:
+    async def _register(self, node_id: str, hello: Hello, peer: str, restart_s: float) -> None:
         addr = hello.data_addr if claims.is_address(hello.data_addr) else peer
 
         def change(node: Node) -> Node:
@@ -474,7 +476,7 @@ class Dispatcher:
                 manager_addr=(hello.manager_addr if manages else "") or node.manager_addr,
                 rpc_addr=(hello.rpc_addr if manages else "") or node.rpc_addr,
                 feature_level=hello.feature_level,
-                status=NodeStatus(state=NodeState.READY, addr=addr),
+                status=NodeStatus(state=NodeState.READY, addr=addr, pause=int(restart_s * defaults.SECOND)),
             )
 
         await self.change_node(node_id, change)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from swarm_agent.core.dispatcher import claims
 from swarm_agent.core.dispatcher.extensions import DispatcherExtensions
 from swarm_agent.core.dispatcher.network_feed import NetworkFeed
 from swarm_agent.core.dispatcher.node_outbox import NodeOutbox
@@ -29,6 +30,9 @@ class NodeSession:
         self.slowness = hello.slowness  # as last reported
         self.leaving = False
         self.takes_checks = min(hello.feature_level, store.level) >= features.LEVEL_7
+        self._takes_restarts = store.feature_level >= features.LEVEL_14
+        restart_s = claims.limit_restart(hello.restart_s) if self._takes_restarts else 0.0
+        self._restart_until = asyncio.get_running_loop().time() + restart_s
         self.takes_probes = bool(hello.boot)
         self.probe_reply = 0  # the number of the last probe that the node has replied to
         self.period_s = 0.0  # the heartbeat period sent in Welcome; the node uses it until its next hello
@@ -60,6 +64,11 @@ class NodeSession:
         """By how much the slowness of the node, or of this manager, stretches timeouts."""
         return max(min(self.slowness, slowness.MAX), slowness.get_factor())
 
+    @property
+    def restart_s(self) -> float:
+        """The time that is left of the node's planned restart; 0 if there is none."""
+        return max(0.0, self._restart_until - asyncio.get_running_loop().time())
+
     def build_welcome(self, swarm_level: int) -> Welcome:
         return Welcome(
             self.id,
@@ -71,6 +80,7 @@ class NodeSession:
             reconnect_s=self.reconnect_s,
             checks=self.takes_checks,
             resumes=swarm_level >= features.LEVEL_9,
+            restarts=self._takes_restarts,
         )
 
     def touch(self) -> None:

@@ -30,7 +30,7 @@ def with_pause(store: Store, seconds: float, node: Node) -> Node:
     """Record an announced restart, or the grace of a slow node, for later leaders."""
     if store.feature_level < features.LEVEL_4:
         return node
-    status = msgspec.structs.replace(node.status, pause=int(claims.pause(seconds) * defaults.SECOND))
+    status = msgspec.structs.replace(node.status, pause=int(seconds * defaults.SECOND))
     return msgspec.structs.replace(node, status=status)
 
 

@@ -26,6 +26,7 @@ from swarm_agent.core.node.membership import load_membership
 from swarm_agent.core.node.runner import LifecycleRunner
 from swarm_agent.core.node.state import NodeStateFiles, begin, forget, repair_files
 from swarm_agent.core.node.stored_member import StoredMember
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import NoLeader, SwarmError, Unavailable
 from swarm_agent.core.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.core.system import slowness
@@ -208,6 +209,18 @@ class LocalNode:
                 f"timed out after {seconds:g} s waiting for this node's demotion: see the leader's log, "
                 "or use --force to leave anyway"
             )
+
+    async def announce_restart(self, seconds: float) -> None:
+        if self.member is None:
+            raise Unavailable(f"this node has no session with a leader: its state is {self.state}")
+        try:
+            is_stored = await self.member.session.announce_restart(seconds)
+        except TimeoutError as err:
+            raise Unavailable(
+                "no leader has confirmed the restart: see swarmctl doctor on a manager"
+            ) from err
+        if not is_stored:
+            raise HttpError(501, f"announcing a restart needs feature level 14: {features.ADVICE}")
 
     async def backup(self, key: bytes) -> Iterator[bytes]:
         if self.member is None or self.member.manager is None:

@@ -111,6 +111,7 @@ UNITS_AT_ONCE: Final = 20_000
 DESCRIPTION_UNITS: Final = 500  # every manager stores a new description, and some of it goes to other nodes
 HELLO_UNITS: Final = 2000  # the node is sent everything again, also when it asks for its networks
 LONGEST_PAUSE_S: Final = 90.0  # of an agent that restarts on a slow host; systemd waits as long
+LONGEST_RESTART_S: Final = 300.0  # of a planned restart, which may include a rollback
 
 # What is stored of it.
 TEXT: Final = 4096  # characters of a text, such as the error of a task

@@ -68,6 +68,9 @@ class Hello(msgspec.Struct, frozen=True, tag="hello"):
     refused: bool = False  # since its last session, even before a restart, it was refused as a second host with this identity
     leasing: bool = False  # it runs tasks under a lease
     networks: dict[str, int] = {}  # digests of the parts of its network view; only if ``Welcome`` offered it
+    restart_s: float = (
+        0.0  # the time that is left of a planned restart; a new process sends 0 (feature level 14)
+    )
 
 
 class Beat(msgspec.Struct, frozen=True, tag="beat"):
@@ -159,6 +162,7 @@ class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
     reconnect_s: float = 0.0  # a worker that loses this leader may wait so long before it tries another
     checks: bool = False  # it understands ``CheckReport`` (feature level 7)
     resumes: bool = False  # all managers omit the parts that ``Hello.networks`` lists (feature level 9)
+    restarts: bool = False  # it has stored ``Hello.restart_s`` (feature level 14)
 
 
 class Trust(msgspec.Struct, frozen=True, tag="trust"):

@@ -15,6 +15,7 @@ from swarm_agent.data.operations.stack_data import list_spread_stacks
 from swarm_agent.diagnostics.findings import mutes
 from swarm_agent.diagnostics.findings import trace as tracing
 from swarm_agent.diagnostics.findings.findings import Finding
+from swarm_agent.diagnostics.findings.heartbeat_period import list_leftover_period
 from swarm_agent.diagnostics.leader.parts import Diagnostics
 from swarm_agent.stacks.planning.start_warnings import list_exited_workers
 
@@ -31,6 +32,7 @@ async def examine(backend: Leader, command: Examine) -> Response:  # noqa: ARG00
     bad = [(node_id, path) for node_id, path in paths if path.latency is None or not path.large]
     specs = (service.spec for service in backend.store.services.all())
     notes = [*list_spread_stacks(backend.store), *list_exited_workers(backend.store, specs)]
+    notes += list_leftover_period(backend.store)
     return json_response(
         {
             "Findings": [_finding(one) for one in shown],

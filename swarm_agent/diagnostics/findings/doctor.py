@@ -214,7 +214,8 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
         )
         which = "the node" if reference == host else f"the node {node.id}, one of several with this name,"
         what = ": ".join(filter(None, (f"{which} is down", cause)))
-        yield finding("NODE_DOWN", host, "node", what, since=node.status.since, wait=wait, removal=removal)
+        unlock, since = _format_unlock(view, node), node.status.since
+        yield finding("NODE_DOWN", host, "node", what, since=since, unlock=unlock, wait=wait, removal=removal)
         if copy := node.get_condition(conditions.DUPLICATE_IDENTITY):  # the refused host may be the only one
             yield finding("NODE_DUPLICATED", host, "identity", copy.message, since=copy.since)
         if node.role == "manager" and view.cluster is not None and view.cluster.next_root is not None:
@@ -232,6 +233,16 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
     if node.description.other_swarm:
         what = f"the engine's built-in swarm mode is {node.description.other_swarm}"
         yield finding("ENGINE_SHARED", host, "engine", what)
+
+
+def _format_unlock(view: View, node: Node) -> str:
+    """Return the first advice for a down manager with autolock, whose agent runs but waits for the key."""
+    if node.role != "manager" or view.cluster is None or not view.cluster.unlock.key:
+        return ""
+    return (
+        f"docker swarm unlock on {name(node)}, because autolock locks a manager that restarts "
+        "(docker swarm unlock-key on another manager prints the key). If it is not locked, "
+    )
 
 
 def _format_removal(view: View, node: Node, reference: str) -> str:

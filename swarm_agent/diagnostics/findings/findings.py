@@ -53,8 +53,8 @@ CODES: Final[dict[str, Code]] = {
         "The node is down; its tasks are rescheduled, or wait for their data",
         "its tasks are rescheduled on other nodes, if they have capacity; a task with a volume there may "
         "wait for the node, or start elsewhere without its data (swarmctl why SERVICE shows which)",
-        "{wait}on {node}: systemctl status docker swarm-agent; if the host is permanently lost, switch "
-        "it off, {removal}",
+        "{unlock}{wait}on {node}: systemctl status docker swarm-agent; if the host is permanently lost, "
+        "switch it off, {removal}",
     ),
     "DEPARTURE_STUCK": Code(
         WARNING,

@@ -78,6 +78,7 @@ LATE_S = 0.25  # a timer this late means that this process was not running
 LEAVE_TIMEOUT_S = 2.0
 PAUSE_S = 10.0  # time for a restart of the daemon on a busy host
 PAUSE_TIMEOUT_S = 1.0
+ANNOUNCE_TIMEOUT_S = 5.0  # for a session whose hello announces a planned restart
 SAME_LEADER_S = 3.5  # in a large swarm, a shorter outage does not cost a reconnect window
 BACK_OFF_S = (0.05, 1.0)  # first and longest pause between attempts
 REFUSED_BACK_OFF_S = (1.0, 5.0)  # the same while another host has this node's identity
@@ -161,6 +162,8 @@ class SessionAgent:
         self._paths: PathsChecked | None = None
         self._pausing = False  # a pause has to be announced
         self._paused = False  # the pause was announced: open no more sessions
+        self._restart_until = -math.inf  # the end of a planned restart; each hello until then announces it
+        self._takes_restarts = False  # see ``Welcome``
         self._over = asyncio.Event()
         self._probe = 0  # the number of a probe to reply to
         self._outdated = ""  # why the open session has to be replaced
@@ -220,6 +223,25 @@ class SessionAgent:
         while not self.leader or not by(self.leader):
             self._opened.clear()
             await self._opened.wait()
+
+    async def announce_restart(self, seconds: float) -> bool:
+        """Ask the leader to wait up to ``seconds`` for this node's next process. Returns whether it will.
+
+        The request is part of each hello, so it also reaches a leader that is elected before this process
+        ends. The next process does not repeat it, which ends the wait.
+
+        Raises:
+            TimeoutError: no leader has responded. One may still receive the request.
+        """
+        self._restart_until = asyncio.get_running_loop().time() + seconds
+        self.reopen("a restart is planned")
+        async with slowness.timeout(ANNOUNCE_TIMEOUT_S + self._reconnect_window):
+            while self._outdated or not self.connected.is_set():
+                self._opened.clear()
+                await self._opened.wait()
+        if not self._takes_restarts:
+            self._restart_until = -math.inf
+        return self._takes_restarts
 
     async def pause(self) -> None:
         """Announce on the open session, if there is one, that this daemon restarts, so that the leader does not replace its tasks."""
@@ -347,7 +369,7 @@ class SessionAgent:
             self._opened.set()
             self._assigned, self._confirmed_at = False, None
             self._answers, self._leasing = welcome.answers, False
-            self._pauses = welcome.pauses
+            self._pauses, self._takes_restarts = welcome.pauses, welcome.restarts
             self._takes_usage = welcome.usage
             self._takes_checks, self._check_due = welcome.checks, True
             self._takes_volume_reports, self._volume_reports = False, {}
@@ -375,6 +397,7 @@ class SessionAgent:
             refused=bool(self.refusal),
             leasing=self._orders.lease_wanted(),
             networks=kept if self._resumes else {},
+            restart_s=max(0.0, self._restart_until - asyncio.get_running_loop().time()),
         )
         self._local = addr == hello.rpc_addr
         try:

@@ -252,6 +252,9 @@ class BackendDouble:
     async def leave(self, *, force: bool) -> None:
         self.called.append(("leave", force))
 
+    async def announce_restart(self, seconds: float) -> None:
+        self.called.append(("announce_restart", seconds))
+
     async def unlock(self, unlock_key: bytes) -> None:
         self.called.append(("unlock", unlock_key))
         if unlock_key != self.unlock_key:

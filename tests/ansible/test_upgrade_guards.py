@@ -2,10 +2,11 @@
 
 import copy
 import json
+from collections import defaultdict
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _last_good, _process, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _last_good, _process, _upgrade
 from ansible_collections.swarm.cluster.plugins.modules import swarm_migration, swarm_unit
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import (
     build_wheel,
@@ -15,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import (
 )
 
 from swarm_agent.core.system.durable_files import read_written, write_atomically
+from swarm_agent.diagnostics.findings import heartbeat_period
 from swarm_agent.version import compute_version
 from tests.ansible.test_last_good import Api, Host
 from tests.lib.distribution import ROOT
@@ -142,15 +144,68 @@ def test_undeletable_stale_copy_stops_the_migration(state, host, monkeypatch):
             migration.prepare()
 
 
+def fake_manager(stored, level):
+    swarm = {"Version": {"Index": 1}, "Swarm": {"FeatureLevel": level}}
+    return SimpleNamespace(
+        get=lambda _: {"Spec": copy.deepcopy(stored), **swarm},
+        call=lambda *request: stored.update(request[-1]),
+        exchange=lambda *_: (SimpleNamespace(status=200), b'{"UnlockKey": ""}'),
+    )
+
+
+@pytest.mark.parametrize(("level", "seconds"), [(13, 300), (14, 7)])
+def test_heartbeat_is_lengthened_only_below_level_14(host, level, seconds):
+    stored = {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
+    migration = swarm_migration.Migration({"program": str(host.program), "files": []})
+    migration.agent = fake_manager(stored, level)
+    assert migration.hold()["held"] == (level == 13)
+    assert stored["Dispatcher"]["HeartbeatPeriod"] == seconds * 10**9
+
+
+def test_leftover_period_is_restored_after_the_level_has_risen(host):
+    stored = {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
+    migration = swarm_migration.Migration({"program": str(host.program), "files": []})
+    migration.agent = fake_manager(stored, 13)
+    migration.hold()
+    assert stored["Dispatcher"]["HeartbeatPeriod"] == heartbeat_period.LENGTHENED
+    assert list(stored["Labels"]) == [heartbeat_period.SAVED_LABEL]
+    migration.agent = fake_manager(stored, 14)
+    assert migration.hold()["held"]
+    migration.release()
+    assert stored == {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
+
+
+@pytest.mark.parametrize(("status", "warns"), [(200, False), (404, False), (501, False), (503, True)])
+def test_restart_is_announced_and_a_leaderless_manager_is_unlocked(monkeypatch, status, warns):
+    def exchange(_client, _method, url, data, _headers):
+        events.append((url, data and json.loads(data)))
+        stale = {"Swarm-Stale": "7 30"} if url == "/swarm/unlockkey" else {}
+        code = status if url.endswith("announce-restart") else 200
+        return SimpleNamespace(status=code, getheader=stale.get), b'{"UnlockKey": "SWMKEY-1-x"}'
+
+    events, warnings = [], []
+    running = {"there": True, "state": "active", "enabled": True}
+    monkeypatch.setattr(_client.Client, "exchange", exchange)
+    monkeypatch.setattr(_process, "units", lambda names: dict.fromkeys(names, running))
+    params = defaultdict(lambda: None, units=[swarm_unit.AGENT], state="restarted")
+    module = swarm_unit.UnitModule(SimpleNamespace(params=params, check_mode=False, warn=warnings.append))
+    module.systemctl = lambda verb, *_: events.append(verb) if verb == "restart" else ""
+    module.run()
+    assert events == [
+        ("/swarm/unlockkey", None),
+        ("/swarm-agent/announce-restart", {"Seconds": 240}),
+        "restart",
+        ("/swarm/unlock", {"UnlockKey": "SWMKEY-1-x"}),
+    ]
+    assert bool(warnings) == warns
+
+
 @pytest.mark.parametrize(("port_key", "seconds"), [("join_port", 7), ("front_door_port", 300)])
 def test_heartbeat_is_restored_except_on_format_1(state, host, port_key, seconds):
     (state / "membership.json").write_text(json.dumps({port_key: 2377}))
     stored = {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
     migration = swarm_migration.Migration({"program": str(host.program), "files": []})
-    migration.agent = SimpleNamespace(
-        get=lambda _: {"Spec": copy.deepcopy(stored), "Version": {"Index": 1}, "UnlockKey": ""},
-        call=lambda *request: stored.update(request[-1]),
-    )
+    migration.agent = fake_manager(stored, 1)
     migration.hold()
     migration.hold()
     migration.release()

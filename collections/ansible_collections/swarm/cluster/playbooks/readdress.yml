@@ -85,8 +85,8 @@
           when: cluster_moved
 
         - name: Restart the moved agents together
-          ansible.builtin.systemd_service:
-            name: swarm-agent.service
+          swarm.cluster.swarm_unit:
+            units: [swarm-agent.service]
             state: restarted
           when: cluster_moved
 

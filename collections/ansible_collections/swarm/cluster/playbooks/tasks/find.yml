@@ -10,6 +10,18 @@
     name: swarm.cluster.swarm_manager
     tasks_from: find.yml
 
+# An interrupted run may have restarted it.
+- name: Unlock the manager
+  ansible.builtin.import_tasks: unlock.yml
+  vars:
+    cluster_state: "{{ ansible_facts.cluster_host.swarm.state }}"
+
+- name: Gather facts about the unlocked manager
+  swarm.cluster.swarm_host_info:
+    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+  when: cluster_unlocked is changed
+
 - name: Fail if the host is not in the swarm
   ansible.builtin.fail:
     msg: "{{ inventory_hostname }} {{ cluster_causes[cluster_member.state] | default(cluster_causes.inactive) }}"
@@ -22,7 +34,7 @@
         See systemctl status swarm-agent on it, or run site.yml first
       pending: has an agent that has not reached its swarm yet. Start the managers, and run the playbook again
       active: is in a swarm, but no manager of the inventory responds. Start the managers, and run the playbook again
-      locked: is locked. Unlock it (docker swarm unlock) and run the playbook again
+      locked: is locked. On it, run docker -H unix:///run/swarm-agent/docker.sock swarm unlock. Then run the playbook again
       error: has an agent that cannot take part in its swarm ({{ cluster_member.reason }})
   when: cluster_node.ID is not defined
 
@@ -30,7 +42,8 @@
   ansible.builtin.fail:
     msg: >-
       {{ inventory_hostname }} is required for quorum: without it, only {{ cluster_reachable | join(', ') or 'none' }} of
-      {{ cluster_managers | length }} managers can be reached. Start the other managers first (docker node ls, swarmctl doctor)
+      {{ cluster_managers | length }} managers can be reached. Start or unlock the other managers first
+      (docker node ls, swarmctl doctor)
   vars:
     cluster_managers: "{{ swarm_manager_swarm.nodes | selectattr('ManagerStatus', 'defined') }}"
     cluster_reachable: >-

@@ -1,5 +1,5 @@
 ---
-# Waits until a host is back in its swarm as the node that it was (cluster_node).
+# Waits until a host is back in its swarm as the node that it was (cluster_node), after find.yml.
 - name: Wait for the node to reconnect
   swarm.cluster.swarm_info:
   register: cluster_back
@@ -11,6 +11,11 @@
   retries: "{{ cluster_timeout | default(600) | int // 2 + 1 }}"
   delay: 2
 
+- name: Unlock the manager
+  ansible.builtin.import_tasks: unlock.yml
+  vars:
+    cluster_state: "{{ cluster_back.state }}"
+
 - name: Fail if the node did not reconnect
   ansible.builtin.fail:
     msg: >-
@@ -20,5 +25,7 @@
     cluster_advice:
       absent: See systemctl status swarm-agent on it
       inactive: Run site.yml to let it join again
-      locked: Unlock it (docker swarm unlock) and run the playbook again
-  when: cluster_back.state != 'active' or cluster_back.node_id != cluster_node.ID
+      locked: On it, run docker -H unix:///run/swarm-agent/docker.sock swarm unlock. Then run the playbook again
+  when:
+    - cluster_unlocked is skipped
+    - cluster_back.state != 'active' or cluster_back.node_id != cluster_node.ID

@@ -9,7 +9,7 @@ from ansible.errors import AnsibleConnectionFailure
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _confinement, _haproxy, _programs
-from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKEN
+from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKEN, UNLOCK
 from ansible_collections.swarm.cluster.plugins.plugin_utils import node_states, pipelining, run_facts
 
 PYTHON_AT_LEAST = (3, 9)  # for this collection's modules, not the agent
@@ -138,7 +138,7 @@ def member_problems(host):
     if swarm["state"] == "error":
         return ["it cannot take part in its swarm: %s. %s" % (swarm["reason"], BROKEN)]
     if swarm["state"] == "locked":
-        return ["it is locked: unlock it first (docker swarm unlock)"]
+        return ["it is locked. %s" % UNLOCK]
     return []
 
 

@@ -28,6 +28,10 @@ BROKEN = (
     "Fix this problem, then run systemctl restart swarm-agent. Only if it cannot be fixed, run docker swarm leave --force: this ends the "
     "host's membership and its tasks, and on the last manager, the swarm's state is lost"
 )
+UNLOCK = (
+    "On it, run docker -H unix:///run/swarm-agent/docker.sock swarm unlock; docker swarm unlock-key on another manager prints the key. "
+    "Then run the playbook again"
+)
 # An election takes a second or two: a request that fails because of one is repeated.
 PATIENCE_S = 20.0
 

@@ -19,6 +19,9 @@ MIGRATION = "migration"  # a directory in STATE, while a migration is unfinished
 SAVED_HEARTBEAT = "swarm-agent-saved-heartbeat"  # a label of the swarm, so that any later run finds it
 CHECK_TIMEOUT_S = 300
 STANDBY_TIMEOUT_S = 30
+RESTART_S = 240  # how long the leader waits for a restarting agent; enough for a rollback too
+ANNOUNCE_TIMEOUT_S = 60  # the agent's own timeout is shorter, except on a very slow host
+FIRST_LEVEL_WITH_ANNOUNCEMENT = 14
 _FIRST_LEVEL_WITH_CHECK = 4
 # Prints 0 for a release of state format 1.
 _PRINT_LEVEL = "from swarm_agent.objects import features as f; print(getattr(f, 'latest', int)())"
@@ -57,17 +60,37 @@ def is_heartbeat_held(agent: Any) -> bool:
 
 
 def fetch_unlock_key(agent: Any) -> str:
-    """The autolock key, if this host is a working manager and the swarm has one."""
+    """The autolock key, if this host is an unlocked manager and the swarm has one.
+
+    Unlike ``get``, this accepts the response of a manager without a leader, whose own key is the right one.
+    """
     try:
-        return str(agent.get("/swarm/unlockkey")["UnlockKey"])
+        response, body = agent.exchange("GET", "/swarm/unlockkey", None, {})
     except _client.ApiError:
         return ""
+    return str(json.loads(body)["UnlockKey"]) if response.status == 200 else ""
+
+
+def announce_restart() -> str:
+    """Make the leader wait for this node while its agent restarts. Returns a warning, or "".
+
+    A failure does not prevent the restart, which may be what repairs the swarm.
+    """
+    if not read_membership():
+        return ""
+    agent = _client.Client(SOCKET, timeout=ANNOUNCE_TIMEOUT_S, patience=0)
+    try:
+        agent.call("POST", "/swarm-agent/announce-restart", body={"Seconds": RESTART_S})
+    except _client.ApiError as error:
+        if error.status not in (404, 501):  # an agent before 0.12, or a lower feature level
+            return f"the restart of the agent was not announced, so its tasks may move if it is slow: {error}"
+    return ""
 
 
 def unlock(agent: Any, key: str) -> None:
     """Unlock a restarted manager before its tasks are rescheduled. Callers check its state afterwards."""
-    with contextlib.suppress(_client.ApiError):
-        if key and agent.get("/info")["Swarm"]["LocalNodeState"] == "locked":
+    with contextlib.suppress(_client.ApiError):  # also if it is not locked
+        if key:
             agent.call("POST", "/swarm/unlock", body={"UnlockKey": key})
 
 

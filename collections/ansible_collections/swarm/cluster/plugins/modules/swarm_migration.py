@@ -32,8 +32,8 @@ options:
     description:
       - V(inspect) reports whether the host needs the migration.
       - V(prepare) marks it as begun.
-      - V(hold), on one manager, lengthens the heartbeat period, also for rolling restarts.
-        V(release) restores it, except on state format 1.
+      - V(hold), on one manager, lengthens the heartbeat period below feature level 14, also for rolling
+        restarts. V(release) restores it, except on state format 1.
       - V(stop) stops the agent and copies its state. V(revert) restores that copy and the previous version.
       - V(start) starts the installed version. V(verify) waits until it works.
       - V(finish) removes the copy.
@@ -73,6 +73,10 @@ host:
   description: The keys C(needed), C(held), C(format_1), C(manager), C(node_id) and C(nodes).
   returned: for V(inspect)
   type: dict
+held:
+  description: Whether the heartbeat period is lengthened, by this run or an interrupted one.
+  returned: for V(hold)
+  type: bool
 unlock_key:
   description: The autolock key; empty without autolock.
   returned: for V(hold)
@@ -169,11 +173,13 @@ class Migration:
     def hold(self) -> dict[str, Any]:
         swarm = self.agent.get("/swarm")
         period = swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"]
-        if period < HEARTBEAT_NS:
+        level = self.agent.get("/info")["Swarm"].get("FeatureLevel", 0)
+        if period < HEARTBEAT_NS and level < _upgrade.FIRST_LEVEL_WITH_ANNOUNCEMENT:
             swarm["Spec"]["Labels"][_upgrade.SAVED_HEARTBEAT] = str(period)
             swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"] = HEARTBEAT_NS
             self._update(swarm)
-        return {"unlock_key": _upgrade.fetch_unlock_key(self.agent)}
+        held = _upgrade.SAVED_HEARTBEAT in swarm["Spec"]["Labels"]
+        return {"held": held, "unlock_key": _upgrade.fetch_unlock_key(self.agent)}
 
     def release(self) -> None:
         if _upgrade.has_format_1():
@@ -200,6 +206,8 @@ class Migration:
         shutil.rmtree(self.reverting, ignore_errors=True)
 
     def stop(self) -> None:
+        if not _upgrade.has_format_1():
+            _upgrade.announce_restart()  # a resumed migration; fails once the managers have stopped
         systemctl("stop", AGENT)
         if _upgrade.has_format_1() and not self.copy.exists():
             partial = self.directory / "partial"

@@ -13,6 +13,7 @@ description:
   - Handles several units in the given order, in one call to the host. If a unit fails, the message has its last log lines.
   - Unlike M(ansible.builtin.systemd_service), it also works in check mode for units that are not installed yet.
   - Before any change, it reloads systemd's unit files. Before a start, it resets the unit's count of recent starts.
+  - Before it restarts the agent, it announces that to the leader. With autolock, it unlocks a manager afterwards.
 extends_documentation_fragment:
   - swarm.cluster.attributes
 attributes:
@@ -179,6 +180,7 @@ class UnitModule:
         if self.module.check_mode:
             return result
         if self.last_good is None:
+            self.prepare_restart(plan)
             problem = self.take(plan)
         else:
             problem = self.take_with_a_way_back(names, plan)
@@ -190,6 +192,13 @@ class UnitModule:
         if plan and record:
             self.note(names[0], record)
         return result
+
+    def prepare_restart(self, plan, quiet=False):
+        """If the plan restarts the agent, fetch the unlock key and announce the restart."""
+        if (AGENT, "restart") in plan:
+            self.unlock_key = _upgrade.fetch_unlock_key(self.agent) or self.unlock_key
+            if (warning := _upgrade.announce_restart()) and not quiet:
+                self.module.warn(warning)
 
     def wait_for_live_restore(self, name):
         """A reload is only a signal, and succeeds even if the engine rejects it. Returns the error, or ""."""
@@ -222,14 +231,14 @@ class UnitModule:
                     self.last_good.restore()
                     self.systemctl("daemon-reload")
                 return "not restarted, because " + reason
-            self.unlock_key = _upgrade.fetch_unlock_key(self.agent)
+        self.prepare_restart(plan)
         wanted = ["member"] if before == "member" else ["member", "outside"]
         problem = self.take(plan)
         # Also if nothing had to be done: an earlier run may have been cut short before this.
         if not problem and (before == "member" or unproven):
             why = _last_good.returned(self.agent, wanted)
             if _last_good.standing(self.agent)[0] == "locked":
-                return "this manager is locked since its restart: unlock it (docker swarm unlock), and run the playbook again"
+                return "this manager is locked since its restart. %s" % _client.UNLOCK
             problem = "the host has not rejoined its swarm %d s after its agent has started: %s" % (_last_good.RETURN_S, why) if why else ""
         if problem:
             return problem + self.go_back(names, wanted)
@@ -296,7 +305,9 @@ class UnitModule:
             return "\nNot rolled back to version %s: %s" % (previous, error)
         if not version:
             return ""
-        problem = self.take([(name, "restart") for name in names])
+        plan = [(name, "restart") for name in names]
+        self.prepare_restart(plan, quiet=True)  # if the agent has not returned, the first announcement still applies
+        problem = self.take(plan)
         if not problem:
             # The next manager has to wait until this one is back.
             problem = _last_good.returned(self.agent, wanted)

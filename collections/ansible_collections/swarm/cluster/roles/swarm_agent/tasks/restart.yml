@@ -5,8 +5,9 @@
     swarm_agent_silence_reason: restart of the agent
 
 # A slow restart or a rollback must not get the node marked down: its tasks would leave their volumes.
+# From feature level 14 on, swarm_unit announces each restart to the leader instead, and this changes nothing.
 # Errors are ignored, because the restart may be what repairs a swarm without a leader.
-- name: Lengthen the heartbeat period
+- name: Lengthen the heartbeat period below feature level 14
   swarm.cluster.swarm_migration:
     step: hold
   delegate_to: "{{ item }}"
@@ -46,7 +47,7 @@
       ignore_errors: true  # or run_once ends the play if a manager is unreachable
       changed_when: false
       failed_when: false
-      when: swarm_agent_hold.results | default([]) | selectattr('unlock_key', 'defined') | length > 0
+      when: swarm_agent_hold.results | default([]) | map(attribute='held', default=false) is any
 
     - name: Fail if the heartbeat period stays lengthened
       ansible.builtin.fail:

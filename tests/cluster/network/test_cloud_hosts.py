@@ -2,6 +2,7 @@
 
 import ipaddress
 import socket
+import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from swarm_agent.core.network.kernel.netlink_format import mac_of
 from swarm_agent.core.network.model.contract import netns_of
 from swarm_agent.core.objects.ipv6 import NODE_SUBNET, ipv6_of
 from swarm_agent.core.objects.stored.records import HostNet
-from tests.cluster.network.lab import Space, lab, until
+from tests.cluster.network.lab import ROOT, Space, lab, run, until
 
 PORT = 7000
 # The router translates each host's address, as a provider does.
@@ -120,6 +121,21 @@ def test_task_is_one_hop_from_its_host(cluster, stack, version):
     for number, least in ((1, 2), (2, 3)):
         client = open_socket(stack, cluster.router, addresses, port=0)
         assert find_least_ttl(client, task, (addresses.format(number), 8080)) == (least, least)
+
+
+LOAD_NODE_RULES = """
+from swarm_agent.core.network.kernel import nft, rules, sysctl_conntrack
+from swarm_agent.core.network.model import contract, plan
+view = contract.NetworkView("n1", 1, "10.92.0.1", (contract.Peer("n1", 1, "10.92.0.1"),))
+nft.Nft().run(rules.node_table(plan.plan(view, kernel=sysctl_conntrack.able()).node))
+print(nft.Nft().text("list tables"))
+"""
+
+
+def test_node_rules_load_in_an_unprivileged_container():
+    """Some kernels refuse rules that rewrite packets there."""
+    unshare = ("unshare", "--map-root-user", "--net")
+    assert "table ip swarm" in run(*unshare, sys.executable, "-c", LOAD_NODE_RULES, cwd=ROOT)
 
 
 def advertise_public_addresses(cluster):

@@ -76,10 +76,8 @@ COVERED = {
     ),
     "swarm_manager/tasks/main.yml": dict.fromkeys(
         (
-            *("Preflight", "Find the swarm", "Fail if a swarm may already exist"),
-            *("Check that a new swarm gets all its settings", "Create a swarm"),
-            "Suggest the recommended defaults",
-            *("Find the new swarm", "Join the swarm", "Configure the node", "Record the host as a manager"),
+            *("Preflight", "Find the swarm", "Create the swarm if there is none"),
+            *("Join the swarm", "Configure the node", "Record the host as a manager"),
         ),
         "node",
     )

@@ -2,7 +2,7 @@
 # Applies only a renewal. Any other certificate may be one that rotate_ca.yml has replaced on purpose.
 - name: Read the swarm's root CA
   swarm.cluster.swarm_info:
-  delegate_to: "{{ swarm_manager_seed }}"
+  delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
   register: swarm_manager_trust
 
 - name: Apply the inventory's root CA
@@ -16,7 +16,7 @@
       swarm.cluster.swarm_settings:
         signing_ca_cert: "{{ swarm_signing_ca_cert }}"
         signing_ca_key: "{{ swarm_signing_ca_key | default(omit) }}"
-      delegate_to: "{{ swarm_manager_seed }}"
+      delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
       when: swarm_manager_renews | bool
 
     - name: Report a root CA that is not applied

@@ -180,7 +180,7 @@ def test_restart_is_announced_and_a_leaderless_manager_is_unlocked(monkeypatch, 
     def exchange(_client, _method, url, data, _headers):
         events.append((url, data and json.loads(data)))
         stale = {"Swarm-Stale": "7 30"} if url == "/swarm/unlockkey" else {}
-        code = status if url.endswith("announce-restart") else 200
+        code = status if "announce-restart" in url else 200
         return SimpleNamespace(status=code, getheader=stale.get), b'{"UnlockKey": "SWMKEY-1-x"}'
 
     events, warnings = [], []
@@ -193,7 +193,7 @@ def test_restart_is_announced_and_a_leaderless_manager_is_unlocked(monkeypatch, 
     module.run()
     assert events == [
         ("/swarm/unlockkey", None),
-        ("/swarm-agent/announce-restart", {"Seconds": 240}),
+        ("/swarm-agent/announce-restart?seconds=240", None),
         "restart",
         ("/swarm/unlock", {"UnlockKey": "SWMKEY-1-x"}),
     ]

@@ -25,7 +25,7 @@ def play(story, managers=3, workers=1, level=None):
 
 
 async def announce(host, seconds=SECONDS):
-    await host.api("POST", "/swarm-agent/announce-restart", {"Seconds": seconds})
+    await host.api("POST", "/swarm-agent/announce-restart", query=f"seconds={seconds}")
 
 
 async def measure_time_to_down(cluster, node_id):
@@ -109,7 +109,7 @@ def test_announcement_does_not_extend_a_lease():
     play(story)
 
 
-@pytest.mark.parametrize(("level", "seconds", "status"), [(13, 60, 501), (None, 0, 400), (None, 301, 400)])
+@pytest.mark.parametrize(("level", "seconds", "status"), [(13, 60, 501), (None, "x", 400), (None, 301, 400)])
 def test_refused_announcement_changes_nothing(level, seconds, status):
     async def story(cluster):
         node_id = cluster["w1"].node_id

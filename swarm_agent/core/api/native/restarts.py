@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
+import re
+
 from swarm_agent.core.api.backend import Backend
 from swarm_agent.core.http.server import HttpError, Request, Response
-from swarm_agent.core.objects.base import Spec
 from swarm_agent.core.objects.limits import LONGEST_RESTART_S
-from swarm_agent.core.objects.spec.normalise import normalise, parse_json
-
-
-class RestartAnnouncement(Spec, frozen=True, kw_only=True):
-    seconds: int | None = None
 
 
 async def announce(backend: Backend, request: Request) -> Response:
-    """``POST /swarm-agent/announce-restart``."""
-    seconds = normalise(parse_json(await request.body()), RestartAnnouncement).seconds or 0
-    if not 1 <= seconds <= LONGEST_RESTART_S:
-        raise HttpError(400, f"Seconds must be between 1 and {LONGEST_RESTART_S:.0f}, not {seconds}")
-    await backend.host.announce_restart(seconds)
+    """``POST /swarm-agent/announce-restart?seconds=N``.
+
+    It has no body, because an older agent's 404 could close the connection while the client still writes it.
+    """
+    text = request.query.get("seconds", "")
+    if not re.fullmatch("[0-9]{1,9}", text) or not 1 <= int(text) <= LONGEST_RESTART_S:
+        raise HttpError(400, f"seconds must be a number from 1 to {LONGEST_RESTART_S:.0f}, not {text!r}")
+    await backend.host.announce_restart(int(text))
     return Response()

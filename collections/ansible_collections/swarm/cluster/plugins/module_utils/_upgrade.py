@@ -80,7 +80,7 @@ def announce_restart() -> str:
         return ""
     agent = _client.Client(SOCKET, timeout=ANNOUNCE_TIMEOUT_S, patience=0)
     try:
-        agent.call("POST", "/swarm-agent/announce-restart", body={"Seconds": RESTART_S})
+        agent.call("POST", "/swarm-agent/announce-restart", {"seconds": RESTART_S})
     except _client.ApiError as error:
         if error.status not in (404, 501):  # an agent before 0.12, or a lower feature level
             return f"the restart of the agent was not announced, so its tasks may move if it is slow: {error}"

@@ -16,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._last_good import La
 from ansible_collections.swarm.cluster.plugins.modules import swarm_program
 
 from tests.lib.distribution import ROOT
+from tests.lib.loopback_sshd import write_script
 
 
 @pytest.fixture
@@ -127,3 +128,12 @@ def test_missing_pip_names_the_package(without_pip, tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "executable", "/bin/false")
     with pytest.raises(AnsibleActionFail, match="apt install python3-pip"):
         action.find_pip(tmp_path / "venv")
+
+
+def test_background_compilation_is_delayed_and_ends_with_the_agent(tmp_path, monkeypatch):
+    write_script(tmp_path / "systemd-run", f'printf "%s\\n" "$@" >{tmp_path}/words')
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert swarm_program.compile_in_background(["compile"])
+    words = (tmp_path / "words").read_text().splitlines()
+    assert {"--on-active=90", "--timer-property=PartOf=swarm-agent.service"} < set(words)
+    assert words[-1] == "compile"

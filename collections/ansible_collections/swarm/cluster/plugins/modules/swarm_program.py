@@ -160,6 +160,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _index, _kept
 from ansible_collections.swarm.cluster.plugins.module_utils._versions import find_current, is_installed, name_version
 
 INSTALL_TIMEOUT_S = 900  # for each step, on a slow host
+COMPILE_DELAY_S = 90  # even at the lowest priority, compiling slows the agent's first start
 # Compiling these would take as long as all the rest. Only root loads them, and Python then caches their bytecode.
 UNCOMPILED_PACKAGES = (
     *("apprise", "click", "markdown", "oauthlib", "requests_oauthlib"),  # for the process that sends a notification
@@ -231,9 +232,11 @@ def check_loads(environment: _wheels.Environment, commands: list[str]) -> None:
 
 
 def compile_in_background(command: list[str]) -> bool:
-    """Start compiling with the CPU time that nothing else needs. Returns whether systemd has started it."""
-    properties = ("CPUWeight=1", "Nice=19", "PartOf=swarm-agent.service")  # removing the agent stops it
-    options = ["--quiet", "--collect", "--no-ask-password", "--description=Compile swarm-agent", *("--property=" + one for one in properties)]
+    """Schedule compiling with the CPU time that nothing else needs. Returns whether systemd has accepted it."""
+    part_of = "PartOf=swarm-agent.service"  # removing the agent stops the timer and the compilation
+    options = ["--quiet", "--collect", "--no-ask-password", "--description=Compile swarm-agent"]
+    options += ["--on-active=%d" % COMPILE_DELAY_S, "--timer-property=" + part_of]
+    options += ["--property=" + one for one in ("CPUWeight=1", "Nice=19", part_of)]
     try:
         return _commands.run(["systemd-run", *options, *command]).returncode == 0
     except OSError:

@@ -18,23 +18,6 @@ LINE = "DOCKER_HOST=unix:///run/swarm-agent/docker.sock"
 KEPT = "swarm-agent.proxy"
 # The tasks that a host without drift skips, and what makes it run them.
 COVERED = {
-    "swarm_engine/tasks/main.yml": {
-        "Preflight": "check.yml, commands, and the containerd store in swarm_engine_due",
-        "Set up Docker's package repository": "extras.yml",
-        "Free the engine's metrics port": "swarm_engine_due",
-        "Configure daemon.json and registry certificates": "engine_settings, engine_certificates",
-        "Turn on IP forwarding before the engine starts": "files",
-        "Apply the policy for forwarded packets": "files",
-        "Reload the engine": "swarm_engine_due",
-        "Install required packages": "commands, swarm_engine_due",
-        "Show that the pinned release is not installed yet": "site.yml",
-        "Show which recommended packages are missing": "swarm_engine_due",
-        "Silence notifications": "swarm_engine_due",
-        "Restart the engine": "swarm_engine_due",
-        "End the silence of notifications": "swarm_engine_due",
-        "Start the engine": "units",
-        "Show settings deferred in guest mode": "swarm_engine_due",
-    },
     "swarm_agent/tasks/main.yml": {
         "Run preflight checks": "check.yml",
         "Install the agent": "below",

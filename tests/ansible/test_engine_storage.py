@@ -2,9 +2,11 @@
 
 import pytest
 from ansible.parsing.dataloader import DataLoader
-from ansible.template import Templar, trust_as_template
+from ansible.template import trust_as_template
 
 from tests.ansible.test_playbooks import COLLECTION
+from tests.lib.ansible_filters import create_templar
+from tests.lib.ansible_modules import run_module
 
 CLASSIC = {"version": "28.5.2", "containerd_store": False, "driver": "overlay2", "root": "/var/lib/docker"}
 FRESH_29 = {**CLASSIC, "version": "29.3.1", "containerd_store": True, "driver": "overlayfs"}
@@ -17,9 +19,15 @@ def build_templar(engine, applied, stated):
     for folder in ("defaults", "vars"):
         path = COLLECTION / "roles/swarm_engine" / folder / "main.yml"
         variables |= loader.load_from_file(str(path), trusted_as_template=True)
-    host = {"engine": {"taken_up": {"settings": applied}, **engine}, "daemon_json": {"settings": applied}}
+    usual = {
+        "taken_up": {"settings": applied, "current": True},
+        "running": 1,
+        "pools": [],
+        "pools_lost": False,
+    }
+    host = {"engine": usual | engine, "daemon_json": {"settings": applied}}
     variables |= {"swarm_engine_settings": stated, "ansible_facts": {"cluster_host": host}}
-    return Templar(loader, variables)
+    return create_templar(variables, "swarm_engine_plan")
 
 
 @pytest.mark.parametrize(
@@ -41,7 +49,7 @@ def build_templar(engine, applied, stated):
 )
 def test_switch_of_storage_is_recognised(engine, applied, stated, switching):
     templar = build_templar(engine, applied, stated)
-    assert templar.evaluate_expression(trust_as_template("swarm_engine_switching")) == switching
+    assert templar.evaluate_expression(trust_as_template("swarm_engine_plan.switching")) == switching
 
 
 @pytest.mark.parametrize(
@@ -56,11 +64,18 @@ def test_switch_of_storage_is_recognised(engine, applied, stated, switching):
 )
 def test_only_the_nftables_backend_needs_forwarding(stated, settings):
     templar = build_templar({"taken_up": None}, {}, stated)
-    assert templar.evaluate_conditional(trust_as_template("swarm_engine_has_backend")) == (
-        settings is not None
-    )
-    file = templar.template(trust_as_template("{{ swarm_engine_forwarding_file }}"))
-    assert file["state"] == ("file" if settings else "absent")
+    file = templar.template(trust_as_template("{{ swarm_engine_files[1] }}"))
+    assert file["state"] == ("not_empty" if settings is None else "file" if settings else "absent")
     assert file["content"].splitlines()[2:] == [
         f"ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/{setting}'" for setting in settings or ()
     ]
+
+
+@pytest.mark.parametrize(("stated", "is_guest"), [(NFTABLES, True), ({}, False)])
+def test_forwarding_files_stay_in_guest_mode_and_without_a_backend(tmp_path, capsys, stated, is_guest):
+    templar = build_templar({"taken_up": None}, stated, stated)
+    templar.available_variables.update(swarm_engine_guest=is_guest, swarm_engine_forward_policy="drop")
+    (tmp_path / "present").touch()
+    for item in templar.template(trust_as_template("{{ swarm_engine_files[:2] }}")):
+        files = [{**item, "path": str(tmp_path / name)} for name in ("present", "missing")]
+        assert not run_module(capsys, None, "swarm_files", files=files)["changed"]

@@ -28,8 +28,7 @@ def run_role(root, policy="auto"):
     variables = templar.available_variables
     variables["ansible_facts"]["cluster_host"]["unrouted"] = _forwarding.list_unrouted(root)
     variables["swarm_engine_forward_policy"] = policy
-    for name in ("dropping", "forwarding"):
-        file = templar.template(trust_as_template(f"{{{{ swarm_engine_{name}_file }}}}"))
+    for file in templar.template(trust_as_template("{{ swarm_engine_files[:2] }}")):
         write(root, {file["path"][1:]: file["content"] if file["state"] == "file" else ""})
     rules = (root / _forwarding.RULES).read_text()
     return [family for family in ("ipv4", "ipv6") if f"{family} counter drop" in rules]

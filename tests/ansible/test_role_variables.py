@@ -4,9 +4,9 @@ import re
 
 import pytest
 import yaml
-from ansible.parsing.dataloader import DataLoader
-from ansible.template import Templar, trust_as_template
+from ansible.template import trust_as_template
 
+from tests.ansible.test_engine_storage import build_templar
 from tests.ansible.test_playbooks import COLLECTION, FILES, tasks
 
 POOLS = ["172.30.0.0/16"]
@@ -65,16 +65,8 @@ def test_only_one_task_can_create_a_swarm(all_tasks):
     ],
 )
 def test_engine_is_restarted_where_a_reload_is_not_enough(engine, applied, stated, actions):
-    loader = DataLoader()
-    variables = {}
-    for folder in ("defaults", "vars"):
-        path = COLLECTION / "roles/swarm_engine" / folder / "main.yml"
-        variables |= loader.load_from_file(str(path), trusted_as_template=True)
-    usual = {"version": "28.5.2", "pools": [], "pools_lost": False}
-    host = {
-        "engine": {**usual, **engine, "taken_up": {"settings": applied, "current": True}},
-        "daemon_json": {"settings": applied},
-    }
-    variables |= {"swarm_engine_settings": stated, "swarm_engine_guest": "false"}
-    evaluate = Templar(loader, {**variables, "ansible_facts": {"cluster_host": host}}).evaluate_conditional
-    assert [a for a in ("reload", "restart") if evaluate(trust_as_template(f"swarm_engine_{a}"))] == actions
+    templar = build_templar({"version": "28.5.2", "running": 0, **engine}, applied, stated)
+    templar.available_variables["swarm_engine_guest"] = "false"
+    evaluate = templar.evaluate_conditional
+    due = [name for name in ("reload", "restart") if evaluate(trust_as_template(f"swarm_engine_due.{name}"))]
+    assert due == actions

@@ -1,9 +1,10 @@
-"""The role's reading of ``sshd -T``, with the output of OpenSSH 9.2 and 10.5."""
+"""The SSH account's name, and the reading of ``sshd -T`` with the output of OpenSSH 9.2 and 10.5."""
 
 import pytest
 import yaml
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
+from ansible_collections.swarm.cluster.plugins.filter.swarm_is_free_account import is_free_account
 
 from tests.ansible.test_playbooks import COLLECTION, tasks
 
@@ -25,3 +26,20 @@ def test_restrictions_are_recognised_in_any_case(lines, fails):
     variables = {"swarm_agent_ssh_keys": KEYS, "swarm_agent_sshd_settings": {"stdout_lines": lines}}
     templar = Templar(DataLoader(), variables)
     assert templar.evaluate_conditional(trust_as_template(check["failed_when"])) == fails
+
+
+@pytest.mark.parametrize(
+    ("name", "account", "group", "is_free"),
+    [
+        ("deploy", None, None, True),
+        ("deploy", None, ["x", "998", ""], True),
+        ("deploy", None, ["x", "998", "ci"], False),
+        ("deploy", ["x", "998", "998"], None, False),
+        ("Deploy", None, None, False),
+        ("d" * 32, None, None, False),
+    ],
+)
+def test_account_needs_a_valid_and_unused_name(name, account, group, is_free):
+    local = {"getent_passwd": {"ci": ["x", "1000", "1001"], "+": []}}
+    entries = [{"getent_passwd": {name: account}}, {"getent_group": {name: group}}, local]
+    assert is_free_account(name, entries) == is_free

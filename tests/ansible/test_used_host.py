@@ -4,13 +4,14 @@ import json
 
 import pytest
 import yaml
-from ansible.template import Templar, trust_as_template
+from ansible.template import trust_as_template
 from ansible_collections.swarm.cluster.plugins.module_utils import _engine_flags, _haproxy, _platforms
 from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall
 
 from tests.ansible.test_checks import FIT, problems
 from tests.ansible.test_engine_storage import CLASSIC, STORE, build_templar
 from tests.ansible.test_playbooks import COLLECTION, tasks
+from tests.lib.ansible_filters import create_templar
 from tests.lib.ansible_modules import run_module
 
 LEAVE = "playbooks/tasks/leave.yml"
@@ -115,7 +116,7 @@ def test_data_root_that_the_user_has_not_applied_yet_is_a_switch(tmp_path, name,
     stored = {"data-root": str(tmp_path / name)}
     engine = {**CLASSIC, "root": str(tmp_path / "old"), "taken_up": {"settings": None}}
     templar = build_templar(engine | _engine_flags.inspect([], engine, stored, {}), stored, {})
-    assert templar.evaluate_expression(trust_as_template("swarm_engine_switching")) == switching
+    assert templar.evaluate_expression(trust_as_template("swarm_engine_plan.switching")) == switching
 
 
 def test_unit_of_a_self_built_haproxy_is_not_replaced(tmp_path, monkeypatch):
@@ -146,6 +147,7 @@ def test_ssh_account_does_not_share_another_accounts_primary_group(group, refuse
         {"getent_passwd": {"ci": ["x", "1000", "1001", "", "/home/ci", "/bin/sh"]}},
     ]
     results = {"results": [{"ansible_facts": entry} for entry in entries]}
-    templar = Templar(variables={"swarm_agent_ssh_account": "deploy", "swarm_agent_entries": results})
+    variables = {"swarm_agent_ssh_account": "deploy", "swarm_agent_entries": results}
+    templar = create_templar(variables, "swarm_is_free_account")
     check = read_tasks("roles/swarm_agent/tasks/ssh_account.yml")["Check the SSH account's name"]
     assert templar.evaluate_conditional(trust_as_template(check["when"][-1])) == refused

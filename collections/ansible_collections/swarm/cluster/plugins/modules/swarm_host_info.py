@@ -313,6 +313,7 @@ def ask_engine(path):
         "root": info.get("DockerRootDir"),
         "driver": info.get("Driver"),
         "components": {part["Name"]: part.get("Version") for part in version.get("Components") or ()},
+        "containers": info.get("Containers"),
         "running": info.get("ContainersRunning") or 0,
         "containerd_store": CONTAINERD_STORE in (info.get("DriverStatus") or ()),
         "pools": pools,

@@ -6,11 +6,11 @@
     known: "{{ (swarm_engine_due | combine(swarm_agent_due)) | dict2items | selectattr('value') | map(attribute='key') }}"
     commands: "{{ swarm_engine_required }}"
     units: >-
-      {{ ([] if swarm_engine_guest | bool else ['docker.service'])
+      {{ swarm_engine_units
          + (['swarm-agent-wireguard.service'] if swarm_agent_wireguard_go else []) }}
     files: >-
       {{ swarm_agent_files + ([swarm_agent_place] if swarm_agent_has_place else [])
-         + ([swarm_engine_dropping_file, swarm_engine_forwarding_file] if swarm_engine_has_backend else []) }}
+         + swarm_engine_files }}
     engine_settings: "{{ swarm_engine_wanted }}"
     engine_certificates: "{{ swarm_engine_certificates }}"
     environment_line: DOCKER_HOST=unix://{{ swarm_agent_api }}

@@ -23,11 +23,8 @@
     - swarm_agent_ssh_account != ''
     - swarm_agent_ssh_account not in ansible_facts.cluster_host.ssh_accounts
     - >-
-      swarm_agent_ssh_account is not match('[a-z_][a-z0-9_-]{0,30}$')
-      or swarm_agent_entries.results[0].ansible_facts.getent_passwd[swarm_agent_ssh_account] is not none
-      or (swarm_agent_entries.results[1].ansible_facts.getent_group[swarm_agent_ssh_account] or [''])[-1] != ''
-      or (swarm_agent_entries.results[1].ansible_facts.getent_group[swarm_agent_ssh_account] or ['', ''])[1]
-         in swarm_agent_entries.results[2].ansible_facts.getent_passwd.values() | map(attribute=2, default='-')
+      not swarm_agent_ssh_account
+      | swarm.cluster.swarm_is_free_account(swarm_agent_entries.results | map(attribute='ansible_facts'))
 
 - name: Remove a former SSH account
   ansible.builtin.user:

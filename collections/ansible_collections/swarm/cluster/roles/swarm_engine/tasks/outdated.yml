@@ -29,5 +29,4 @@
   ansible.builtin.set_fact:
     swarm_engine_outdated: >-
       {{ swarm_engine_compared.packages | length > 0 or swarm_engine_source.pending | default(false)
-         or (not swarm_engine_guest | bool
-             and (ansible_facts.cluster_host.engine.unit.process or {}).outdated | default(false)) }}
+         or (swarm_engine_runs_old_program and not swarm_engine_guest | bool) }}

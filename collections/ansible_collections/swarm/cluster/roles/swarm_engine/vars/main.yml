@@ -1,168 +1,131 @@
 ---
-# What differs between distributions (plugins/module_utils/_platforms.py).
-swarm_engine_platform: "{{ ansible_facts.cluster_host.platform }}"
+# What the role puts on a host. Its tasks apply these six variables, and site.yml compares the host with them.
 
 # Commands that the agent calls or the engine needs.
 swarm_engine_required: [conntrack, docker, dockerd, ip, iptables, modprobe, nft]
-swarm_engine_missing: "{{ ansible_facts.cluster_host.missing | select('in', swarm_engine_required) }}"
-swarm_engine_commands: >-
-  {{ swarm_engine_platform.network
-     | combine(swarm_engine_platform.docker_ce if swarm_engine_source.managed | default(false)
-               else swarm_engine_platform.engine) }}
 
-# What the engine's package does not require. It is installed with the engine only: other hosts may reach no mirror.
-swarm_engine_lacking: >-
-  {{ swarm_engine_platform.apparmor | combine(swarm_engine_platform.certificates) | dict2items
-     | selectattr('key', 'in', ansible_facts.cluster_host.missing_recommends) | items2dict }}
-swarm_engine_from_mirror: >-
-  {{ 'dockerd' in ansible_facts.cluster_host.missing and not swarm_engine_packages_dir }}
+# Keys of /etc/docker/daemon.json.
+swarm_engine_wanted: "{{ {} if swarm_engine_guest | bool else swarm_engine_stated }}"
 
-swarm_engine_packages: "{{ swarm_engine_platform.engine_packages }}"
+# Certificate authorities of registries. swarm_keep_settings finds the installed ones.
+swarm_engine_certificates: >-
+  {{ swarm_engine_listed_certificates if swarm_engine_registries
+     else swarm_agent_installed.registry_certificates | default([]) }}
 
-# Whether Docker's repository may have to be added, changed or removed.
-swarm_engine_check_repository: >-
-  {{ not swarm_engine_guest | bool
-     and (swarm_engine_repository != 'auto' or swarm_engine_version != '' or swarm_engine_platform.has_repository
-          or (not swarm_engine_platform.has_engine and 'dockerd' in ansible_facts.cluster_host.missing)) }}
+# Files, as for the module swarm_files. Add a new file here.
+swarm_engine_files:
+  # These two exist only with the engine's nftables backend.
+  # The rules come first: a drop-in without them marks a host that forwards for others. The agent loads them again
+  # when a firewall has removed the table. The engine's bridges can have any name.
+  - path: "{{ swarm_engine_forward_rules }}"
+    state: "{{ swarm_engine_plan.dropping_state }}"
+    content: |
+      table inet swarm_forwarding
+      delete table inet swarm_forwarding
+      table inet swarm_forwarding {
+        # Written by the role swarm.cluster.swarm_engine; see swarm_engine_forward_policy.
+        chain forward {
+          type filter hook forward priority 0; policy accept;
+          iifname "swarm0" accept
+          oifname "swarm0" accept
+          meta iifkind "bridge" accept
+          meta oifkind "bridge" accept
+      {% for family in swarm_engine_plan.dropping %}
+          meta nfproto {{ family }} counter drop
+      {% endfor %}
+        }
+      }
+  # With that backend, the engine does not turn on IP forwarding, and does not start without it.
+  - path: /etc/systemd/system/docker.service.d/swarm-agent.conf
+    state: "{{ swarm_engine_plan.forwarding_state }}"
+    content: |
+      # Written by the role swarm.cluster.swarm_engine.
+      [Service]
+      {% if swarm_engine_plan.dropping %}
+      ExecStartPre=-/bin/sh -c 'nft -f {{ swarm_engine_forward_rules }}'
+      {% endif %}
+      {% for setting in swarm_engine_plan.forwarding %}
+      ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/{{ setting }}'
+      {% endfor %}
+
+# Units that are started and enabled.
+swarm_engine_units: "{{ [] if swarm_engine_guest | bool else ['docker.service'] }}"
+
+# The other work, and the warnings, that the host's facts show.
+swarm_engine_due:
+  metrics_port: "{{ ansible_facts.cluster_host.metrics.blocks_engine }}"
+  reload: "{{ swarm_engine_plan.reload }}"
+  restart: "{{ swarm_engine_plan.restart }}"
+  missing_commands: "{{ swarm_engine_missing | length > 0 }}"
+  upgrade: "{{ swarm_engine_upgrade | bool }}"
+  missing_recommends: "{{ ansible_facts.cluster_host.missing_recommends | length > 0 }}"
+  containerd_store: "{{ swarm_engine_plan.store_is_elsewhere }}"
+  guest: "{{ swarm_engine_guest | bool }}"
+
+# Settings
 
 # Containers must survive a restart of the engine. It does not start if daemon.json repeats one of its flags.
-swarm_engine_live_restore_flag: "{{ 'live-restore' in ansible_facts.cluster_host.engine.flags | default([]) }}"
-swarm_engine_own_settings: "{{ {} if swarm_engine_live_restore_flag else {'live-restore': true} }}"
+swarm_engine_own_settings: >-
+  {{ {} if 'live-restore' in ansible_facts.cluster_host.engine.flags | default([]) else {'live-restore': true} }}
 # In an INI inventory, JSON that contains true or false stays a string.
 swarm_engine_stated: >-
   {{ swarm_engine_own_settings
      | combine(swarm_engine_settings | from_yaml if swarm_engine_settings is string
                else swarm_engine_settings) }}
-swarm_engine_wanted: "{{ {} if swarm_engine_guest | bool else swarm_engine_stated }}"
 # What is put off for as long as the engine is left as it is.
 swarm_engine_later: >-
   {{ swarm_engine_stated | dict2items | difference(ansible_facts.cluster_host.daemon_json.settings | dict2items) | items2dict }}
-swarm_engine_certificates: >-
-  {%- set files = [] -%}
-  {%- for registry in swarm_engine_registries -%}
-  {%- set _ = files.append({'name': registry.name, 'content': lookup('ansible.builtin.file', registry.ca, rstrip=false)}) -%}
-  {%- endfor -%}
-  {{ files or swarm_agent_installed.registry_certificates | default([]) }}
-
-# The keys that the engine applies on a reload, if they are present. All other keys, and keys that were removed, need a restart.
-swarm_engine_reloadable:
-  - debug
-  - insecure-registries
-  - labels
-  - live-restore
-  - max-concurrent-downloads
-  - max-concurrent-uploads
-  - registry-mirrors
-  - shutdown-timeout
-
-# Records which settings the engine's process has applied. It does not survive a reboot.
-swarm_engine_record: /run/swarm-agent/engine.json
+# All of daemon.json. Once the role has written it, this also lacks the keys that were reverted.
 swarm_engine_merged: >-
   {{ swarm_engine_written.merged | default(ansible_facts.cluster_host.daemon_json.settings)
      | combine(swarm_engine_wanted) }}
-# null if no engine runs; its settings are null if they are unknown.
-swarm_engine_taken_up: "{{ ansible_facts.cluster_host.engine.taken_up }}"
-swarm_engine_differing: >-
-  {{ swarm_engine_merged | dict2items
-     | symmetric_difference((swarm_engine_taken_up or {}).settings | default({}, true) | dict2items)
-     | map(attribute='key') | unique }}
-swarm_engine_reload: >-
-  {{ not swarm_engine_guest | bool and swarm_engine_taken_up is not none
-     and (swarm_engine_taken_up.settings is none or not swarm_engine_taken_up.current or swarm_engine_differing | length > 0) }}
-swarm_engine_major: "{{ (ansible_facts.cluster_host.engine.version | default('0')).split('.')[0] | int }}"
-# From Engine 27 on, a reload blanks the addresses in the settings, and CLI 29 then cannot parse /info. Only a
-# restart repairs that, which needs live-restore to keep the containers.
-swarm_engine_repair: >-
-  {{ swarm_engine_major >= 27 and swarm_engine_merged['live-restore'] | default(swarm_engine_live_restore_flag) is true
-     and (ansible_facts.cluster_host.engine.pools_lost
-          or swarm_engine_reload
-             and (ansible_facts.cluster_host.engine.pools | length > 0
-                  or swarm_engine_merged | select('match', '(dns|host-gateway-ips?)$') | length > 0)) }}
-swarm_engine_restart: >-
-  {{ not swarm_engine_guest | bool and swarm_engine_taken_up is not none
-     and (swarm_engine_taken_up.settings is none
-          or swarm_engine_repair
-          or swarm_engine_differing | difference(swarm_engine_reloadable) | length > 0
-          or swarm_engine_differing | difference(swarm_engine_merged.keys()) | length > 0) }}
+swarm_engine_listed_certificates: >-
+  {{ dict(swarm_engine_registries | map(attribute='name')
+          | zip(q('ansible.builtin.file', *swarm_engine_registries | map(attribute='ca'), rstrip=false)))
+     | dict2items('name', 'content') }}
+
+# The running engine
+
+# Whether it needs a reload, a restart or IP forwarding. The rules are in plugins/filter/swarm_engine_plan.py.
+swarm_engine_plan: >-
+  {{ ansible_facts.cluster_host
+     | swarm.cluster.swarm_engine_plan(swarm_engine_merged, swarm_engine_guest | bool, swarm_engine_forward_policy) }}
+# Records which settings the engine's process has applied. It does not survive a reboot.
+swarm_engine_record: /run/swarm-agent/engine.json
+swarm_engine_forward_rules: /etc/swarm-agent/forwarding.nft
+swarm_engine_runs_old_program: "{{ ansible_facts.cluster_host.engine.unit.process.outdated | default(false) }}"
 # Whether an upgrade has replaced the program that runs. The package may or may not have restarted it.
 swarm_engine_replaced: >-
-  {{ swarm_engine_upgrade | bool and not swarm_engine_guest | bool and swarm_engine_taken_up is not none
-     and (swarm_engine_installed is changed or ansible_facts.cluster_host.engine.unit.process.outdated) }}
-# The settings with which the engine would restart on other storage. From Engine 29 on, a classic storage driver also
-# turns the containerd store off.
-swarm_engine_switching: >-
-  {%- set engine = ansible_facts.cluster_host.engine -%}
-  {%- set applied = (swarm_engine_taken_up or {}).settings | default(none) -%}
-  {%- set before = ansible_facts.cluster_host.daemon_json.settings if applied is none else applied -%}
-  {%- set after = swarm_engine_merged -%}
-  {%- set removed = before.get('features', {}).get('containerd-snapshotter') is true and swarm_engine_major | int < 29 -%}
-  {%- set store = after.get('features', {}).get('containerd-snapshotter', engine.containerd_store and not removed) -%}
-  {{ {'features.containerd-snapshotter': swarm_engine_major | int >= 24 and store != engine.containerd_store,
-      'storage-driver': after.get('storage-driver', '') not in ['', engine.driver],
-      'data-root': after.get('data-root', '') != before.get('data-root', '')
-                   and after.get('data-root', '/var/lib/docker') != engine.root
-                   or applied is none and engine.root_pending,
-      'userns-remap': after.get('userns-remap', '') != before.get('userns-remap', '')}
-     | dict2items | selectattr('value') | map(attribute='key') }}
-# With its nftables backend, the engine does not turn on IP forwarding, and does not start without it.
-swarm_engine_forwarding: >-
-  {{ [] if swarm_engine_merged['firewall-backend'] | default('') != 'nftables' or swarm_engine_merged['ip-forward'] | default(true) is false
-     else ['ipv4/ip_forward'] + (['ipv6/conf/all/forwarding'] if swarm_engine_merged.ipv6 | default(false) else []) }}
-# The address families in which packets are forwarded only for containers.
-swarm_engine_dropping: >-
-  {{ swarm_engine_forwarding | map('split', '/') | map('first')
-     | select('in', {'auto': ansible_facts.cluster_host.unrouted | default([]),
-                     'drop': ['ipv4', 'ipv6'], 'accept': []}[swarm_engine_forward_policy]) }}
-# The agent loads this again when a firewall has removed the table. The engine's bridges can have any name.
-swarm_engine_dropping_file:
-  path: /etc/swarm-agent/forwarding.nft
-  state: "{{ 'file' if swarm_engine_dropping else 'absent' }}"
-  content: |
-    table inet swarm_forwarding
-    delete table inet swarm_forwarding
-    table inet swarm_forwarding {
-      # Written by the role swarm.cluster.swarm_engine; see swarm_engine_forward_policy.
-      chain forward {
-        type filter hook forward priority 0; policy accept;
-        iifname "swarm0" accept
-        oifname "swarm0" accept
-        meta iifkind "bridge" accept
-        meta oifkind "bridge" accept
-    {% for family in swarm_engine_dropping %}
-        meta nfproto {{ family }} counter drop
-    {% endfor %}
-      }
-    }
-swarm_engine_forwarding_file:
-  path: /etc/systemd/system/docker.service.d/swarm-agent.conf
-  state: "{{ 'file' if swarm_engine_forwarding else 'absent' }}"
-  content: |
-    # Written by the role swarm.cluster.swarm_engine.
-    [Service]
-    {% if swarm_engine_dropping %}
-    ExecStartPre=-/bin/sh -c 'nft -f {{ swarm_engine_dropping_file.path }}'
-    {% endif %}
-    {% for setting in swarm_engine_forwarding %}
-    ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/{{ setting }}'
-    {% endfor %}
-# Whether a firewall backend is set, or was set until now.
-swarm_engine_has_backend: >-
-  {{ not swarm_engine_guest | bool
-     and ('firewall-backend' in swarm_engine_merged
-          or 'firewall-backend' in ansible_facts.cluster_host.daemon_json.settings
-          or 'firewall-backend' in swarm_engine_differing) }}
-swarm_engine_store_is_elsewhere: >-
-  {{ ansible_facts.cluster_host.engine.containerd_store | default(false)
-     and swarm_engine_merged['data-root'] | default('/var/lib/docker') != '/var/lib/docker' }}
+  {{ not swarm_engine_guest | bool and ansible_facts.cluster_host.engine.taken_up is not none
+     and (swarm_engine_installed is changed or swarm_engine_runs_old_program) }}
 # Whether the role may change a fact that the agent's role reads or checks. A restart may affect a running agent.
 swarm_engine_outdates_facts: >-
-  {{ not ansible_facts.cluster_host.engine.answers or swarm_engine_missing | length > 0 or swarm_engine_upgrade | bool
-     or ansible_facts.cluster_host.metrics.blocks_engine
-     or (swarm_engine_restart and ansible_facts.cluster_host.units['swarm-agent.service'].there) }}
-# The role's work and warnings that the facts show, for swarm_agent's drift.yml.
-swarm_engine_due:
-  the engine's applied settings: "{{ swarm_engine_reload or swarm_engine_restart }}"
-  the engine's packages: "{{ swarm_engine_upgrade | bool or ansible_facts.cluster_host.missing_recommends | length > 0 }}"
-  the engine's metrics port: "{{ ansible_facts.cluster_host.metrics.blocks_engine }}"
-  the containerd store: "{{ swarm_engine_store_is_elsewhere }}"
-  guest mode: "{{ swarm_engine_guest | bool }}"
+  {{ not ansible_facts.cluster_host.engine.answers
+     or swarm_engine_due.missing_commands or swarm_engine_due.upgrade or swarm_engine_due.metrics_port
+     or swarm_engine_affects_agent }}
+swarm_engine_affects_agent: >-
+  {{ ansible_facts.cluster_host.units['swarm-agent.service'].there and swarm_engine_due.restart }}
+
+# Packages
+
+# What differs between distributions (plugins/module_utils/_platforms.py).
+swarm_engine_platform: "{{ ansible_facts.cluster_host.platform }}"
+swarm_engine_missing: "{{ ansible_facts.cluster_host.missing | select('in', swarm_engine_required) }}"
+swarm_engine_is_absent: "{{ 'dockerd' in ansible_facts.cluster_host.missing }}"
+swarm_engine_commands: >-
+  {{ swarm_engine_platform.network
+     | combine(swarm_engine_platform.docker_ce if swarm_engine_source.managed | default(false)
+               else swarm_engine_platform.engine) }}
+swarm_engine_packages: "{{ swarm_engine_platform.engine_packages }}"
+# What the engine's package does not require. It is installed with the engine only: other hosts may reach no mirror.
+swarm_engine_lacking: >-
+  {{ swarm_engine_platform.apparmor | combine(swarm_engine_platform.certificates) | dict2items
+     | selectattr('key', 'in', ansible_facts.cluster_host.missing_recommends) | items2dict }}
+swarm_engine_from_mirror: "{{ swarm_engine_is_absent and not swarm_engine_packages_dir }}"
+# Whether Docker's repository may have to be added, changed or removed.
+swarm_engine_check_repository: >-
+  {{ not swarm_engine_guest | bool
+     and (swarm_engine_repository != 'auto' or swarm_engine_version != '' or swarm_engine_needs_repository) }}
+# Whether the host has Docker's repository, or can get an engine only from there.
+swarm_engine_needs_repository: >-
+  {{ swarm_engine_platform.has_repository or (swarm_engine_is_absent and not swarm_engine_platform.has_engine) }}

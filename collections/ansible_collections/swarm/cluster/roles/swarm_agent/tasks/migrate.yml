@@ -72,9 +72,10 @@
           ansible.builtin.set_fact:
             swarm_agent_rolled_back: >-
               {{ swarm_agent_migration.reversible
-                 and (swarm_agent_started is not defined
-                      or swarm_agent_migration.hosts | map('extract', hostvars)
-                         | rejectattr('swarm_agent_reached.host', 'defined') | length == 0) }}
+                 and (swarm_agent_started is not defined or swarm_agent_unreached | length == 0) }}
+          vars:
+            swarm_agent_unreached: >-
+              {{ swarm_agent_migration.hosts | map('extract', hostvars) | rejectattr('swarm_agent_reached.host', 'defined') }}
 
         - name: Restore the previous version and its state
           swarm.cluster.swarm_migration:
@@ -105,8 +106,10 @@
         msg: >-
           The migration failed{{ ' and was rolled back on all hosts' if swarm_agent_rolled_back else '' }}.
           Correct the error above and run the playbook again.
-          {{ 'Until then the heartbeat period stays at 5 minutes, which delays the detection of failed hosts.'
-             if swarm_agent_rolled_back and swarm_agent_migration.coordinator else '' }}
+          {{ swarm_agent_heartbeat_note if swarm_agent_rolled_back and swarm_agent_migration.coordinator else '' }}
+      vars:
+        swarm_agent_heartbeat_note: >-
+          Until then the heartbeat period stays at 5 minutes, which delays the detection of failed hosts.
       when: swarm_agent_rolled_back is defined
 
     - name: Move the engine's socket

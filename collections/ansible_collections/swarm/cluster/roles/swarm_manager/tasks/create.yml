@@ -11,18 +11,13 @@
           start the managers or remove them from the inventory; to create a new swarm anyway, set swarm_force_init to true
       vars:
         swarm_manager_members: >-
-          {{ (swarm_manager_active + swarm_manager_failed + swarm_manager_stopped
+          {{ (swarm_manager_inspected_members + swarm_manager_stopped
               + q('swarm.cluster.swarm_hosts', 'managers', state='lost')) | unique }}
-        # Managers whose agent is stopped or locked, and that have failed in this run or are outside it.
-        swarm_manager_failed: >-
-          {{ (q('swarm.cluster.swarm_hosts', 'managers') + q('swarm.cluster.swarm_hosts', 'managers', 'workers', state='absent'))
-             | reject('in', ansible_play_hosts) | map('extract', hostvars) | swarm.cluster.swarm_inspected
-             | selectattr('ansible_facts.cluster_host.stored.node_id') | map(attribute='inventory_hostname') }}
-        swarm_manager_stopped: >-
-          {{ swarm_manager_asked.results | default([]) | selectattr('member', 'defined') | selectattr('member') | map(attribute='item') }}
-        swarm_manager_active: >-
-          {{ q('swarm.cluster.swarm_hosts', 'managers', 'workers') | map('extract', hostvars) | swarm.cluster.swarm_inspected
-             | selectattr('ansible_facts.cluster_host.swarm.state', 'equalto', 'active') | map(attribute='inventory_hostname') }}
+        swarm_manager_inspected_members: >-
+          {{ hostvars | swarm.cluster.swarm_possible_members(
+               q('swarm.cluster.swarm_hosts', 'managers'), q('swarm.cluster.swarm_hosts', 'workers'),
+               swarm_manager_leaving, ansible_play_hosts) }}
+        swarm_manager_leaving: "{{ q('swarm.cluster.swarm_hosts', 'managers', 'workers', state='absent') }}"
       when:
         - not ansible_check_mode
         - not swarm_force_init | default(false) | bool

@@ -4,56 +4,23 @@
 
 - name: List the managers in this run
   ansible.builtin.set_fact:
-    swarm_manager_outside: "{{ swarm_manager_hosts | reject('in', swarm_manager_seen) }}"
-    # A swarm that the managers' own play found or created takes precedence over facts that were gathered earlier.
     swarm_manager_candidates: >-
-      {{ (swarm_manager_known
-          + (swarm_manager_seen | map('extract', hostvars) | selectattr('ansible_facts.cluster_host.swarm.manager')
-             | map(attribute='inventory_hostname') | list)) | unique }}
+      {{ hostvars | swarm.cluster.swarm_known_managers(swarm_manager_present + swarm_manager_absent,
+                                                       found_by=swarm_manager_present) }}
     swarm_manager_seed: ""
     swarm_manager_swarm: {}
     swarm_manager_founder: ""
+    swarm_manager_unreached: []
+    swarm_manager_stopped: []
   vars:
-    swarm_manager_known: >-
-      {{ q('swarm.cluster.swarm_hosts', 'managers') | map('extract', hostvars) | selectattr('swarm_manager_seed', 'defined')
-         | map(attribute='swarm_manager_seed') | select | list }}
+    swarm_manager_present: "{{ q('swarm.cluster.swarm_hosts', 'managers') }}"
     # The absent managers are the only members if the whole group is being replaced.
-    swarm_manager_hosts: >-
-      {{ q('swarm.cluster.swarm_hosts', 'managers') + q('swarm.cluster.swarm_hosts', 'managers', state='absent') }}
-    swarm_manager_seen: >-
-      {{ swarm_manager_hosts | map('extract', hostvars) | swarm.cluster.swarm_inspected | map(attribute='inventory_hostname') }}
+    swarm_manager_absent: "{{ q('swarm.cluster.swarm_hosts', 'managers', state='absent') }}"
 
 # With --limit, or when some managers are down, the others have to be asked.
-- name: Query managers outside this run
-  swarm.cluster.swarm_info:
-  delegate_to: "{{ item }}"
-  loop: "{{ swarm_manager_outside }}"
-  loop_control:
-    extended: true
-    break_when:
-      - swarm_manager_asked.manager | default(false)
-      - ansible_loop.nextitem | default('') in q('swarm.cluster.swarm_hosts', 'managers', state='absent')
-  run_once: true
-  ignore_unreachable: true
-  ignore_errors: true  # or run_once ends the play if a manager is unreachable
-  failed_when: false
-  register: swarm_manager_asked
+- name: Look for a manager outside this run
+  ansible.builtin.include_tasks: find_outside.yml
   when: swarm_manager_candidates | length == 0
-
-- name: Record reachable managers
-  ansible.builtin.set_fact:
-    swarm_manager_candidates: >-
-      {{ swarm_manager_candidates
-         or (swarm_manager_results | selectattr('manager', 'defined') | selectattr('manager') | map(attribute='item') | list)
-         or swarm_manager_demoted }}
-    swarm_manager_unreached: >-
-      {{ swarm_manager_results | rejectattr('state', 'defined') | map(attribute='item') }}
-  vars:
-    swarm_manager_results: "{{ swarm_manager_asked.results | default([]) | rejectattr('skipped', 'defined') }}"
-    # Hosts that are still managers, but are to be workers. They are the only ones if the whole group was replaced.
-    swarm_manager_demoted: >-
-      {{ q('swarm.cluster.swarm_hosts', 'workers') | map('extract', hostvars) | swarm.cluster.swarm_inspected
-         | selectattr('ansible_facts.cluster_host.swarm.manager') | map(attribute='inventory_hostname') | list }}
 
 # If one of them has stopped since it was seen, ask the next.
 - name: Get the nodes and join tokens
@@ -85,15 +52,9 @@
 - name: Fail if no manager is reachable
   ansible.builtin.fail:
     msg: >-
-      no manager is reachable, so {{ inventory_hostname }} is left unchanged. {{ swarm_manager_silent }}.
+      no manager is reachable, so {{ inventory_hostname }} is left unchanged.
+      {{ (swarm_manager_told | swarm.cluster.swarm_responses).reasons | join('; ') }}.
       Get more than half of them running (systemctl status swarm-agent), then run the playbook again
-  vars:
-    swarm_manager_silent: >-
-      {%- set said = [] -%}
-      {%- for answer in swarm_manager_told.results | default([]) if answer is not skipped -%}
-      {%- set _ = said.append(answer.item ~ ': ' ~ (answer.reason | default(answer.msg, true) | default('no answer', true))) -%}
-      {%- endfor -%}
-      {{ said | join('; ') }}
   when:
     - swarm_manager_seed == ''
     - swarm_manager_candidates | length > 0

@@ -1,0 +1,52 @@
+"""The filters with which the role swarm_manager finds a swarm, or refuses to create a second one."""
+
+from ansible_collections.swarm.cluster.plugins.filter.swarm_known_managers import list_known_managers
+from ansible_collections.swarm.cluster.plugins.filter.swarm_possible_members import list_possible_members
+from ansible_collections.swarm.cluster.plugins.filter.swarm_responses import sort_responses
+from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts
+
+
+def build_variables(state="inactive", *, manager=False, node_id="", run_id=None, **variables):
+    facts = {"swarm": {"state": state, "manager": manager}, "stored": {"node_id": node_id}}
+    return {
+        "ansible_facts": {"cluster_host": {**facts, "run_id": run_id or run_facts.get_run_id()}},
+        **variables,
+    }
+
+
+def test_found_manager_precedes_those_of_this_runs_facts():
+    hostvars = {
+        "seen": build_variables("active", manager=True, swarm_manager_seed="new"),
+        "new": build_variables(swarm_manager_seed="new"),
+        "blank": build_variables(swarm_manager_seed=""),
+        "cached": build_variables("active", manager=True, run_id="earlier"),
+        "outside": {},
+    }
+    assert list_known_managers(hostvars, hostvars, found_by=hostvars) == ["new", "seen"]
+    assert list_known_managers(hostvars, hostvars) == ["seen"]
+
+
+def test_active_hosts_and_stored_members_outside_the_play_may_be_members():
+    stopped = build_variables("absent", node_id="id")
+    managers = {"playing": stopped, "failed": stopped, "blank": build_variables(), "outside": {}}
+    managers["cached"] = build_variables("active", node_id="id", run_id="earlier")
+    workers = {"active": build_variables("active", node_id="id"), "stopped": stopped}
+    hostvars = {**managers, **workers, "leaving": stopped}
+    found = list_possible_members(hostvars, list(managers), list(workers), ["leaving"], ["playing"])
+    assert found == ["active", "failed", "leaving"]
+
+
+def test_responses_are_sorted():
+    results = [
+        {"item": "lost", "unreachable": True, "msg": "no route"},
+        {"item": "stopped", "state": "absent", "member": True, "manager": False, "reason": "refused"},
+        {"item": "working", "state": "active", "member": True, "manager": True, "reason": ""},
+        {"item": "later", "skipped": True},
+    ]
+    assert sort_responses({"results": results}) == {
+        "managers": ["working"],
+        "members": ["stopped", "working"],
+        "unreached": ["lost"],
+        "reasons": ["lost: no route", "stopped: refused", "working: no answer"],
+    }
+    assert not any(sort_responses({"skipped": True}).values())

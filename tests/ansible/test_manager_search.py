@@ -1,9 +1,14 @@
 """The filters with which the role swarm_manager finds a swarm, or refuses to create a second one."""
 
+import json
+
+import pytest
 from ansible_collections.swarm.cluster.plugins.filter.swarm_known_managers import list_known_managers
 from ansible_collections.swarm.cluster.plugins.filter.swarm_possible_members import list_possible_members
 from ansible_collections.swarm.cluster.plugins.filter.swarm_responses import sort_responses
 from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts
+
+from tests.ansible.fake_hosts import run_playbook
 
 
 def build_variables(state="inactive", *, manager=False, node_id="", run_id=None, **variables):
@@ -50,3 +55,23 @@ def test_responses_are_sorted():
         "reasons": ["lost: no route", "stopped: refused", "working: no answer"],
     }
     assert not any(sort_responses({"skipped": True}).values())
+
+
+@pytest.mark.part("unit-long")
+@pytest.mark.parametrize(
+    ("managers", "response", "error"),
+    [
+        ("blank-1 dead-2", {}, "no manager responds, but dead-2 cannot be reached"),
+        ("blank-1 blank-2", {"state": "absent", "member": True}, "but blank-2 may be members of a swarm"),
+        ("blank-1 blank-2", {"state": "active", "manager": True}, "unchanged. blank-2: no answer. Get more"),
+    ],
+)
+def test_manager_outside_the_run_prevents_a_new_swarm(tmp_path, managers, response, error):
+    (tmp_path / "results.json").write_text(json.dumps({"swarm_info": response}))
+    play = {"hosts": "blank-1", "gather_facts": False, "roles": ["swarm.cluster.swarm_manager"]}
+    (tmp_path / "play.json").write_text(json.dumps([play]))
+    inventory = "\n".join(["[managers]", *managers.split()])
+    run = run_playbook(tmp_path, inventory, "play.json", ANSIBLE_PIPELINING="true")
+    assert run.code != 0
+    assert error in run.output
+    assert ("blank-1", "swarm_member") not in run.list_calls()

@@ -17,7 +17,7 @@ tags:
   - swarm
   - containers
 dependencies: {}
-repository: "" # the project has no public URL
+repository: "" # the project has no public URL; set yours before you build for Galaxy or Automation Hub
 # An operator's clone may hold secrets, so this is an allow-list written as exclusions ("manifest" would need
 # distlib on the controller). Each row excludes the names that resemble an allowed one.
 build_ignore: [

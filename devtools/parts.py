@@ -176,7 +176,8 @@ _WITHOUT_HOSTS = (
         setup="devtools.sanity --prime-venvs",
         command="devtools.sanity",
         aliases=("ansible-test sanity",),
-        covers="devtools/sanity.py " + _collection("plugins/ meta/ tests/"),
+        covers="devtools/sanity.py devtools/galaxy_import.py devtools/locks/galaxy. galaxy.yml "
+        + _collection("plugins/ meta/ tests/ tools/"),
     ),
 )
 _FEATURES = (

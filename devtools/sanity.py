@@ -2,6 +2,8 @@
 
 ansible-test makes its virtual environments with a ``get-pip.py`` that it fetches from a site of its own; what lies in its cache
 already is not fetched. The stand-in below takes Python's own pip, which then asks the package index alone.
+
+Without arguments, the check of ``galaxy_import`` follows.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from devtools import galaxy_import
 from devtools.source_files import list_files
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -56,7 +59,9 @@ def main() -> int:
             stdin=subprocess.DEVNULL,
             check=False,
         )
-    return done.returncode
+    if sys.argv[1:]:  # the part's set-up, or a selection of ansible-test's checks
+        return done.returncode
+    return galaxy_import.main() or done.returncode
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ SWARMS = {
     "stopped": {"manager": False, "state": "absent", "reason": "connection refused"},
     "leaderless": {"reason": "the swarm does not have a leader"},
 }
+ACTIVE = {"there": True, "state": "active", "enabled": True, "process": None}
 FIT_FOR_AGENT = {
     "machine": "x86_64",
     "bits": 64,
@@ -29,7 +30,7 @@ FIT_FOR_AGENT = {
     "agent_python": {"error": "", "package": ""},
     "platform": {"has_repository": False, "has_engine": True},
     "kernel": {"wireguard": True},
-    "units": {"swarm-agent.service": {"there": True}},
+    "units": {"swarm-agent.service": ACTIVE},
     "proxy": {"installed": False, "present": True, "version": [3, 0], "users": []},
     "address": "192.0.2.1",
     "selinux": False,
@@ -40,8 +41,9 @@ FIT_FOR_AGENT = {
 
 
 def build_facts(kind):
-    engine = {"answers": True, "version": "28.5.2", "unit": {"there": True}, "socket": "/run/docker.sock"}
-    engine |= {"taken_up": None, "aside": False}
+    engine = {"answers": True, "version": "28.5.2", "unit": ACTIVE, "socket": "/var/run/docker.sock"}
+    engine |= {"taken_up": None, "aside": False, "driver": "overlay2", "root": "/var/lib/docker"}
+    engine |= {"containerd_store": False, "pools": [], "pools_lost": False, "running": 0, "containers": 0}
     return {
         **FIT_FOR_AGENT,
         "time": time.time() + 3600 * (kind == "skewed"),

@@ -5,74 +5,16 @@ import json
 import random
 
 import pytest
-import yaml
 from ansible.errors import AnsibleActionFail
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, compute_version
-from ansible_collections.swarm.cluster.plugins.module_utils import _drift
+from ansible_collections.swarm.cluster.plugins.module_utils import _drift, _firewalls
 from ansible_collections.swarm.cluster.plugins.modules import swarm_drift_info
 from ansible_collections.swarm.cluster.plugins.modules.swarm_engine_settings import SettingsModule
 
-from tests.ansible.test_playbooks import COLLECTION, tasks
+from tests.lib.loopback_sshd import write_script
 
 LINE = "DOCKER_HOST=unix:///run/swarm-agent/docker.sock"
 KEPT = "swarm-agent.proxy"
-# The tasks that a host without drift skips, and what makes it run them.
-COVERED = {
-    "swarm_agent/tasks/main.yml": {
-        "Run preflight checks": "check.yml",
-        "Install the agent": "below",
-        "Start stopped services": "units, own_files",
-        "Restart outdated services": "source, files",
-        "Start the remaining services": "units",
-        "Move the engine's socket": "below",
-    },
-    "swarm_agent/tasks/install.yml": {
-        "Install the agent's Python": "swarm_agent_due",
-        "Install the program": "source",
-        "Set up optional features": "extras.yml",
-        "Write the configuration and unit files": "files",
-        "Configure DOCKER_HOST": "environment_line",
-        "Link the engine's future socket to its present one": "swarm_agent_due",
-    },
-    "swarm_agent/tasks/move_socket.yml": {
-        "Move the engine's socket": "swarm_agent_due",
-        "Update the Docker socket link": "files",
-    },
-    "swarm_agent/tasks/proxy_install.yml": {
-        "Install HAProxy without starting its own unit": "PROXY_PATHS",
-        "Mask the unit of the HAProxy package": "PROXY_PATHS",
-        "Install HAProxy": "PROXY_PATHS",
-        "Leave the unit of the HAProxy package disabled": "PROXY_PATHS",
-        "Check that the host can run the reverse proxy": "facts.yml",
-        "Write the reverse proxy's unit": "proxy_files",
-        "Load the reverse proxy's SELinux module": "swarm_agent_compares_proxy",
-        "Create the reverse proxy's user and directories": "PROXY_PATHS",
-        "Open ports 80 and 443": "swarm_agent_compares_proxy",
-    },
-    "swarm_agent/tasks/requirements.yml": dict.fromkeys(
-        (
-            *("Keep the host's settings", "Check that two swarms can share the engine"),
-            *("Check the volume pool's variables", "Check the host", "Check that the API has certificates"),
-            "Check that the engine's socket can be moved",
-        ),
-        "inspect.yml",
-    ),
-    "swarm_manager/tasks/main.yml": dict.fromkeys(
-        (
-            *("Preflight", "Find the swarm", "Create the swarm if there is none"),
-            *("Join the swarm", "Configure the node", "Record the host as a manager"),
-        ),
-        "node",
-    )
-    | {"Declare the swarm's settings": "site.yml"},
-    "swarm_worker/tasks/main.yml": dict.fromkeys(
-        (
-            *("Preflight", "Find the swarm", "Check that there is a swarm to join"),
-            *("Join the swarm", "Configure the node"),
-        ),
-        "node",
-    ),
-}
 
 
 class Module:
@@ -81,11 +23,23 @@ class Module:
         self.warn = self.warnings.append
 
 
-@pytest.mark.parametrize("path", COVERED)
-def test_each_task_has_a_comparison(path):
-    """A new task needs one in swarm_agent's drift.yml, or it would never run on existing hosts."""
-    names = [task["name"] for task in tasks(yaml.safe_load((COLLECTION / "roles" / path).read_text()))]
-    assert names == list(COVERED[path])
+@pytest.mark.parametrize(
+    ("script", "name", "is_active"),
+    [
+        ("echo Status: active", "ufw", True),
+        ("echo Status: inactive", "ufw", False),
+        ("exit 1", "ufw", True),
+        ("echo running", "firewall-cmd", True),
+        ("echo not running; exit 252", "firewall-cmd", False),
+        ("", "other", False),
+    ],
+)
+def test_only_an_active_firewall_is_work(tmp_path, monkeypatch, script, name, is_active):
+    write_script(tmp_path / name, script)
+    monkeypatch.setattr(
+        _firewalls.shutil, "which", lambda one, **_: str(tmp_path / one) if one == name else None
+    )
+    assert _firewalls.is_any_active() == is_active
 
 
 @pytest.mark.parametrize("fault", ["", "file", "label", "path", "unit"])

@@ -9,13 +9,6 @@ from tests.ansible.test_playbooks import COLLECTION
 LIMIT = 200
 CONDITIONS = ("when", "changed_when", "failed_when", "until", "break_when", "that")
 ROLES = COLLECTION / "roles"
-TOO_LONG = [
-    "swarm_agent/tasks/facts.yml",
-    "swarm_agent/tasks/requirements.yml",
-    "swarm_agent/vars/main.yml",
-    "swarm_manager/vars/main.yml",
-    "swarm_workloads/tasks/main.yml",
-]
 
 
 def list_jinja(value, key=""):
@@ -50,4 +43,4 @@ def test_no_value_has_long_jinja():
         for path in ROLES.rglob("*.yml")
         if (found := [text for text in list_jinja(yaml.safe_load(path.read_text())) if len(text) > LIMIT])
     }
-    assert sorted(long) == TOO_LONG, long
+    assert long == {}

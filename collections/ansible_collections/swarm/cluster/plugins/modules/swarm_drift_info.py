@@ -35,6 +35,11 @@ options:
     type: bool
     default: false
     version_added: 0.11.0
+  opens_ports:
+    description: Whether the roles manage the host's firewall. If one is active, that counts as O(has_extras).
+    type: bool
+    default: false
+    version_added: 0.12.0
   proxy_files:
     description: The C(path) and C(content) of each file of the reverse proxy.
     type: list
@@ -185,7 +190,7 @@ import shutil
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _drift, _files, _process
+from ansible_collections.swarm.cluster.plugins.module_utils import _drift, _files, _firewalls, _process
 
 PROXY_UNIT = "swarm-agent-proxy.service"
 PROXY_PATHS = (
@@ -196,6 +201,7 @@ PROXY_PATHS = (
 ARGUMENTS = {
     "known": {"type": "list", "elements": "str", "default": []},
     "has_extras": {"type": "bool", "default": False},
+    "opens_ports": {"type": "bool", "default": False},
     "proxy_files": {"type": "list", "elements": "dict", "default": []},
     "commands": {"type": "list", "elements": "str", "default": []},
     "units": {"type": "list", "elements": "str", "default": []},
@@ -253,17 +259,19 @@ def is_proxy_as_desired(files: list[dict[str, Any]], node: dict[str, Any]) -> bo
 
 def main() -> None:
     module = AnsibleModule(argument_spec=ARGUMENTS, supports_check_mode=True)
-    has_proxy = False
+    has_proxy, has_firewall = False, True
     try:
         found = list_differences(module.params)
+        # swarm_firewall compares its rules itself.
+        has_firewall = module.params["opens_ports"] and _firewalls.is_any_active()
         has_proxy = is_proxy_as_desired(module.params["proxy_files"], module.params["node"]["record"])
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
         found = [f"cannot compare: {error}"]  # the role that owns the damaged file reports it
     module.exit_json(
         changed=False,
         differences=[*module.params["known"], *found],
-        has_work=bool(module.params["known"] or found or module.params["has_extras"]),
-        proxy_as_desired=has_proxy,
+        has_work=bool(module.params["known"] or found or module.params["has_extras"] or has_firewall),
+        proxy_as_desired=has_proxy and not has_firewall,
         node_as_desired=_drift.is_node_as_desired(module.params["node"]),
     )
 

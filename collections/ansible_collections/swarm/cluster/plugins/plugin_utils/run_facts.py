@@ -27,6 +27,15 @@ def select_inspected(hosts: Iterable[Variables]) -> list[Variables]:
     return [variables for variables in hosts if get_facts(variables)]
 
 
+def describe_unfit_manager(inspection: Variables) -> str:
+    """Return why the host that gave this result of ``swarm_host_info`` is no working manager, if so."""
+    host = get_facts(inspection)
+    if not host:
+        return str(inspection.get("msg") or "no response").strip()
+    swarm = host["swarm"]
+    return str(swarm["reason"] or ("" if swarm["manager"] else "it is not a manager of a swarm"))
+
+
 def list_cache_problems(variables: Variables) -> list[str]:
     """Refuse the inventory plugin's cached nodes: they would undo later promotions and removals."""
     if not variables.get("cluster_inventory_cached"):

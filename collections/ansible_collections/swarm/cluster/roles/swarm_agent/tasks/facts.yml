@@ -4,9 +4,7 @@
     checks: "{{ ['engine', 'agent'] + (['proxy'] if swarm_agent_is_proxy else []) }}"
     commands: >-
       {{ swarm_engine_required | default([]) + ['wireguard-go'] + (['sshd'] if swarm_agent_ssh_account else [])
-         + (['unshare'] if swarm_agent_volumes | bool
-                           or (swarm_keep_images | default(false) | bool
-                               and lookup('swarm.cluster.swarm_group', 'managers') in group_names) else []) }}
+         + (['unshare'] if swarm_agent_volumes | bool or swarm_agent_copies_images else []) }}
     agent_python: "{{ swarm_agent_python }}"
     engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
     tcp_ports: >-
@@ -21,5 +19,8 @@
     guest: "{{ swarm_engine_guest | default(false) | bool }}"
     pending: >-
       {{ (['package_files'] if swarm_engine_packages_dir | default('', true) else [])
-         + (['engine_upgrade'] if swarm_engine_upgrade | default(false) | bool
-                                  and not swarm_agent_engine_is_final | default(false) else []) }}
+         + (['engine_upgrade'] if swarm_agent_awaits_engine else []) }}
+  vars:
+    swarm_agent_copies_images: >-
+      {{ swarm_keep_images | default(false) | bool and lookup('swarm.cluster.swarm_group', 'managers') in group_names }}
+    swarm_agent_awaits_engine: "{{ swarm_engine_upgrade | default(false) | bool and not swarm_agent_engine_is_final | default(false) }}"

@@ -1,5 +1,5 @@
 ---
-# For site.yml: requirements.yml, without printing the checks of options that the host does not use.
+# For site.yml: requirements.yml, or only its facts on a host that uses none of the options that it checks.
 - name: Check the requirements
   ansible.builtin.include_tasks: "{{ 'requirements.yml' if swarm_agent_has_options else 'facts.yml' }}"
   vars:

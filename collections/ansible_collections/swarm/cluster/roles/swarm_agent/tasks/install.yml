@@ -6,7 +6,7 @@
     folder: "{{ swarm_engine_packages_dir | default('', true) or omit }}"
   vars:
     swarm_agent_package: "{{ ansible_facts.cluster_host.agent_python.package }}"
-  when: swarm_agent_package != ''
+  when: swarm_agent_due.python_package
 
 - name: Install the program
   swarm.cluster.swarm_program:
@@ -31,9 +31,8 @@
 - name: Configure DOCKER_HOST # noqa: risky-file-permissions
   ansible.builtin.lineinfile:
     path: /etc/environment
-    regexp: ^DOCKER_HOST=unix://{{ swarm_agent_api | regex_escape }}$
-    line: "{{ omit if swarm_agent_socket != 'context' else 'DOCKER_HOST=unix://' ~ swarm_agent_api }}"
-    state: "{{ 'present' if swarm_agent_socket == 'context' else 'absent' }}"
+    line: "{{ swarm_agent_environment_line }}"
+    state: "{{ swarm_agent_sets_environment | ternary('present', 'absent') }}"
     create: true
 
 # Agents restart one at a time, and one that loses its engine for long loses its tasks. So both paths must work.
@@ -43,4 +42,6 @@
       - path: "{{ swarm_agent_engine }}"
         state: link
         target: "{{ ansible_facts.cluster_host.engine.socket }}"
-  when: swarm_agent_moves_socket
+  when:
+    - swarm_agent_due.socket_move
+    - ansible_facts.cluster_host.engine.answers or ansible_check_mode

@@ -2,7 +2,7 @@
 - name: Run preflight checks
   ansible.builtin.import_tasks: preflight.yml
 
-- name: Install the agent
+- name: Install the program, its configuration and its units
   ansible.builtin.import_tasks: install.yml
 
 # First, because the quorum may need a stopped manager before another can restart.
@@ -10,13 +10,10 @@
   ansible.builtin.import_tasks: start.yml
   when: swarm_agent_stale | length == 0 or not ansible_facts.cluster_host.units['swarm-agent.service'].process
 
-- name: Restart outdated services
+- name: Restart outdated services, one host at a time
   ansible.builtin.include_tasks: restart.yml
   when: swarm_agent_stale | length > 0
 
-- name: Start the remaining services
-  ansible.builtin.import_tasks: start.yml
-  when: swarm_agent_stale | length > 0
-
-- name: Move the engine's socket
-  ansible.builtin.import_tasks: move_socket.yml
+- name: Move the engine's socket, or link to the agent's
+  ansible.builtin.include_tasks: move_socket.yml
+  when: swarm_agent_due.socket_move or swarm_agent_socket_files | length > 0

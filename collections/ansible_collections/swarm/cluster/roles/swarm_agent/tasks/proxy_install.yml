@@ -1,6 +1,6 @@
 ---
 - name: Install HAProxy without starting its own unit
-  when: not ansible_facts.cluster_host.proxy.present
+  when: swarm_agent_proxy_due.package
   block:
     # Debian's package would start and enable it.
     - name: Mask the unit of the HAProxy package
@@ -37,7 +37,7 @@
   ansible.builtin.include_tasks: selinux.yml
   vars:
     swarm_agent_module: swarm_agent_proxy
-  when: swarm_agent_selinux
+  when: swarm_agent_proxy_due.selinux
 
 # In this order, because the agent starts the unit as soon as it finds the last directory.
 - name: Create the reverse proxy's user and directories

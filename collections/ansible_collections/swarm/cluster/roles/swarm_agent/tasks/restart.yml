@@ -64,3 +64,6 @@
       vars:
         swarm_agent_silence_reason: restart of the agent
         swarm_agent_silence_ends: true
+
+- name: Start the remaining services
+  ansible.builtin.import_tasks: start.yml

@@ -1,4 +1,99 @@
 ---
+# The desired state of a host. The tasks apply these variables, and tasks/drift.yml compares the host with them, so
+# a new file or unit needs only an entry here. tests/ansible/test_declared_state.py has the rules for a new task.
+swarm_agent_files:
+  - path: /etc/swarm-agent/agent.toml
+    content: "{{ swarm_agent_toml }}"
+    mode: "0600"
+  # Without the operator's CA, only identities can connect.
+  - path: /etc/swarm-agent/api
+    state: >-
+      {{ 'absent' if swarm_agent_api_addr and not swarm_agent_api_certificates
+                     and not swarm_agent_installed.keep_api_certificates | default(false) else 'not_empty' }}
+  - path: /etc/systemd/system/swarm-agent.service
+    content: >-
+      {%- set text = swarm_agent_unmarked['swarm-agent.service'] -%}
+      {{ text | replace('SWARM_AGENT_UNIT=', 'SWARM_AGENT_UNIT=' ~ text | ansible.builtin.hash('sha256')) }}
+  - path: /etc/systemd/system/swarm-agent-net.service
+    content: >-
+      {%- set text = swarm_agent_unmarked['swarm-agent-net.service'] -%}
+      {{ text | replace('SWARM_AGENT_UNIT=', 'SWARM_AGENT_UNIT=' ~ text | ansible.builtin.hash('sha256')) }}
+  - path: /etc/systemd/system/swarm-agent-wireguard.service
+    state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
+    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') if swarm_agent_wireguard_go else '' }}"
+  # With the systemd cgroup driver, each container is a unit. Units stop in the reverse of this order.
+  - path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf
+    content: |
+      # Written by the role swarm.cluster.swarm_agent. At a shutdown, the agent stops its tasks first.
+      [Unit]
+      Before=swarm-agent.service
+  # needrestart exempts the engine, too. Otherwise a library upgrade may restart all managers at once.
+  - path: /etc/needrestart/conf.d/swarm-agent.conf
+    content: |
+      # Written by the role swarm.cluster.swarm_agent.
+      $nrconf{override_rc}{qr(^swarm-agent)} = 0;
+  - path: /usr/local/bin/swarmctl
+    state: link
+    target: "{{ swarm_agent_directory }}/current/bin/swarmctl"
+    marker: "{{ swarm_agent_directory }}/"
+  # A docker context is a file whose name is a digest of the context's name. The second one is for use while the agent is down.
+  - path: "/root/.docker/contexts/meta/{{ 'swarm' | ansible.builtin.hash('sha256') }}/meta.json"
+    state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
+    content: "{{ swarm_agent_context | format(**swarm_agent_contexts.swarm) }}"
+    marker: "{{ swarm_agent_contexts.swarm.text }}"
+  - path: "/root/.docker/contexts/meta/{{ 'engine' | ansible.builtin.hash('sha256') }}/meta.json"
+    state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
+    content: "{{ swarm_agent_context | format(**swarm_agent_contexts.engine) }}"
+    marker: "{{ swarm_agent_contexts.engine.text }}"
+  # Where docker.socket listens, and the link at its usual path after a reboot.
+  - path: /etc/systemd/system/docker.socket.d/swarm-agent.conf
+    state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
+    content: "{{ lookup('ansible.builtin.template', 'docker.socket.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
+  - path: /etc/tmpfiles.d/swarm-agent.conf
+    state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
+    content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
+# Applied after the agent's restart. With replace, a link to the agent's socket at the engine's usual path. Otherwise,
+# nothing is left at the path that replace moves the engine's socket to.
+swarm_agent_socket_files: >-
+  {{ [swarm_agent_socket_link] if swarm_agent_socket == 'replace'
+     else [{'path': '/run/docker-engine.sock', 'state': 'absent'}] if ansible_facts.cluster_host.engine.aside else [] }}
+swarm_agent_socket_link: {path: /run/docker.sock, state: link, target: "{{ swarm_agent_api }}"}
+swarm_agent_units: "{{ (['swarm-agent-wireguard.service'] if swarm_agent_has_tunnel else []) + swarm_agent_own_units }}"
+swarm_agent_own_units: [swarm-agent-net.service, swarm-agent.service]
+# A line of /etc/environment, and whether the file has it.
+swarm_agent_environment_line: DOCKER_HOST=unix://{{ swarm_agent_api }}
+swarm_agent_sets_environment: "{{ swarm_agent_socket == 'context' }}"
+# The work that the host's facts show. It does not depend on what this run has changed, so an interrupted run is continued.
+swarm_agent_due:
+  python_package: "{{ ansible_facts.cluster_host.agent_python.package != '' }}"
+  socket_move: "{{ swarm_agent_engine != ansible_facts.cluster_host.engine.socket }}"
+  unfinished_upgrade: "{{ ansible_facts.cluster_host.unfinished_upgrade }}"
+# The task files of optional features, and whether this host needs them. They also run on hosts without drift.
+swarm_agent_extras:
+  api_certificates: "{{ swarm_agent_api_addr != '' and swarm_agent_api_certificates != '' }}"
+  ssh_account: "{{ swarm_agent_ssh_account != '' or ansible_facts.cluster_host.ssh_accounts | length > 0 }}"
+  wireguard: "{{ swarm_agent_wireguard_go and 'wireguard-go' in ansible_facts.cluster_host.missing }}"
+  volumes: "{{ swarm_agent_volumes | bool }}"
+  selinux: "{{ swarm_agent_selinux }}"
+# The same for a proxy host.
+swarm_agent_proxy_files:
+  - path: /etc/systemd/system/swarm-agent-proxy.service
+    content: "{{ lookup('ansible.builtin.file', 'swarm-agent-proxy.service', rstrip=false) }}"
+  - path: /etc/sysusers.d/swarm-agent-proxy.conf
+    content: |
+      # Written by the role swarm.cluster.swarm_agent.
+      u swarm-agent-proxy - "swarm-agent's reverse proxy"
+  - path: /etc/tmpfiles.d/swarm-agent-proxy.conf
+    content: |
+      # Written by the role swarm.cluster.swarm_agent. The agent writes, and HAProxy can only read.
+      d /run/swarm-agent-proxy 2750 root swarm-agent-proxy
+      d /run/swarm-agent-proxy/sockets 0700 swarm-agent-proxy swarm-agent-proxy
+      d /run/swarm-agent-proxy/certificates 2750 root swarm-agent-proxy
+swarm_agent_proxy_due:
+  package: "{{ not ansible_facts.cluster_host.proxy.present }}"
+  selinux: "{{ swarm_agent_selinux }}"
+
+# The values from which that state is derived.
 swarm_agent_directory: /opt/swarm-agent
 swarm_agent_api: /run/swarm-agent/docker.sock
 swarm_agent_ssh_keys: /run/swarm-agent/ssh/authorized_keys
@@ -104,14 +199,19 @@ swarm_agent_used_ports: >-
 swarm_agent_pool_path: /var/lib/swarm-volumes
 swarm_agent_has_pool: "{{ (swarm_agent_volume_pool_device or swarm_agent_volume_pool_size) is truthy }}"
 swarm_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"
-# Whether the inventory states an address, not an interface. hostvars lack the one that readdress.yml passes.
+# Whether the inventory states an address, not an interface.
 swarm_agent_fixed_address: >-
-  {{ [swarm_advertise_addr | default(''), swarm_data_path_addr | default(''),
-      hostvars[inventory_hostname].swarm_agent_advertise_addr | default('')]
-     | map('string') | select('match', '([0-9]+[.]){3}[0-9]+') | list | length > 0
+  {{ swarm_agent_stated_addresses | map('string') | select('match', '([0-9]+[.]){3}[0-9]+') | list | length > 0
      or (swarm_agent_installed is defined and swarm_agent_installed.fixed_address) }}
+swarm_agent_stated_addresses:
+  - "{{ swarm_advertise_addr | default('') }}"
+  - "{{ swarm_data_path_addr | default('') }}"
+  # hostvars lack the one that readdress.yml passes.
+  - "{{ hostvars[inventory_hostname].swarm_agent_advertise_addr | default('') }}"
 # Whether wireguard-go does what the kernel cannot.
 swarm_agent_wireguard_go: "{{ ansible_facts.cluster_host.kernel.wireguard is false }}"
+# Without its program the unit stays inactive, and every run would start it again.
+swarm_agent_has_tunnel: "{{ swarm_agent_wireguard_go and swarm_agent_wireguard_package | default({}) is not failed }}"
 swarm_agent_selinux: "{{ ansible_facts.cluster_host.selinux and swarm_agent_selinux_policy | bool }}"
 # The reverse proxy has a module of its own.
 swarm_agent_policy_file: "{{ swarm_agent_directory }}/{{ swarm_agent_module | default('swarm_agent') }}.cil"
@@ -131,97 +231,11 @@ swarm_agent_own_files:
   - /etc/swarm-agent/agent.toml
   - /etc/systemd/system/swarm-agent.service
   - /etc/systemd/system/swarm-agent-net.service
-swarm_agent_files:
-  - path: /etc/swarm-agent/agent.toml
-    content: "{{ swarm_agent_toml }}"
-    mode: "0600"
-  # Without the operator's CA, only identities can connect.
-  - path: /etc/swarm-agent/api
-    state: >-
-      {{ 'absent' if swarm_agent_api_addr and not swarm_agent_api_certificates
-                     and not swarm_agent_installed.keep_api_certificates | default(false) else 'not_empty' }}
-  - path: /etc/systemd/system/swarm-agent.service
-    content: >-
-      {%- set text = swarm_agent_unmarked['swarm-agent.service'] -%}
-      {{ text | replace('SWARM_AGENT_UNIT=', 'SWARM_AGENT_UNIT=' ~ text | ansible.builtin.hash('sha256')) }}
-  - path: /etc/systemd/system/swarm-agent-net.service
-    content: >-
-      {%- set text = swarm_agent_unmarked['swarm-agent-net.service'] -%}
-      {{ text | replace('SWARM_AGENT_UNIT=', 'SWARM_AGENT_UNIT=' ~ text | ansible.builtin.hash('sha256')) }}
-  - path: /etc/systemd/system/swarm-agent-wireguard.service
-    state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') if swarm_agent_wireguard_go else '' }}"
-  # With the systemd cgroup driver, each container is a unit. Units stop in the reverse of this order.
-  - path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf
-    content: |
-      # Written by the role swarm.cluster.swarm_agent. At a shutdown, the agent stops its tasks first.
-      [Unit]
-      Before=swarm-agent.service
-  # needrestart exempts the engine, too. Otherwise a library upgrade may restart all managers at once.
-  - path: /etc/needrestart/conf.d/swarm-agent.conf
-    content: |
-      # Written by the role swarm.cluster.swarm_agent.
-      $nrconf{override_rc}{qr(^swarm-agent)} = 0;
-  - path: /usr/local/bin/swarmctl
-    state: link
-    target: "{{ swarm_agent_directory }}/current/bin/swarmctl"
-    marker: "{{ swarm_agent_directory }}/"
-  # A docker context is a file whose name is a digest of the context's name. The second one is for use while the agent is down.
-  - path: "/root/.docker/contexts/meta/{{ 'swarm' | ansible.builtin.hash('sha256') }}/meta.json"
-    state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
-    content: "{{ swarm_agent_context | format(**swarm_agent_contexts.swarm) }}"
-    marker: "{{ swarm_agent_contexts.swarm.text }}"
-  - path: "/root/.docker/contexts/meta/{{ 'engine' | ansible.builtin.hash('sha256') }}/meta.json"
-    state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
-    content: "{{ swarm_agent_context | format(**swarm_agent_contexts.engine) }}"
-    marker: "{{ swarm_agent_contexts.engine.text }}"
-  # Where docker.socket listens, and the link at its usual path after a reboot.
-  - path: /etc/systemd/system/docker.socket.d/swarm-agent.conf
-    state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'docker.socket.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
-  - path: /etc/tmpfiles.d/swarm-agent.conf
-    state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
-swarm_agent_proxy_files:
-  - path: /etc/systemd/system/swarm-agent-proxy.service
-    content: "{{ lookup('ansible.builtin.file', 'swarm-agent-proxy.service', rstrip=false) }}"
-  - path: /etc/sysusers.d/swarm-agent-proxy.conf
-    content: |
-      # Written by the role swarm.cluster.swarm_agent.
-      u swarm-agent-proxy - "swarm-agent's reverse proxy"
-  - path: /etc/tmpfiles.d/swarm-agent-proxy.conf
-    content: |
-      # Written by the role swarm.cluster.swarm_agent. The agent writes, and HAProxy can only read.
-      d /run/swarm-agent-proxy 2750 root swarm-agent-proxy
-      d /run/swarm-agent-proxy/sockets 0700 swarm-agent-proxy swarm-agent-proxy
-      d /run/swarm-agent-proxy/certificates 2750 root swarm-agent-proxy
-# The task files of optional features, and whether this host needs them.
-swarm_agent_extras:
-  api_certificates: "{{ swarm_agent_api_addr != '' and swarm_agent_api_certificates != '' }}"
-  ssh_account: "{{ swarm_agent_ssh_account != '' or ansible_facts.cluster_host.ssh_accounts | length > 0 }}"
-  wireguard: "{{ swarm_agent_wireguard_go and 'wireguard-go' in ansible_facts.cluster_host.missing }}"
-  volumes: "{{ swarm_agent_volumes | bool }}"
-  selinux: "{{ swarm_agent_selinux }}"
 # Units whose process does not run with the program, unit file and configuration that are there now, whoever changed them. So a run that
 # was interrupted between writing and restarting is continued.
 swarm_agent_stale: >-
   {{ ansible_facts.cluster_host.units
      | swarm.cluster.swarm_outdated_units(swarm_agent_program.wanted, swarm_agent_files, swarm_agent_written.paths) }}
-# The role's work that the facts show, for drift.yml.
-swarm_agent_due:
-  the agent's Python: "{{ ansible_facts.cluster_host.agent_python.package != '' }}"
-  the engine's socket: "{{ swarm_agent_engine != ansible_facts.cluster_host.engine.socket }}"
-  an unfinished upgrade: "{{ ansible_facts.cluster_host.unfinished_upgrade }}"
-# This depends on where the socket was found, not on what has changed in this run. So an interrupted run is continued.
-swarm_agent_moves_socket: >-
-  {{ swarm_agent_engine != ansible_facts.cluster_host.engine.socket
-     and (ansible_facts.cluster_host.engine.answers or ansible_check_mode) }}
-swarm_agent_has_place: "{{ swarm_agent_socket == 'replace' or ansible_facts.cluster_host.engine.aside }}"
-# With replace, a link to the agent's socket at the engine's usual path. Otherwise, nothing is left at the path that replace moves the
-# engine's socket to.
-swarm_agent_place: >-
-  {{ {'path': '/run/docker.sock', 'state': 'link', 'target': swarm_agent_api} if swarm_agent_socket == 'replace'
-     else {'path': '/run/docker-engine.sock', 'state': 'absent'} }}
 swarm_agent_context: >
   {"Name": "%(name)s", "Metadata": {"Description": "%(text)s"},
   "Endpoints": {"docker": {"Host": "unix://%(path)s", "SkipTLSVerify": false}}}

@@ -9,7 +9,6 @@ swarm_manager_kept_labels:
 # The managers of this play whose agent reports no error.
 swarm_manager_working: >-
   {{ q('swarm.cluster.swarm_hosts', 'managers') | select('in', ansible_play_hosts) | map('extract', hostvars)
-     | selectattr('ansible_facts.cluster_host.swarm.manager') | rejectattr('ansible_facts.cluster_host.swarm.reason')
-     | map(attribute='inventory_hostname') }}
+     | swarm.cluster.swarm_working_managers }}
 # Whether this host declares the swarm's settings.
 swarm_manager_declares: "{{ swarm_manager_seed != '' and inventory_hostname == ansible_play_hosts | first }}"

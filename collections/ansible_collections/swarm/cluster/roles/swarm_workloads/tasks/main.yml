@@ -8,10 +8,9 @@
     prune: "{{ swarm_prune_workloads | default(false) | bool and not cluster_variable_check.lacks_workloads | default(false) }}"
     new_swarm: "{{ ansible_check_mode and swarm_manager_seed | default(none) == '' }}"
     step: "{{ cluster_progress_interval | default(omit) }}"
-  # In check mode, the managers that replace the absent ones have not joined.
-  delegate_to: >-
-    {{ swarm_manager_seed if swarm_manager_seed | default('') in ansible_play_hosts
-       or (ansible_check_mode and swarm_manager_seed | default('') in cluster_leaving.hosts | default([]))
-       else inventory_hostname }}
+  delegate_to: "{{ swarm_manager_seed if swarm_manager_seed | default('') in swarm_workloads_delegates else inventory_hostname }}"
+  vars:
+    # In check mode, the managers that replace the absent ones have not joined.
+    swarm_workloads_delegates: "{{ ansible_play_hosts + (cluster_leaving.hosts | default([]) if ansible_check_mode else []) }}"
   run_once: true
   register: swarm_workloads_result

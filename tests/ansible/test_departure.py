@@ -8,7 +8,7 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.action import swarm_departure as action
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.modules import swarm_departure
-from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_run import changes_standbys
+from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_plan import changes_standbys
 
 from tests.ansible import test_removal, test_stack_standbys
 from tests.ansible.test_credentials import Modules

@@ -13,7 +13,7 @@ from tests.ansible.test_playbooks import COLLECTION, FILES
 from tests.lib.ansible_modules import run_module
 
 # The hosts that are still in a play have all passed its task that gathers facts.
-FRESH = r"swarm\.cluster\.swarm_inspected|swarm_manager_seen|(?<!reject\('in', )ansible_play_(hosts|batch)\b"
+FRESH = r"swarm_(inspected|working_managers|manager_seen)|(?<!reject\('in', )ansible_play_(hosts|batch)\b"
 
 
 def list_strings(value):
@@ -40,9 +40,9 @@ def test_only_our_own_fact_is_read_and_no_variable_is_cached():
 def test_plugins_read_facts_through_one_function():
     paths = COLLECTION.glob("plugins/*/*.py")
     readers = {path.stem for path in paths if '"ansible_facts"' in path.read_text()}
-    # The port probe and site_run read only the hosts of their play. pipelining has a fact of its own.
+    # The port probe reads only the hosts of their play. pipelining has a fact of its own.
     readers -= {"variable_check", "variable_references", "workload_variables"}  # the facts of users' settings
-    assert readers == {"run_facts", "swarm_host_info", "swarm_port_probe", "site_run", "pipelining"}
+    assert readers == {"run_facts", "swarm_host_info", "swarm_port_probe", "pipelining"}
 
 
 def test_only_facts_of_this_run_are_selected():

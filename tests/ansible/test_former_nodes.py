@@ -154,8 +154,7 @@ def test_remaining_tolerance_is_counted():
 @pytest.mark.parametrize("check", [False, True])
 def test_tasks_of_site_remove_the_record(run, tmp_path, check):
     """The facts date from before the host joined, and in check mode it does not join."""
-    plays = yaml.safe_load((COLLECTION / "playbooks/_hosts.yml").read_text())
-    (last,) = (one for one in plays if "compare the swarm with the inventory" in one["name"])
+    steps = yaml.safe_load((COLLECTION / "playbooks/tasks/other_nodes.yml").read_text())
     facts = {
         "hostname": "host3",
         "addresses": {"eth0": [ADDRESS]},
@@ -182,7 +181,7 @@ def test_tasks_of_site_remove_the_record(run, tmp_path, check):
             },
             "tasks": [
                 {"set_fact": {**setup, "cacheable": True}},
-                *(task for task in last["tasks"] if task["tags"] == ["membership"]),
+                *steps,
             ],
         }
         playbook.write_text(json.dumps([content]))

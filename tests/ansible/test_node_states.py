@@ -4,9 +4,11 @@ import pytest
 from ansible.errors import AnsibleError
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar
+from ansible_collections.swarm.cluster.plugins.action import swarm_node_plan
 from ansible_collections.swarm.cluster.plugins.plugin_utils import leaving_nodes, node_states, run_facts
-from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_run import NO_HOST, DepartureRun
+from ansible_collections.swarm.cluster.plugins.plugin_utils.departure_plan import NO_MATCHES, DeparturePlanner
 from ansible_collections.swarm.cluster.plugins.plugin_utils.leaving_nodes import InventoryHost
+from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import SiteRun
 
 from tests.ansible.fake_hosts import run_playbook
 
@@ -115,65 +117,60 @@ class HostVariables(dict):
 
 def build_facts(node_id):
     swarm = {"node_id": node_id}
-    facts = {"run_id": run_facts.get_run_id(), "swarm": swarm, "stored": swarm}
+    facts = {"run_id": run_facts.get_run_id(), "hostname": "", "swarm": swarm, "stored": swarm}
     return {"ansible_facts": {"cluster_host": facts}}
 
 
-def build_run(hosts, results, named=(), **play):
-    """The run as a play's keyword sees it. ``results``: the variables that all hosts have."""
+def build_run(hosts, **more):
     variables = {
         "groups": {"all": list(hosts), "managers": list(hosts)},
-        "hostvars": HostVariables({host: {**own, **results} for host, own in hosts.items()}),
-        "ansible_play_batch": list(hosts),
+        "hostvars": HostVariables(hosts),
+        "ansible_play_hosts": list(hosts),
         "ansible_play_hosts_all": list(hosts),
-        **play,
+        "ansible_check_mode": False,
+        **more,
     }
-    return DepartureRun(Templar(DataLoader(), variables), variables, list(named))
+    return SiteRun(Templar(DataLoader(), variables), variables)
 
 
-DRIFTED = {"swarm_agent_drift": {"differences": ["agent.toml"]}}
+def plan(hosts, matches=None, obstacles=(), **more):
+    return DeparturePlanner(build_run(hosts, **more)).plan(NO_MATCHES | (matches or {}), obstacles)
+
+
 ABSENT = {"swarm_node_state": "absent"}
-PLAYS = ("inspected", "deploying", "removing", "staying", "stopping", "postponed")
 
 
-def test_plays_have_no_host_without_the_variable():
+def test_plan_is_empty_without_the_variable():
     own = {**ABSENT, "swarm_allowed_variables": ["swarm_node_state"]}
-    run = build_run({"m1": DRIFTED, "m2": {"swarm_node_state": "present"}, "m3": own}, {})
-    assert [getattr(run, f"{play}_hosts") for play in PLAYS] == [NO_HOST] * len(PLAYS)
+    assert not any(plan({"m1": {}, "m2": {"swarm_node_state": "present"}, "m3": own}).values())
 
 
 @pytest.mark.parametrize(
-    ("mode", "code", "postponed", "deploying", "installed"),
+    ("mode", "obstacles", "expected"),
     [
-        ("lost", "", ["m1"], NO_HOST, []),
-        ("lost", "standbys", ["m1"], NO_HOST, []),
-        ("absent", "", NO_HOST, NO_HOST, []),
-        ("absent", "standbys", NO_HOST, ["m1", "new"], []),
-        ("absent", "no-tool", NO_HOST, NO_HOST, ["old"]),
+        ("lost", [], (True, False, [])),
+        ("lost", ["standbys"], (True, False, [])),
+        ("absent", [], (False, False, [])),
+        ("absent", ["standbys"], (False, True, [])),
+        ("absent", ["no-tool"], (False, False, ["old"])),
     ],
 )
-def test_order_follows_the_mode_and_the_obstacles(mode, code, postponed, deploying, installed):
-    results = {
-        "cluster_leaving": {mode: ["id"], "hosts": ["old"]},
-        "cluster_departure": {"obstacles": [{"Code": code}] if code else []},
-    }
-    run = build_run({"old": {"swarm_node_state": mode}, "m1": DRIFTED, "new": {}}, results)
-    assert (run.postponed_hosts, run.deploying_hosts) == (postponed, deploying)
-    assert run.hosts_without_tools == installed
+def test_order_follows_the_mode_and_the_obstacles(mode, obstacles, expected):
+    found = plan({"old": {"swarm_node_state": mode}, "m1": {}}, {mode: ["id"], "hosts": ["old"]}, obstacles)
+    assert (found["postpones_restarts"], found["deploys_first"], found["without_tools"]) == expected
 
 
-def test_scale_restarts_agents_only_after_its_own_removal():
-    arguments = ({"m1": DRIFTED}, {}, ["dead"])
-    assert build_run(*arguments, cluster_playbook="scale").postponed_hosts == NO_HOST
-    assert build_run(*arguments, cluster_playbook="scale", cluster_has_removed=True).postponed_hosts == ["m1"]
+@pytest.mark.parametrize("playbook", ["scale", "site"])
+def test_only_scale_postpones_restarts_for_named_nodes(playbook):
+    found = plan({"m1": {}}, cluster_playbook=playbook, cluster_remove="dead")
+    assert found["postpones_restarts"] == (playbook == "scale")
 
 
 @pytest.mark.parametrize(("removed", "expected"), [(["id"], ["old", "left"]), ([], ["left"])])
 def test_only_hosts_outside_any_swarm_are_stopped(removed, expected):
     nodes = {"old": "id", "left": "", "reused": "foreign"}
     hosts = {"m1": {}, "off": ABSENT, **{host: ABSENT | build_facts(id_) for host, id_ in nodes.items()}}
-    results = {"cluster_leaving": {"hosts": ["old"]}, "cluster_removal": {"removed": removed}}
-    assert build_run(hosts, results).stopping_hosts == expected
+    assert plan(hosts, {"hosts": ["old"]}, cluster_removal={"removed": removed})["stopping_hosts"] == expected
 
 
 def test_prediction_counts_joining_proxy_hosts():
@@ -182,7 +179,7 @@ def test_prediction_counts_joining_proxy_hosts():
     new = {"ansible_facts": {"cluster_host": facts}, "swarm_node_labels": {"zone": 1}}
     hosts = {"old": ABSENT, "proxy": new, "plain": new}
     groups = {"all": list(hosts), "managers": list(hosts), "swarm_proxies": ["old", "proxy"]}
-    labels = [host["Labels"] for host in build_run(hosts, {}, groups=groups).joining]
+    labels = [host["Labels"] for host in plan(hosts, groups=groups)["joining"]]
     assert labels == [{"zone": "1", "swarm-agent.proxy": "true"}, {"zone": "1"}]
 
 
@@ -199,7 +196,5 @@ def test_prediction_counts_joining_proxy_hosts():
 )
 def test_node_is_unlisted_only_if_it_can_belong_to_no_host(host, play, expected):
     nodes = [OLD, build_node("m1", "m1", "10.0.0.2", "ready"), build_node("up", "up", "10.0.0.3", "ready")]
-    run = build_run(
-        {host: {}}, {"cluster_found": {"nodes": nodes}}, **{"swarm_remove_unlisted_after": "1h", **play}
-    )
-    assert run.unlisted_nodes == expected
+    run = build_run({host: {}}, **{"swarm_remove_unlisted_after": "1h", **play})
+    assert swarm_node_plan.list_unlisted(run, nodes) == expected

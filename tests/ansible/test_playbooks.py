@@ -32,10 +32,16 @@ def test_the_first_play_is_about_the_inventory_and_none_about_somebody_elses_hos
     assert imported["ansible.builtin.import_playbook"] == "swarm.cluster.site"
     _check, *plays = yaml.safe_load((COLLECTION / "playbooks/site.yml").read_text())
     assert plays[0]["name"] == "Check the inventory"
-    plays += [
-        play for path in COLLECTION.glob("playbooks/_*.yml") for play in yaml.safe_load(path.read_text())
-    ]
-    assert all("lookup('swarm.cluster.swarm_" in play["hosts"] for play in plays if "hosts" in play)
+    assert all("lookup('swarm.cluster.swarm_group'" in play["hosts"] for play in plays if "hosts" in play)
+
+
+def test_the_outline_of_site_depends_only_on_the_inventory() -> None:
+    """No import is computed, no play's hosts depend on a result, and one tag is a template."""
+    paths = [COLLECTION / "playbooks/site.yml", *COLLECTION.glob("playbooks/internal/*.yml")]
+    entries = [entry for path in paths for entry in tasks(yaml.safe_load(path.read_text()))]
+    assert not [one for one in entries if "{{" in one.get("ansible.builtin.import_playbook", "")]
+    assert not [one for one in entries if "cluster_" in one.get("hosts", "")]
+    assert len({str(one["tags"]) for one in entries if "{{" in str(one.get("tags"))}) == 1
 
 
 def test_nothing_is_restored_beside_a_swarm_that_lives() -> None:

@@ -1,10 +1,12 @@
 """``site.yml --tags workloads`` uses one manager, and never one that a full run would refuse."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
+from ansible_collections.swarm.cluster.plugins.action import swarm_scope
 from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import SiteRun
 
 from tests.ansible.fake_hosts import run_playbook
@@ -96,7 +98,7 @@ def test_tag_of_the_import_selects_the_whole_playbook(tmp_path):
         json.dumps([{"import_playbook": "swarm.cluster.site", "tags": ["own"]}])
     )
     run = release(tmp_path, ["dead-1", "dead-2"], "--tags=own", "--limit=managers", playbook="own.json")
-    assert ("Inspect the host]" in run.output, "Check that the host can run" in run.output) == (
+    assert ("TASK [Inspect the host]" in run.output, "Check that the host can run" in run.output) == (
         False,
         True,
     )
@@ -129,4 +131,21 @@ def test_tag_of_the_import_selects_the_whole_playbook(tmp_path):
 def test_only_own_tags_and_workloads_without_facts_skip_the_hosts(tags, variables, expected):
     variables = {"ansible_run_tags": tags.split(), "ansible_skip_tags": [], **variables}
     loader = DataLoader()
-    assert SiteRun(Templar(loader, variables), loader, variables).selects_no_hosts == expected
+    templar, task = Templar(loader, variables), SimpleNamespace(get_play=lambda: SimpleNamespace(tags=[]))
+    action = SimpleNamespace(_task=task, _templar=templar, _loader=loader)
+    scope = swarm_scope.ActionModule.decide(action, SiteRun(templar, variables))["scope"]
+    assert (scope != "hosts") == expected
+
+
+@pytest.mark.parametrize(
+    ("tags", "skipped", "of_import", "expected"),
+    [
+        ("apps", "", "swarm", "none"),
+        ("apps", "", "swarm apps", "hosts"),
+        ("apps", "", "always", "hosts"),
+        ("apps workloads", "always", "always", "workloads"),
+        ("swarm workloads", "swarm", "swarm", "workloads"),
+    ],
+)
+def test_tags_of_the_import_count(tags, skipped, of_import, expected):
+    assert swarm_scope.select_scope(tags.split(), skipped.split(), of_import.split()) == expected

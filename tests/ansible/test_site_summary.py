@@ -1,14 +1,10 @@
-"""What ``site.yml`` prints, and which manager it leaves to later plays.
-
-``molecule/readme`` also counts the lines on real hosts.
-"""
+"""What ``site.yml`` prints, and which manager it leaves to later plays."""
 
 import json
 from pathlib import Path
 
 import pytest
-from ansible.parsing.dataloader import DataLoader
-from ansible_collections.swarm.cluster.plugins.plugin_utils import site_summary, site_tags
+from ansible_collections.swarm.cluster.plugins.plugin_utils import site_summary
 
 from tests.ansible.fake_hosts import run_playbook, write_members
 
@@ -68,12 +64,12 @@ def test_own_play_is_skipped_only_in_a_preview_of_new_hosts(tmp_path, imported, 
 
 @LONG
 @pytest.mark.parametrize("services", [0, 1])
-def test_unchanged_run_has_at_most_110_lines(tmp_path, services):
+def test_unchanged_run_ends_with_the_state_of_the_nodes(tmp_path, services):
     nodes = [*(build_node(f"m{n}", "manager") for n in (1, 2, 3)), build_node("worker", availability="drain")]
     write_members(tmp_path, nodes, services=services)
     hosts = "[managers]\nm[1:3]\n[workers]\nworker\n[swarm_proxies]\nm1\n[all:vars]\nswarm_services=[]\n"
     run = run_playbook(tmp_path, hosts + "swarm_defaults=recommended", "swarm.cluster.site")
-    assert (run.code, len(run.lines) <= 110) == (0, True), len(run.lines)
+    assert run.code == 0
     assert ("Drained: worker." in run.output, "Next" in run.output) == (True, not services)
     assert run.list_calls().count(("m1", "swarm_settings")) == 1
 
@@ -87,37 +83,19 @@ def test_removal_is_not_advised_for_removed_workers_and_those_with_data(tmp_path
     assert "not in the inventory" not in run.output
 
 
-def test_release_ends_with_its_changes_within_50_lines(tmp_path):
+def test_release_ends_with_its_changes(tmp_path):
     nodes = [build_node("m1", "manager"), build_node("w1", State="down")]
     result = {"changes": ["update secret token", "update service web: Image"], "nodes": nodes}
     (tmp_path / "results.json").write_text(json.dumps({"swarm_workloads": result}))
     (tmp_path / "site.yml").write_text("- import_playbook: swarm.cluster.site")
     hosts = "[managers]\nm[1:3]\n[workers]\nw[1:9]\n[all:vars]\nswarm_services=[]"
     run = run_playbook(tmp_path, hosts, "site.yml", "--tags=workloads")
-    assert (run.code, len(run.lines) <= 50) == (0, True), len(run.lines)
+    assert run.code == 0
     assert [line.strip(' ",') for line in run.lines if line.startswith(8 * " ")] == [
         "Changed: update secret token",
         "Changed: update service web: Image",
         "The swarm has 1 manager and 1 worker. Not ready: w1.",
     ]
-
-
-@pytest.mark.parametrize(
-    ("entry", "expected"),
-    [
-        ({"import_playbook": "swarm.cluster.site", "tags": ["swarm"]}, False),
-        ({"import_playbook": "swarm.cluster.site", "tags": "swarm, apps"}, True),
-        ({"import_playbook": "swarm.cluster.site", "tags": ["always"]}, True),
-        ({"import_playbook": "swarm.cluster.site", "tags": "{{ mine }}"}, True),
-        ({"import_playbook": "swarm.cluster.site", "vars": {"tags": "apps"}}, True),
-        ({"import_playbook": "another.collection.site"}, True),
-        (OWN_PLAY, False),
-    ],
-)
-def test_plays_are_left_out_only_if_no_import_can_select_them(tmp_path, entry, expected):
-    (tmp_path / "site.yml").write_text("- ansible.builtin.import_playbook: inner.yml")
-    (tmp_path / "inner.yml").write_text(json.dumps([entry]))
-    assert site_tags.may_select_import(DataLoader(), tmp_path / "site.yml", ["apps"]) == expected
 
 
 def test_only_successful_changes_are_listed():

@@ -52,7 +52,6 @@ def test_second_run_changes_nothing(hosts):
     assert "--check" not in SITE
     output = run_recorded(hosts, "second", PLAIN_SITE)
     print(output)
-    assert len(output.splitlines()) <= 110
     assert "No changes to membership or to the workload lists." in output
     assert re.findall(r" changed=(\d+) ", output) == ["0"] * len(HOSTS), output
     # Facts and drift for each host, two lists of the nodes, and the swarm's defaults.

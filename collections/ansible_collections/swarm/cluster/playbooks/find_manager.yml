@@ -25,9 +25,3 @@
   tasks:
     - name: Select a manager for later plays
       ansible.builtin.import_tasks: tasks/working_manager.yml
-
-    # A later import of site.yml would take this search for its own, and skip the hosts.
-    - name: Discard the results of the search
-      ansible.builtin.set_fact:
-        cluster_inspection: {}
-      run_once: true

@@ -9,7 +9,7 @@
 
 - name: Find changed addresses
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars:
     cluster_stated: "{{ swarm_agent_advertise_addr | default('', true) or swarm_advertise_addr | default('', true) }}"
@@ -21,6 +21,10 @@
          | select('in', cluster_own.values() | flatten) | first }}
   roles: [pipelining]
   tasks:
+    - name: Gather Ansible's facts if a setting needs them
+      ansible.builtin.gather_facts:
+      when: cluster_variable_check.needs_facts | default(false)
+
     - name: Check the variables that use facts
       swarm.cluster.swarm_inventory:
         stage: gathered

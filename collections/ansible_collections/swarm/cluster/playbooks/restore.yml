@@ -10,7 +10,7 @@
 
 - name: Check the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   any_errors_fatal: true
   vars: &scratch
@@ -22,8 +22,7 @@
   roles: [pipelining]
   tasks:
     - name: Check groups and variables
-      swarm.cluster.swarm_inventory:
-      run_once: true
+      ansible.builtin.import_tasks: tasks/check_inventory.yml
 
     - name: Fail if the backup or its key is missing
       ansible.builtin.fail:

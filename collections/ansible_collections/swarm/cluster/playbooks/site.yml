@@ -1,5 +1,7 @@
 ---
-# The conditions that the lookup swarm_site names are in plugins/plugin_utils/site_run.py.
+# Makes the swarm match the inventory. Run it with -v to see each decision.
+# The lookup swarm_group returns this swarm's inventory groups, without the hosts that are absent or lost. Literal
+# groups would mix two swarms in a playbook that imports this one twice, because Ansible cannot empty a group.
 - name: Check the run
   tags: [always]
   ansible.builtin.import_playbook: internal/check.yml
@@ -7,64 +9,137 @@
     cluster_checked_playbook: "{{ cluster_playbook | default('site') }}"
 
 - name: Check the inventory
-  tags: [always]
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  # A release needs only one manager.
-  ignore_unreachable: "{{ cluster_variable_check.roles | default([]) == ['swarm_workloads'] }}"
   roles: [pipelining]
   tasks:
-    - name: Check groups and variables
-      swarm.cluster.swarm_inventory:
+    - name: Check the groups and variables
+      tags: [always]
+      ansible.builtin.import_tasks: tasks/check_inventory.yml
       vars:
         cluster_sets_labels: true
+
+    - name: Decide whether the tags select the hosts, only the workloads, or neither
+      # No literal tag runs with --tags apps --skip-tags always, and the user's plays would be skipped with exit code 0.
+      tags: &every_run ["{{ ansible_run_tags | difference(ansible_skip_tags) if 'always' in ansible_skip_tags else 'always' }}"]
+      swarm.cluster.swarm_scope:
       run_once: true
-      # A playbook that has run roles before this one has checked them, and the roles have set variables of their own since.
-      when: not cluster_checked | default(false)
+      register: cluster_run
 
-# The user's own plays may read the facts of any host, whereas a release stops at the first manager that works.
-- name: Find a manager if the tags select no work on hosts
-  hosts: "{{ lookup('swarm.cluster.swarm_site', 'searched_hosts') }}"
+    - name: Inspect the hosts if only the user's own plays follow
+      tags: [always]
+      ansible.builtin.import_tasks: tasks/inspect_for_own_plays.yml
+
+- name: Plan the removal of absent and lost hosts
+  ansible.builtin.import_playbook: internal/inspect_leaving.yml
+
+- name: Install the engine and the agent
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  serial: "{{ 1 if 'workloads' in ansible_run_tags else 0 }}"
+  vars:
+    cluster_has_facts: "{{ cluster_skips.upgrade_check | default(false) }}"  # the roles then reuse them
+  pre_tasks:
+    - name: Check and compare each host, and end the play for those without drift
+      ansible.builtin.import_tasks: tasks/prepare.yml
+  roles:
+    - role: pipelining
+    - role: swarm.cluster.swarm_engine
+      tags: [engine]
+    - role: swarm.cluster.swarm_agent
+      tags: [agent]
+
+- name: Create the swarm, join the managers, and declare the swarm's settings
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  tags: [membership]
   roles: [pipelining]
   tasks:
-    # Without a tag of its own, this runs if the user has selected a tag of the import of site.yml.
-    - name: Skip the search if the whole playbook runs
-      ansible.builtin.meta: end_play
+    - name: Run the managers' role, or only its settings if no manager has drift
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_manager
+        tasks_from: "{{ 'settings' if inventory_hostname in cluster_skips.membership | default([]) else 'main' }}"
 
-    - name: Search for a working manager
-      # A release needs this even with --skip-tags always, which skips a task that has both tags.
-      tags: &release_tags ["{{ 'workloads' if 'always' in ansible_skip_tags else 'always' }}"]
-      ansible.builtin.import_tasks: tasks/search.yml
-      vars:
-        cluster_searches: "{{ lookup('swarm.cluster.swarm_site', 'selects_no_hosts') }}"
+- name: Join the workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  tags: [membership]
+  roles: [pipelining]
+  tasks:
+    - name: Skip workers without drift
+      ansible.builtin.meta: end_host
+      when: inventory_hostname in cluster_skips.membership | default([])
 
-# Ansible prints each play that it has loaded, even if the tags select none of its tasks.
-- name: Converge the hosts
-  ansible.builtin.import_playbook: >-
-    {{ '_hosts.yml' if lookup('swarm.cluster.swarm_site', 'may_select_hosts') else '_install.yml' }}
+    - name: Run the workers' role
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_worker
 
-# Last, so that new workers and proxy hosts take part. restore.yml and scale.yml must not wait for services.
-- name: Converge the workloads
+- name: Test new and changed hosts
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  tags: [smoke_test]
+  serial: 3  # even the smallest subnet has room for the containers of so many hosts
+  any_errors_fatal: true
+  roles: [pipelining]
+  tasks:
+    - name: Start a container on an overlay network
+      ansible.builtin.import_tasks: tasks/test_host.yml
+
+- name: Install or remove the reverse proxy
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  tags: [proxy]
+  roles: [pipelining]
+  tasks:
+    - name: Follow the group of proxy hosts
+      ansible.builtin.import_tasks: tasks/proxy.yml
+
+- name: Handle the nodes that belong to no host of the inventory
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  tags: [membership]
+  roles: [pipelining]
+  tasks:
+    - name: Remove the former nodes of rebuilt hosts, and report unlisted ones
+      ansible.builtin.import_tasks: tasks/other_nodes.yml
+
+- name: Remove the absent and lost hosts
+  ansible.builtin.import_playbook: internal/remove_leaving.yml
+
+- name: Update the hosts that have waited for that removal
+  ansible.builtin.import_playbook: internal/postponed.yml
+
+- name: Find a manager for a run that selects only the workloads
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   tags: [workloads]
-  hosts: "{{ lookup('swarm.cluster.swarm_site', 'workload_hosts') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  serial: 1
   roles: [pipelining]
   tasks:
-    - name: Converge the workloads
-      ansible.builtin.import_role:
-        name: swarm.cluster.swarm_workloads
-        rolespec_validate: false  # it would evaluate variables of the user's own
-      vars:
-        cluster_is_release: "{{ lookup('swarm.cluster.swarm_site', 'skips_hosts') }}"
-        # Other runs have set this as a fact, which takes precedence.
-        swarm_manager_seed: "{{ lookup('swarm.cluster.swarm_site', 'found_manager') if cluster_is_release else none }}"
-        # Each report of progress costs a module run, and most rollouts end before the first.
-        cluster_progress_interval: "{{ 30 if cluster_is_release else omit }}"
+    - name: End the play if the hosts have been inspected
+      ansible.builtin.meta: end_play
+      when: cluster_run.scope != 'workloads'
+
+    - name: Inspect the managers until one works
+      ansible.builtin.import_tasks: tasks/search.yml
+
+# Last, so that new workers and proxy hosts take part.
+- name: Converge the workloads
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  tags: [workloads]
+  roles: [pipelining]
+  tasks:
+    - name: Apply the inventory's lists on one manager
+      ansible.builtin.import_tasks: tasks/workloads.yml
 
 - name: Summarize the run
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
@@ -74,28 +149,8 @@
   tasks:
     - name: Get the swarm's final state
       tags: [membership]
-      swarm.cluster.swarm_info:
-        count_services: true
-      delegate_to: "{{ item }}"
-      loop: "{{ lookup('swarm.cluster.swarm_site', 'final_managers') }}"
-      loop_control:
-        break_when:
-          - cluster_final_state.nodes | default([]) | length > 0
-      run_once: true
-      ignore_unreachable: true
-      ignore_errors: true  # or run_once ends the play if a manager is unreachable
-      failed_when: false
-      register: cluster_final_state
+      ansible.builtin.import_tasks: tasks/final_state.yml
 
-    - name: Select a manager for later plays
-      # No tags may skip this, because Ansible would skip those plays and exit with 0.
-      tags: ["{{ ansible_run_tags | difference(ansible_skip_tags) if 'always' in ansible_skip_tags else 'always' }}"]
-      ansible.builtin.import_tasks: tasks/working_manager.yml
-
-    - name: Show the result
-      tags: *release_tags
-      ansible.builtin.debug:
-        msg: "{{ lookup('swarm.cluster.swarm_site', 'summary') }}"
-      run_once: true
-      failed_when: lookup('swarm.cluster.swarm_site', 'has_release_failed')
-      when: lookup('swarm.cluster.swarm_site', 'summary') | length > 0
+    - name: Show the changes, and fill the group swarm_working_manager
+      tags: *every_run
+      ansible.builtin.import_tasks: tasks/finish.yml

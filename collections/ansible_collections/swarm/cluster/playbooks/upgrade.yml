@@ -10,13 +10,12 @@
 
 - name: Check the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: "{{ lookup('swarm.cluster.swarm_needs_facts') }}"
+  gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
     - name: Check groups and variables
-      swarm.cluster.swarm_inventory:
-      run_once: true
+      ansible.builtin.import_tasks: tasks/check_inventory.yml
 
 # All at once, because mirrors may be slow, or not answer.
 - name: Check for updates

@@ -9,6 +9,7 @@
   gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   tasks:
+    # This also reads the user's playbooks, to find the variables beside them that Ansible withholds from imported plays.
     - name: Check the options
       swarm.cluster.swarm_inventory:
         playbook: "{{ cluster_checked_playbook }}"

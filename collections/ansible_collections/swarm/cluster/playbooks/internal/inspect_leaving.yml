@@ -1,13 +1,22 @@
 ---
-# The conditions of this and the other plays for leaving hosts are in plugins/plugin_utils/departure_run.py.
+# The rules of the plan cluster_leaving are in plugins/plugin_utils/departure_plan.py.
 # A lost host is in the play only so that --limit can select it. No task connects to it.
 - name: Inspect the hosts that leave  # noqa: role-name[path]
-  tags: [membership]
-  hosts: "{{ lookup('swarm.cluster.swarm_site', 'departure.inspected_hosts') }}"
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers', state='any') }}"
   gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  tags: [membership]
   roles: [../roles/pipelining]
   tasks:
+    - name: List the absent and lost hosts
+      swarm.cluster.swarm_departure_plan:
+      run_once: true
+      register: cluster_leaving
+
+    - name: End the play if no host leaves
+      ansible.builtin.meta: end_play
+      when: cluster_leaving.states | length == 0
+
     # The next play reports the errors of present hosts. An absent one may be off since its removal.
     - name: Gather facts about the host
       swarm.cluster.swarm_host_info:
@@ -16,17 +25,23 @@
       register: cluster_inspected
       ignore_unreachable: true
       failed_when: false
-      when: lookup('swarm.cluster.swarm_site', 'departure.is_contacted')
+      when: cluster_leaving.states[inventory_hostname] | default('present') != 'lost'
+
+    - name: List the hosts that may be managers with a leader
+      swarm.cluster.swarm_departure_plan:
+      run_once: true
+      register: cluster_leaving
 
     - name: Select a manager
       ansible.builtin.import_tasks: ../tasks/select_manager.yml
       vars:
-        cluster_candidates: "{{ lookup('swarm.cluster.swarm_site', 'departure.candidates') }}"
+        cluster_candidates: "{{ cluster_leaving.candidates }}"
 
     - name: Find the nodes of the hosts that leave
-      ansible.builtin.set_fact:
-        cluster_leaving: "{{ lookup('swarm.cluster.swarm_site', 'departure.findings') }}"
+      swarm.cluster.swarm_departure_plan:
+        nodes: "{{ cluster_nodes }}"
       run_once: true
+      register: cluster_leaving
 
     - name: Fail if the hosts cannot leave
       ansible.builtin.fail:
@@ -39,11 +54,18 @@
         step: inspect
         absent: "{{ cluster_leaving.absent }}"
         lost: "{{ cluster_leaving.lost }}"
-        joining: "{{ lookup('swarm.cluster.swarm_site', 'departure.joining') }}"
+        joining: "{{ cluster_leaving.joining }}"
       delegate_to: "{{ cluster_manager or inventory_hostname }}"
       run_once: true
       register: cluster_departure
       when: cluster_leaving.hosts | length > 0
+
+    - name: Plan the order of the removal, the restarts and the workloads
+      swarm.cluster.swarm_departure_plan:
+        earlier: "{{ cluster_leaving }}"
+        obstacles: "{{ cluster_departure.obstacles | default([]) }}"
+      run_once: true
+      register: cluster_leaving
 
     # The leader may have finished the removal after an interrupted run.
     - name: Show what the removed nodes have lost

@@ -1,20 +1,10 @@
 ---
-# Inspects the hosts of a batch, and ends the play once a manager works. No host can fail the run.
-- name: Inspect the host
-  swarm.cluster.swarm_host_info:
-    checks: [engine]
-    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
-    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
-    # With swarm_keep_settings, the inventory does not state the mode.
-    guest: "{{ swarm_engine_guest | default(false) | bool or swarm_keep_settings | default(false) | bool }}"
-    timeout: 20
-  # For a host that hangs. The module waits up to 60 s for an agent that is starting.
-  timeout: 90
-  register: cluster_inspection
-  ignore_unreachable: true
-  ignore_errors: true
-  when: cluster_searches | default(true)
+# For a play that takes one manager at a time.
+- name: Inspect the manager
+  ansible.builtin.import_tasks: inspect.yml
 
 - name: End the search at a working manager
   ansible.builtin.meta: end_play
-  when: cluster_inspection is skipped or lookup('swarm.cluster.swarm_site', 'found_manager') != ''
+  vars:
+    cluster_member: "{{ cluster_inspection.ansible_facts.cluster_host.swarm | default({'manager': false}) }}"
+  when: cluster_member.manager and not cluster_member.reason

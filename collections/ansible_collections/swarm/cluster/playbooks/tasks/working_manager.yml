@@ -1,7 +1,12 @@
 ---
+- name: Collect the results of the run
+  swarm.cluster.swarm_summary:
+  run_once: true
+  register: cluster_summary
+
 - name: Add a manager to the group swarm_working_manager
   ansible.builtin.add_host:
-    name: "{{ item }}"
+    name: "{{ cluster_summary.working_manager }}"
     groups: [swarm_working_manager]
-  loop: "{{ q('swarm.cluster.swarm_site', 'working_manager') | select }}"
   changed_when: false
+  when: cluster_summary.working_manager != ''

@@ -17,7 +17,7 @@ from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.swarm.cluster.plugins.module_utils import _units
-from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, site_summary, workload_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, workload_variables
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_check import VariableCheck
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import load_playbook_options, load_role_options
 
@@ -312,7 +312,6 @@ class ActionModule(ActionBase):
                     "them from the swarm: run scale.yml with --extra-vars cluster_remove=%s"
                     % (", ".join(unnamed), ",".join(one.partition(" ")[0] for one in unnamed))
                 ]
-            result["warnings"] = [*result.get("warnings", ()), *site_summary.describe_shared_names(arguments["nodes"])]
             return result
         # A replacement may have the address of a lost host. That of an absent one would get it stopped.
         lost = [host for host, state in leaving.items() if state == node_states.LOST]

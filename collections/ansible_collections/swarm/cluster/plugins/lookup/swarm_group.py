@@ -17,6 +17,12 @@ options:
     type: list
     elements: str
     required: true
+  state:
+    description: In a play's C(hosts), select the hosts with this C(swarm_node_state) instead.
+    type: str
+    choices: [present, absent, lost, any]
+    default: present
+    version_added: 0.12.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -39,13 +45,14 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_gro
 
 
 class LookupModule(LookupBase):
-    def run(self, terms: list[str], variables: Any = None, **_options: Any) -> list[str]:
+    def run(self, terms: list[str], variables: Any = None, **options: Any) -> list[str]:
         names = inventory_groups.resolve_names(self._templar, variables)
         if names is None:
             return ["!all"]
         groups = [getattr(names, kind) for kind in terms]
-        if "inventory_hostname" in variables:
+        state = options.get("state", node_states.PRESENT)
+        if "inventory_hostname" in variables or state == "any":
             return groups
         hosts = [host for group in groups for host in variables["groups"].get(group, ())]
-        present = node_states.select_hosts(self._templar, variables, hosts)
-        return groups if present == hosts else present or ["!all"]
+        selected = node_states.select_hosts(self._templar, variables, hosts, state)
+        return groups if selected == hosts else selected or ["!all"]

@@ -123,14 +123,6 @@ def describe_failure(hosts: Sequence[str]) -> str:
     return f"The run did not finish on {', '.join(hosts)}. {advice}" if hosts else ""
 
 
-def describe_failed_release(reasons: Mapping[str, str]) -> list[str]:
-    return [
-        "no manager can take the release, so nothing was changed",
-        *(f"{host}: {reason}" for host, reason in reasons.items()),
-        "Start the managers, or run site.yml without --tags",
-    ]
-
-
 def describe_next_step(manager: Mapping[str, Any], directory: str, inventory: str) -> str:
     """``manager``: the variables of a manager. ``directory``: that of the file ``inventory``."""
     address = str(manager.get("ansible_host", manager["inventory_hostname"]))

@@ -1,0 +1,83 @@
+---
+# Precedes the roles swarm_engine and swarm_agent. Each part of site.yml but the workloads needs the tasks tagged always.
+- name: End the play if the tags select no work on hosts
+  tags: [always]
+  ansible.builtin.meta: end_play
+  when: cluster_run.scope != 'hosts'
+
+# The facts have the id of this run, because those of a fact cache could lead to a second swarm.
+- name: Gather the host's facts, and check its requirements
+  tags: [always]
+  ansible.builtin.import_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: inspect.yml
+
+- name: Get the swarm's nodes
+  tags: [always]
+  ansible.builtin.import_role:
+    name: swarm.cluster.swarm_manager
+    tasks_from: nodes.yml
+    public: true
+
+- name: Compare each running member with what the roles declare
+  tags: [always]
+  ansible.builtin.import_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: drift.yml
+
+- name: List the parts of this playbook that each host can skip
+  tags: [always]
+  swarm.cluster.swarm_skip_plan:
+  run_once: true
+  register: cluster_skips
+
+- name: End the play if no host has drift, an optional feature or a firewall to manage
+  tags: [always]
+  ansible.builtin.meta: end_play
+  when: cluster_skips.preparation
+
+- name: Check that a new swarm gets all its settings
+  tags: [always]
+  swarm.cluster.swarm_inventory:
+    stage: inspected
+  run_once: true
+
+- name: Check the agent's variables and source
+  tags: [always]
+  ansible.builtin.import_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: inputs.yml
+
+- name: Open the ports between the hosts, and probe those of new hosts
+  tags: [membership]
+  ansible.builtin.import_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: ports.yml
+
+- name: Finish an interrupted upgrade
+  tags: [agent]
+  ansible.builtin.include_tasks:
+    file: check_format.yml
+    apply:
+      tags: [agent]
+  when: not cluster_skips.upgrade_check | default(true)
+
+- name: Set up the optional features of hosts without drift
+  tags: [always]
+  ansible.builtin.include_tasks: extras.yml
+  when:
+    - inventory_hostname in cluster_skips.roles
+    - swarm_engine_check_repository or swarm_agent_extras.values() is any
+
+- name: Skip the roles on hosts without drift
+  tags: [always]
+  ansible.builtin.meta: end_host
+  when:
+    - inventory_hostname in cluster_skips.roles
+    - not swarm_engine_source.pending | default(false)
+
+# A restart could cost the quorum while the swarm still counts a lost manager. internal/postponed.yml runs them later.
+- name: Skip the roles on running members until the lost nodes are removed
+  tags: [always]
+  ansible.builtin.meta: end_host
+  when: inventory_hostname in cluster_skips.postponed

@@ -1,0 +1,18 @@
+---
+- name: End the play if no proxy has drift
+  ansible.builtin.meta: end_play
+  when: cluster_skips.proxy | default([]) is superset(ansible_play_hosts)
+
+- name: Install or remove the reverse proxy
+  ansible.builtin.include_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: proxy.yml
+  vars:
+    swarm_agent_removes_last_proxy: "{{ cluster_remove_last_proxy | default(false) | bool }}"
+  when:
+    - inventory_hostname not in cluster_skips.proxy | default([])
+    # A new host has not joined if the tag membership is not selected.
+    - ansible_facts.cluster_host.swarm.state not in ['absent', 'inactive'] or swarm_manager_updated is defined
+    - >-
+      lookup('swarm.cluster.swarm_group', 'proxies') in group_names
+      or (ansible_facts.cluster_host.proxy.installed and not swarm_keep_settings | default(false) | bool)

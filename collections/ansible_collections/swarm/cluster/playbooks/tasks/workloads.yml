@@ -1,0 +1,19 @@
+---
+- name: Choose the manager that applies the lists
+  swarm.cluster.swarm_deployer:
+  run_once: true
+  register: cluster_deployer
+
+- name: Leave the lists to that manager
+  ansible.builtin.meta: end_host
+  when: inventory_hostname not in cluster_deployer.hosts
+
+- name: Converge the workloads
+  ansible.builtin.import_role:
+    name: swarm.cluster.swarm_workloads
+    rolespec_validate: false  # it would evaluate variables of the user's own
+  vars:
+    # A run that has inspected all hosts has set this as a fact, which takes precedence.
+    swarm_manager_seed: "{{ cluster_deployer.manager }}"
+    # Each report of progress costs a module run, and most rollouts end before the first.
+    cluster_progress_interval: "{{ 30 if cluster_run.scope == 'workloads' else omit }}"

@@ -38,9 +38,12 @@ def test_only_an_address_in_the_inventory_is_fixed(inventory, passed, fixed):
     environment = jinja2.Environment(trim_blocks=True)
     environment.filters["bool"] = boolean
     environment.tests["match"] = match
-    expression = yaml.safe_load((ROLE / "vars/main.yml").read_text())["swarm_agent_fixed_address"]
+    own = yaml.safe_load((ROLE / "vars/main.yml").read_text())
     variables = inventory | passed | {"hostvars": {"host": inventory}, "inventory_hostname": "host"}
-    found = environment.from_string(expression).render(variables)
+    stated = [environment.from_string(one).render(variables) for one in own["swarm_agent_stated_addresses"]]
+    found = environment.from_string(own["swarm_agent_fixed_address"]).render(
+        swarm_agent_stated_addresses=stated
+    )
     template = environment.from_string((ROLE / "templates/swarm-agent.service.j2").read_text())
     unit = template.render(swarm_agent_fixed_address=found, swarm_agent_volumes=False)
     assert ("SWARM_AGENT_FOLLOW_ADDRESS=false" in unit) is fixed

@@ -97,3 +97,10 @@ def test_unreachable_delegate_does_not_end_the_play() -> None:
     once = [task for task in found if task.get("run_once") and task.get("ignore_unreachable")]
     assert once
     assert [task["name"] for task in once if not task.get("ignore_errors")] == []
+
+
+def test_no_registered_result_hides_a_variable_of_another_play_or_task() -> None:
+    """A result takes precedence until the run ends, also in a playbook that has imported site.yml."""
+    found = [task for path in FILES for task in tasks(yaml.safe_load(path.read_text()))]
+    registered = {task["register"] for task in found if "register" in task}
+    assert registered.intersection(name for task in found for name in task.get("vars", ())) == set()

@@ -46,7 +46,11 @@ def list_events(run):
 @LONG
 @pytest.mark.parametrize(
     ("line", "words"),
-    [("gone swarm_node_state=lost", ["site"]), ("", ["scale", "--extra-vars=cluster_remove=gone"])],
+    [
+        ("gone swarm_node_state=lost", ["site"]),
+        ("", ["scale", "--extra-vars=cluster_remove=gone"]),
+        ("", ["scale", "--extra-vars=cluster_remove=gone", "--skip-tags=membership"]),
+    ],
 )
 def test_no_agent_restarts_before_a_lost_node_is_removed(tmp_path, line, words):
     nodes = [build_node(name, "manager") for name in ("m1", "m2")] + [

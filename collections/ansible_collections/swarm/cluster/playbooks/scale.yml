@@ -120,4 +120,4 @@
   ansible.builtin.import_playbook: internal/postponed.yml
   vars:
     cluster_playbook: scale
-    cluster_has_removed: true
+    cluster_remover: scale

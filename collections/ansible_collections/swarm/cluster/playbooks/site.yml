@@ -21,7 +21,8 @@
         cluster_sets_labels: true
 
     - name: Decide whether the tags select the hosts, only the workloads, or neither
-      # No literal tag runs with --tags apps --skip-tags always, and the user's plays would be skipped with exit code 0.
+      # This is "always", but it also survives --skip-tags always. Otherwise swarm_working_manager would stay empty,
+      # and Ansible would skip the user's plays and exit with 0.
       tags: &every_run ["{{ ansible_run_tags | difference(ansible_skip_tags) if 'always' in ansible_skip_tags else 'always' }}"]
       swarm.cluster.swarm_scope:
       run_once: true
@@ -39,7 +40,8 @@
   gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   vars:
-    cluster_has_facts: "{{ cluster_skips.upgrade_check | default(false) }}"  # the roles then reuse them
+    # The roles reuse the facts of the checks, unless the end of an upgrade has outdated them.
+    cluster_has_facts: "{{ not cluster_comparison.has_unfinished_upgrade | default(true) }}"
   pre_tasks:
     - name: Check and compare each host, and end the play for those without drift
       ansible.builtin.import_tasks: tasks/prepare.yml
@@ -60,7 +62,7 @@
     - name: Run the managers' role, or only its settings if no manager has drift
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_manager
-        tasks_from: "{{ 'settings' if inventory_hostname in cluster_skips.membership | default([]) else 'main' }}"
+        tasks_from: "{{ 'settings' if inventory_hostname in cluster_comparison.unchanged_nodes | default([]) else 'main' }}"
 
 - name: Join the workers
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers') }}"
@@ -71,7 +73,7 @@
   tasks:
     - name: Skip workers without drift
       ansible.builtin.meta: end_host
-      when: inventory_hostname in cluster_skips.membership | default([])
+      when: inventory_hostname in cluster_comparison.unchanged_nodes | default([])
 
     - name: Run the workers' role
       ansible.builtin.include_role:

@@ -1,5 +1,6 @@
 ---
-# The rules of the plan cluster_leaving are in plugins/plugin_utils/departure_plan.py.
+# Builds the plan cluster_leaving in steps: the hosts, the managers to ask, the hosts' nodes, and the order of the work.
+# "ansible-doc swarm.cluster.swarm_departure_plan" lists its keys.
 # A lost host is in the play only so that --limit can select it. No task connects to it.
 - name: Inspect the hosts that leave  # noqa: role-name[path]
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers', state='any') }}"

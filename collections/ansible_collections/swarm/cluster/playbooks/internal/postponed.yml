@@ -1,24 +1,24 @@
 ---
-# The members that have skipped the roles until a node was removed. scale.yml imports this again after its own removal.
+# Runs the roles on the members that have skipped them until a node was removed. site.yml imports this after its
+# own removal, and scale.yml again after that of the nodes in cluster_remove.
 - name: Update the engine and the agent after the removal  # noqa: role-name[path]
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   serial: 1
   vars:
-    cluster_is_due: "{{ (cluster_leaving.named | default([]) | length > 0) == cluster_has_removed | default(false) }}"
-    cluster_waiting: "{{ cluster_skips.postponed | default([]) if cluster_is_due else [] }}"
+    cluster_is_due: "{{ cluster_comparison.postponed_until | default('') == cluster_remover | default('site') }}"
   roles: [../roles/pipelining]
   tasks:
     - name: End the play if no host has waited
       tags: [always]
       ansible.builtin.meta: end_play
-      when: cluster_waiting | length == 0
+      when: not cluster_is_due
 
     - name: Update a host that has waited
       when:
-        - inventory_hostname in cluster_waiting
-        - inventory_hostname not in cluster_skips.roles or swarm_engine_source.pending | default(false)
+        - cluster_is_due and inventory_hostname in cluster_comparison.postponed_hosts
+        - inventory_hostname not in cluster_comparison.unchanged_hosts or swarm_engine_source.pending | default(false)
       block:
         - name: Update the engine
           tags: [engine]

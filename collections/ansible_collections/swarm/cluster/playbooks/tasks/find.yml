@@ -16,7 +16,7 @@
   vars:
     cluster_state: "{{ ansible_facts.cluster_host.swarm.state }}"
 
-- name: Gather facts about the unlocked manager
+- name: Gather facts about the unlocked manager  # noqa: no-handler
   swarm.cluster.swarm_host_info:
     engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
     max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"

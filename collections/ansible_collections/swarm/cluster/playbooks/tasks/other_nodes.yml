@@ -3,7 +3,7 @@
 - name: End the play if each node belongs to a host without drift
   ansible.builtin.meta: end_play
   when: >-
-    cluster_skips.other_nodes | default(false) or swarm_manager_seed | default('') == ''
+    not cluster_comparison.may_have_other_nodes | default(true) or swarm_manager_seed | default('') == ''
     or cluster_playbook | default('site') == 'restore'
 
 - name: Handle the other nodes on a manager

@@ -29,12 +29,12 @@
   tags: [always]
   swarm.cluster.swarm_skip_plan:
   run_once: true
-  register: cluster_skips
+  register: cluster_comparison
 
 - name: End the play if no host has drift, an optional feature or a firewall to manage
   tags: [always]
   ansible.builtin.meta: end_play
-  when: cluster_skips.preparation
+  when: not cluster_comparison.has_work
 
 - name: Check that a new swarm gets all its settings
   tags: [always]
@@ -60,24 +60,25 @@
     file: check_format.yml
     apply:
       tags: [agent]
-  when: not cluster_skips.upgrade_check | default(true)
+  when: cluster_comparison.has_unfinished_upgrade | default(false)
 
 - name: Set up the optional features of hosts without drift
   tags: [always]
   ansible.builtin.include_tasks: extras.yml
   when:
-    - inventory_hostname in cluster_skips.roles
+    - inventory_hostname in cluster_comparison.unchanged_hosts
     - swarm_engine_check_repository or swarm_agent_extras.values() is any
 
 - name: Skip the roles on hosts without drift
   tags: [always]
   ansible.builtin.meta: end_host
   when:
-    - inventory_hostname in cluster_skips.roles
+    - inventory_hostname in cluster_comparison.unchanged_hosts
     - not swarm_engine_source.pending | default(false)
 
-# A restart could cost the quorum while the swarm still counts a lost manager. internal/postponed.yml runs them later.
+# If a host is lost, or scale.yml has nodes to remove, all running members wait: a restart could cost the quorum while
+# the swarm still counts a dead manager. internal/postponed.yml runs the roles after the removal.
 - name: Skip the roles on running members until the lost nodes are removed
   tags: [always]
   ansible.builtin.meta: end_host
-  when: inventory_hostname in cluster_skips.postponed
+  when: inventory_hostname in cluster_comparison.postponed_hosts

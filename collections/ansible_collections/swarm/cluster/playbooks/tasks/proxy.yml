@@ -1,7 +1,7 @@
 ---
 - name: End the play if no proxy has drift
   ansible.builtin.meta: end_play
-  when: cluster_skips.proxy | default([]) is superset(ansible_play_hosts)
+  when: cluster_comparison.unchanged_proxies | default([]) is superset(ansible_play_hosts)
 
 - name: Install or remove the reverse proxy
   ansible.builtin.include_role:
@@ -10,8 +10,8 @@
   vars:
     swarm_agent_removes_last_proxy: "{{ cluster_remove_last_proxy | default(false) | bool }}"
   when:
-    - inventory_hostname not in cluster_skips.proxy | default([])
-    # A new host has not joined if the tag membership is not selected.
+    - inventory_hostname not in cluster_comparison.unchanged_proxies | default([])
+    # A new host has not joined if the tag membership is not selected. Both roles register swarm_manager_updated after the join.
     - ansible_facts.cluster_host.swarm.state not in ['absent', 'inactive'] or swarm_manager_updated is defined
     - >-
       lookup('swarm.cluster.swarm_group', 'proxies') in group_names

@@ -1,4 +1,5 @@
 ---
+# A pass lasts until the engine or the agent changes. Both membership roles register swarm_manager_updated after the join.
 - name: Skip hosts that have passed, or have not joined
   ansible.builtin.meta: end_host
   when: >-

@@ -4,7 +4,8 @@
   run_once: true
   register: cluster_deployer
 
-- name: Leave the lists to that manager
+# The first host that stays supplies the variables, and the chosen manager gets the requests.
+- name: End the play for the other managers
   ansible.builtin.meta: end_host
   when: inventory_hostname not in cluster_deployer.hosts
 

@@ -48,17 +48,21 @@ class ActionModule(DecidingAction):
         compared = {host: own.get("swarm_agent_drift") or {} for host, own in hosts.items()}
         members = select_members(compared, run.list_group("managers"), run.get("swarm_manager_seed"))
         proxies, nodes = run.list_group("proxies"), json.loads(run.get("swarm_manager_nodes"))
-        postpones = run.get("cluster_leaving", {}).get("postpones_restarts")
+        # Without the tag membership there is no plan, but scale.yml still removes its nodes.
+        postpones = run.get("cluster_leaving", {}).get("postpones_restarts", bool(run.named_nodes))
         return {
-            "preparation": all(one.get("has_work") is False for one in compared.values()),
-            "upgrade_check": not any(one["unfinished_upgrade"] for one in facts.values()),
-            "roles": [host for host in hosts if has_no_drift(compared[host])],
-            "postponed": [host for host in hosts if postpones and is_running_member(facts[host])],
-            "membership": members,
-            "proxy": [
+            "has_work": any(one.get("has_work") is not False for one in compared.values()),
+            "has_unfinished_upgrade": any(one["unfinished_upgrade"] for one in facts.values()),
+            "may_have_other_nodes": not len(members)
+            == len(nodes)
+            == len(run.variables["ansible_play_hosts_all"]),
+            "unchanged_hosts": [host for host in hosts if has_no_drift(compared[host])],
+            "unchanged_nodes": members,
+            "unchanged_proxies": [
                 host
                 for host in hosts
                 if needs_no_proxy_work(facts[host], compared[host], is_proxy=host in proxies)
             ],
-            "other_nodes": len(members) == len(nodes) == len(run.variables["ansible_play_hosts_all"]),
+            "postponed_hosts": [host for host in hosts if postpones and is_running_member(facts[host])],
+            "postponed_until": ("scale" if run.named_nodes else "site") if postpones else "",
         }

@@ -73,7 +73,7 @@ class RunSummary:
     def _list_pruned(self) -> list[str]:
         """Return the host names of the unlisted nodes that this run has removed."""
         removed = self._run.get("cluster_unlisted", {}).get("removed", ())
-        nodes = self._run.get("cluster_found")["nodes"] if removed else ()
+        nodes = self._run.get("cluster_found", {}).get("nodes", ()) if removed else ()
         return [node["Description"]["Hostname"] for node in nodes if node["ID"] in removed]
 
     def _describe_unread(self) -> list[str]:

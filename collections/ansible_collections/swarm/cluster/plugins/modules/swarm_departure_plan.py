@@ -47,11 +47,6 @@ states:
   description: The C(swarm_node_state) of each leaving host within C(--limit).
   returned: success
   type: dict
-named:
-  description: The nodes that C(scale.yml) removes afterwards.
-  returned: success
-  type: list
-  elements: str
 absent:
   description: The ids of the absent hosts' nodes.
   returned: success

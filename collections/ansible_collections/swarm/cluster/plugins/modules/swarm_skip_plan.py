@@ -31,36 +31,40 @@ EXAMPLES = r"""
 """
 
 RETURN = r"""
-preparation:
-  description: Whether no host has drift, an optional feature or a firewall to manage.
+has_work:
+  description: Whether any host has drift, an optional feature or a firewall to manage.
   returned: success
   type: bool
-upgrade_check:
-  description: Whether no host has an unfinished upgrade.
+has_unfinished_upgrade:
+  description: Whether any host has one.
   returned: success
   type: bool
-roles:
+may_have_other_nodes:
+  description: False if each node of the swarm belongs to a host in RV(unchanged_nodes).
+  returned: success
+  type: bool
+unchanged_hosts:
   description: The hosts without drift, which skip the roles of the engine and the agent.
   returned: success
   type: list
   elements: str
-postponed:
-  description: The running members, which skip those roles until a node is removed.
-  returned: success
-  type: list
-  elements: str
-membership:
+unchanged_nodes:
   description: The hosts that skip the role of managers or workers.
   returned: success
   type: list
   elements: str
-proxy:
+unchanged_proxies:
   description: The hosts whose reverse proxy needs no change.
   returned: success
   type: list
   elements: str
-other_nodes:
-  description: Whether each node of the swarm belongs to a host that skips its membership role.
+postponed_hosts:
+  description: The running members, if they skip the roles until a node is removed.
   returned: success
-  type: bool
+  type: list
+  elements: str
+postponed_until:
+  description: The playbook that removes that node, V(site) or V(scale); empty if there is none.
+  returned: success
+  type: str
 """

@@ -23,8 +23,7 @@ from typing import Any
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
-from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
-from ansible_collections.swarm.cluster.plugins.action.swarm_takeover import find_source
+from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, find_source
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _stack, _stack_module
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 

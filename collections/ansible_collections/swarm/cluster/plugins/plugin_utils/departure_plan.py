@@ -81,7 +81,6 @@ class DeparturePlanner:
         """Return the task's result. ``matches``: that of ``match_nodes``."""
         found = {
             "states": {host: self._leaving[host] for host in self._select(ABSENT, LOST)},
-            "named": self._run.named_nodes,
             **{key: matches[key] for key in NO_MATCHES},
             **plan_order(matches, obstacles, self._run.named_nodes),
             "stopping_hosts": self._list_stopping(matches),

@@ -12,7 +12,8 @@
       swarm_agent_raft_port (not 7946) and swarm_data_path_port (not 4789)
   vars:
     # A guest that keeps its settings has a swarm, whose port the inventory need not state.
-    swarm_agent_vxlan_port: "{{ swarm_data_path_port | default(0 if swarm_agent_installed.variables.swarm_engine_guest is defined else 4789) }}"
+    swarm_agent_vxlan_port: >-
+      {{ swarm_data_path_port | default(0 if swarm_agent_installed.variables.swarm_engine_guest is defined else 4789) }}
   when:
     - swarm_engine_guest | default(false) | bool
     - >-

@@ -24,7 +24,8 @@
 
 - name: Restart the services
   block:
-    # One host at a time. The first that fails is rolled back, and the remaining ones keep what they run.
+    # One host at a time, and a manager only if the others keep the quorum. The first that fails is rolled back, and
+    # the remaining ones keep what they run.
     - name: Restart services with an outdated program, unit or configuration
       swarm.cluster.swarm_unit:
         units: "{{ swarm_agent_stale }}"

@@ -75,7 +75,7 @@ swarm_agent_extras:
   wireguard: "{{ swarm_agent_wireguard_go and 'wireguard-go' in ansible_facts.cluster_host.missing }}"
   volumes: "{{ swarm_agent_volumes | bool }}"
   selinux: "{{ swarm_agent_selinux }}"
-# The same for a proxy host.
+# The files of a proxy host, and its other work.
 swarm_agent_proxy_files:
   - path: /etc/systemd/system/swarm-agent-proxy.service
     content: "{{ lookup('ansible.builtin.file', 'swarm-agent-proxy.service', rstrip=false) }}"

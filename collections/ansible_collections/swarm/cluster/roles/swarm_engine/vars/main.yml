@@ -12,7 +12,7 @@ swarm_engine_certificates: >-
   {{ swarm_engine_listed_certificates if swarm_engine_registries
      else swarm_agent_installed.registry_certificates | default([]) }}
 
-# Files, as for the module swarm_files. Add a new file here.
+# Files that the engine needs before it starts, as for the module swarm_files. Others go into swarm_agent_files.
 swarm_engine_files:
   # These two exist only with the engine's nftables backend.
   # The rules come first: a drop-in without them marks a host that forwards for others. The agent loads them again

@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarm_agent.backups.methods.exclusions import PathExclusion, compile_test
 from swarm_agent.cli.terminal import break_lines
 from swarm_agent.core.objects.backup_credentials import parse_variables
 from swarm_agent.images.builds.context import compute_context_digest
@@ -21,6 +22,14 @@ def test_dockerignore_with_many_stars_is_applied(tmp_path, start, pattern):
     assert compute_context_digest(tmp_path, None) == before
     (tmp_path / f"{start}c").touch()
     assert compute_context_digest(tmp_path, None) != before
+
+
+@pytest.mark.parametrize(
+    ("start", "pattern"), [("a" * 60, "*a" * 22 + "*b"), ("a/" * 60, "/" + "**/a/" * 22 + "b")]
+)
+def test_backup_exclusion_with_many_stars_is_applied(start, pattern):
+    is_excluded = compile_test([PathExclusion(pattern)])
+    assert (is_excluded(f"{start}b"), is_excluded(f"{start}c")) == (True, False)
 
 
 def test_dockerfile_with_many_empty_lines_is_read():

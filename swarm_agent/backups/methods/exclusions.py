@@ -7,6 +7,8 @@ from collections.abc import Callable, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from swarm_agent.core.objects.wildcards import translate_path
+
 
 class PathExclusion(NamedTuple):
     """Of several that match a path, the last one decides."""
@@ -27,11 +29,8 @@ def compile_test(exclusions: Sequence[PathExclusion]) -> Callable[[str], bool]:
 
 
 def _translate(exclusion: PathExclusion) -> str:
-    text = "".join(re.escape(part) + "/" for part in PurePosixPath(exclusion.base).parts)
-    for part in exclusion.list_parts():
-        name = re.sub(r"(\\\*)+", "[^/]*", re.escape(part)).replace(r"\?", "[^/]")
-        text += "(?:[^/]+/)*" if part == "**" else f"{name}/"
-    return text
+    base = "".join(re.escape(part) + "/" for part in PurePosixPath(exclusion.base).parts)
+    return base + translate_path(exclusion.list_parts())
 
 
 def format_for_restic(exclusion: PathExclusion, root: PurePosixPath) -> str:

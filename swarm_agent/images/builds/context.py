@@ -16,6 +16,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from swarm_agent.core.objects.wildcards import translate_path, translate_segment
+
 MAX_ENTRIES = 50_000
 MAX_BYTES = 256 << 20  # every deployment reads them
 _UNSUPPORTED = re.compile(r"[\[\]\\^]|[^/]\*\*|\*\*[^/]")
@@ -77,25 +79,10 @@ def _read_rules(file: Path) -> list[_Rule]:
 
 
 def _compile(segments: list[str], *, is_exception: bool) -> _Rule:
-    runs = [""]  # of the segments between the double stars
-    for segment in [*segments, "*"] if segments[-1] == "**" else segments:
-        if segment == "**":
-            runs.append("")
-        else:
-            runs[-1] += f"{_translate(segment)}/"
+    pattern = translate_path([*segments, "*"] if segments[-1] == "**" else segments)
     count = segments.index("**") if "**" in segments else len(segments)
-    leading = [re.compile(_translate(segment)) for segment in segments[:count]]
-    return _Rule(re.compile(_join(runs, "(?:[^/]*/)*")), leading, "**" in segments, is_exception)
-
-
-def _translate(segment: str) -> str:
-    return _join([re.escape(part).replace(r"\?", "[^/]") for part in segment.split("*")], "[^/]*")
-
-
-def _join(parts: list[str], wildcard: str) -> str:
-    """Join patterns with a wildcard. Inner parts keep their first match, which avoids exponential time."""
-    inner = "".join(f"(?>{wildcard}?{part})" for part in parts[1:-1])
-    return f"{parts[0]}{inner}{wildcard}{parts[-1]}" if parts[1:] else parts[0]
+    leading = [re.compile(translate_segment(segment)) for segment in segments[:count]]
+    return _Rule(re.compile(pattern), leading, "**" in segments, is_exception)
 
 
 def _walk(context: Path, rules: Sequence[_Rule]) -> Iterator[tuple[str, os.stat_result]]:

@@ -22,7 +22,7 @@ from swarm_agent.core.api.cluster_events import Event, EventListener, get_stack
 from swarm_agent.core.api.docker import events as docker_events
 from swarm_agent.core.api.docker import networks
 from swarm_agent.core.api.docker.info import swarm_section
-from swarm_agent.core.api.filters import keep, parse_filters
+from swarm_agent.core.api.filters import parse_filters
 from swarm_agent.core.api.query import flag
 from swarm_agent.core.api.resolve import resolve, the_cluster
 from swarm_agent.core.api.routes import ROUTES
@@ -104,9 +104,9 @@ async def list_networks(backend: Reader, request: Request) -> Response:
     store = backend.store
     filters = parse_filters(request.query.get("filters", ""), networks.FILTERS)
     used = {n.target for s in store.services.all() for n in s.spec.task_template.networks or ()}
-    tests = networks.build_tests(filters, used)
+    rows = await networks.select(store.networks.all(), filters, used)
     carrier = views.carrier(store)
-    return json_response([views.network(n, carrier) for n in keep(store.networks.all(), filters, tests)])
+    return json_response([views.network(n, carrier) for n in rows])
 
 
 async def inspect_network(backend: Reader, request: Request, wanted: str) -> Response:
@@ -124,7 +124,7 @@ async def parse_create_network(backend: Reader, request: Request) -> CreateNetwo
 
 async def events(backend: Reader, request: Request) -> Streamed:
     """The swarm's events about nodes and the identity's stacks; none of the engine."""
-    filters = parse_filters(request.query.get("filters", ""), docker_events.FILTERS)
+    passes = docker_events.build_test(parse_filters(request.query.get("filters", ""), docker_events.FILTERS))
     window = docker_events.parse_window(request.query)
     identity, cluster = request.identity, backend.cluster_events()
     assert identity is not None
@@ -132,7 +132,7 @@ async def events(backend: Reader, request: Request) -> Streamed:
 
     def is_wanted(event: Event) -> bool:
         is_visible = event["Type"] == "node" or identity.covers(get_stack(event))
-        return is_visible and window.holds(event["timeNano"]) and docker_events.wanted(event, filters)
+        return is_visible and window.holds(event["timeNano"]) and passes(event)
 
     async def produce() -> AsyncGenerator[bytes, None]:
         listener = EventListener(is_wanted)

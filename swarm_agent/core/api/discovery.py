@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.core.api import versions, views
 from swarm_agent.core.api.docker import networks, nodes, services, tasks
-from swarm_agent.core.api.filters import keep, parse_filters
+from swarm_agent.core.api.filters import RowFilter, keep, parse_filters
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.task_view import render_task
 from swarm_agent.core.discovery.snapshot import DiscoveryView
@@ -37,7 +37,7 @@ _REFUSAL = (
 
 class _Kind(NamedTuple):
     record: type[Record]
-    filters: Mapping[str, Callable[[Any, str], bool]]
+    filters: Mapping[str, RowFilter[Any]]
     render: Callable[[Any, DiscoveryView, Json], Json]  # with a cache for one response
 
 
@@ -51,7 +51,7 @@ _KINDS = {
     "nodes": _Kind(Node, nodes.FILTERS, lambda row, view, _: views.node(row, {}, view.managers.get(row.id))),
     "networks": _Kind(
         Network,
-        {key: test for key, test in networks.build_tests({}, ()).items() if key != "dangling"},
+        {},
         lambda row, _view, _cache: views.network(row),
     ),
 }
@@ -82,14 +82,16 @@ async def handle(get_view: Callable[[], Awaitable[DiscoveryView]], request: Requ
     if match["id"]:
         return json_response(kind.render(resolve(view.store, kind.record, match["id"]), view, {}))
     cache: Json = {}
-    return await json_list(_select(kind, view, request), lambda row: kind.render(row, view, cache))
+    return await json_list(await _select(kind, view, request), lambda row: kind.render(row, view, cache))
 
 
-def _select(kind: _Kind, view: DiscoveryView, request: Request) -> list[Any]:
-    filters = parse_filters(request.query.get("filters", ""), kind.filters)
+async def _select(kind: _Kind, view: DiscoveryView, request: Request) -> list[Any]:
+    keys = set(networks.FILTERS) - {"dangling"} if kind.record is Network else kind.filters
+    filters = parse_filters(request.query.get("filters", ""), keys)
     if sum(map(len, filters.values())) > DISCOVERY_FILTER_VALUES:
         raise HttpError(400, f"invalid filter: more than {DISCOVERY_FILTER_VALUES} values")
     if kind.record is Task:
         return tasks.select(view.store, filters)
-    tests = networks.build_tests(filters, ()) if kind.record is Network else kind.filters
-    return keep(view.store.tables[kind.record].all(), filters, tests)
+    if kind.record is Network:
+        return await networks.select(view.store.networks.all(), filters)
+    return keep(view.store.tables[kind.record].all(), filters, kind.filters)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+from bisect import bisect
 from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
@@ -13,8 +13,8 @@ from swarm_agent.core.objects.errors import UNDECODABLE
 
 T = TypeVar("T")
 Filters = dict[str, list[str]]
-MAX_BRANCHES = 1 << 14  # that the patterns of one request may try at each position of a name
-_UNBOUNDED = re.compile(r"\)[*+{]|\(\?(?!:|i\))")  # a repeated group, or a flag that could hide one
+RowFilter = Callable[[Iterable[str]], Callable[[T], bool]]
+"""Turns the values of one key into a test of a row. A test costs no more for many values than for a few."""
 
 
 def parse_filters(text: str, known: Iterable[str]) -> Filters:
@@ -40,19 +40,35 @@ def parse_filters(text: str, known: Iterable[str]) -> Filters:
     return out
 
 
-def keep(rows: Iterable[T], filters: Filters, tests: Mapping[str, Callable[[T, str], bool]]) -> list[T]:
-    """Rows that pass: values of one key are OR-ed, except labels, which are AND-ed; keys are AND-ed."""
-    out = []
-    for row in rows:
-        for key, values in filters.items():
-            test = tests[key]
-            every = key in ("label", "node.label")
-            passed = [test(row, v) for v in values]
-            if values and not (all(passed) if every else any(passed)):
-                break
-        else:
-            out.append(row)
-    return out
+def keep(rows: Iterable[T], filters: Filters, known: Mapping[str, RowFilter[T]]) -> list[T]:
+    """Return the rows that pass the filter of each key that has values."""
+    for key, values in filters.items():
+        if values:
+            rows = filter(known[key](values), rows)
+    return list(rows)
+
+
+def by_value(read: Callable[[T], str], spell: Callable[[str], str] = str) -> RowFilter[T]:
+    """Return a filter for rows whose field equals any value. ``spell`` normalises the values."""
+
+    def build(values: Iterable[str]) -> Callable[[T], bool]:
+        wanted = set(map(spell, values))
+        return lambda row: read(row) in wanted
+
+    return build
+
+
+def by_prefix(read: Callable[[T], str], spell: Callable[[str], str] = str) -> RowFilter[T]:
+    """Return a filter for rows whose field begins with any value. ``spell`` normalises the values."""
+
+    def build(values: Iterable[str]) -> Callable[[T], bool]:
+        prefixes: list[str] = []  # none begins with another, so only a text's predecessor can be its prefix
+        for value in sorted(map(spell, values)):
+            if not prefixes or not value.startswith(prefixes[-1]):
+                prefixes.append(value)
+        return lambda row: (text := read(row)).startswith(prefixes[bisect(prefixes, text) - 1])
+
+    return build
 
 
 def label_matches(labels: Mapping[str, str], wanted: str) -> bool:
@@ -61,23 +77,16 @@ def label_matches(labels: Mapping[str, str], wanted: str) -> bool:
     return key in labels and (not value or labels[key] == value)
 
 
-def pattern_matches(name: str, pattern: str, patterns: int) -> bool:
-    """Return whether a name contains the text, or matches it as one of several regular expressions.
+def by_labels(
+    read: Callable[[T], Mapping[str, str]], matches: Callable[[Mapping[str, str], str], bool] = label_matches
+) -> RowFilter[T]:
+    """Return a filter for rows whose labels match all values."""
 
-    Python's matcher backtracks, so a pattern that could occupy the manager counts only as text.
-    """
-    if pattern in name:
-        return True
-    if len(pattern) > 1000 or _UNBOUNDED.search(pattern):
-        return False
-    bars, repeats = pattern.count("|"), sum(map(pattern.count, "*+{"))
-    choices = min(2**bars, (bars + 1) ** (pattern.count("(") + 1))
-    if patterns * choices * 64**repeats * 2 ** pattern.count("?") > MAX_BRANCHES:
-        return False
-    try:
-        return re.search(pattern, name) is not None
-    except (re.error, OverflowError, RecursionError):  # Docker skips an invalid pattern too
-        return False
+    def build(values: Iterable[str]) -> Callable[[T], bool]:
+        wanted = set(values)  # each label matches at most three different values
+        return lambda row: all(matches(read(row), value) for value in wanted)
+
+    return build
 
 
 def one_of(value: str, allowed: Iterable[str], word: str) -> None:

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarm_agent.core.api.filters import pattern_matches
 from tests.lib.sim_cluster import simulation
 
 
@@ -93,13 +92,3 @@ def test_overlay_with_a_stated_id_shows_only_its_options():
         assert (await c.api("GET", "/networks/back", query="scope=swarm"))["Options"] == options
 
     play(story)
-
-
-@pytest.mark.parametrize("pattern", ["^front$", "^(front|back)$", "(?i)FRONT$", "^.*o.*t$"])
-def test_network_name_is_a_pattern(pattern):
-    assert [pattern_matches(name, pattern, 1) for name in ("front", "front2")] == [True, False]
-
-
-@pytest.mark.parametrize("pattern", ["(", "(a*)*b", "(a|a)" * 60 + "b", "a*" * 30 + "b", "(?x)(a|a) *b"])
-def test_invalid_or_costly_pattern_matches_nothing(pattern):
-    assert not pattern_matches("a" * 63, pattern, 1)

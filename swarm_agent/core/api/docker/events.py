@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
 from contextlib import aclosing, asynccontextmanager
 from typing import NamedTuple
 from urllib.parse import urlencode
@@ -17,7 +17,7 @@ from swarm_agent.core.api.backend import Backend
 from swarm_agent.core.api.cluster_events import Event, EventListener
 from swarm_agent.core.api.docker.given_names import given_names
 from swarm_agent.core.api.docker.other_swarm import is_other_swarms
-from swarm_agent.core.api.filters import Filters, label_matches, parse_filters
+from swarm_agent.core.api.filters import Filters, RowFilter, by_labels, by_prefix, by_value, parse_filters
 from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.http.server import HttpError, Request, Streamed
 from swarm_agent.core.network.model.gateway_networks import is_gateway
@@ -77,26 +77,26 @@ def parse_time(text: str, word: str) -> int | None:
     return max(0, int(match[1]) * 1_000_000_000 + int((match[2] or "").ljust(9, "0")))
 
 
-def wanted(event: Event, filters: Filters) -> bool:
-    """Whether a cluster event passes the filters of a request. As with Docker, one that is named after a kind of object matches the beginning of
-    the id or name of whatever the event is about."""
-    actor = event["Actor"]
-    attributes = actor["Attributes"]
-    exact = {"scope": "swarm", "type": event["Type"], "event": event["Action"], "image": actor["ID"]}
-    for key, values in filters.items():
-        if not values:
-            continue
-        if key == "label":
-            passed = all(label_matches(attributes, v) for v in values)
-        elif key in exact:
-            passed = exact[key] in values
-        else:
-            passed = any(
-                actor["ID"].startswith(v) or attributes.get("name", "").startswith(v) for v in values
-            )
-        if not passed:
-            return False
-    return True
+def _by_actor(values: Iterable[str]) -> Callable[[Event], bool]:
+    has_prefix = by_prefix(str)(values)
+    return lambda e: has_prefix(e["Actor"]["ID"]) or has_prefix(e["Actor"]["Attributes"].get("name", ""))
+
+
+def build_test(filters: Filters) -> Callable[[Event], bool]:
+    """Return a test of whether a cluster event passes the filters of a request.
+
+    As with Docker, a filter that is named after a kind of object matches the beginning of the id or name
+    of whatever the event is about.
+    """
+    known: dict[str, RowFilter[Event]] = {
+        "label": by_labels(lambda event: event["Actor"]["Attributes"]),
+        "scope": by_value(lambda _: "swarm"),
+        "type": by_value(lambda event: event["Type"]),
+        "event": by_value(lambda event: event["Action"]),
+        "image": by_value(lambda event: event["Actor"]["ID"]),
+    }
+    tests = [known.get(key, _by_actor)(values) for key, values in filters.items() if values]
+    return lambda event: all(test(event) for test in tests)
 
 
 async def events(backend: Backend, request: Request) -> Streamed:
@@ -124,7 +124,7 @@ class EventStream:
         """One event each; before them an empty one, which says that the engine has accepted the request."""
         now = self._backend.now()
         since, until = self._window
-        listener = EventListener(lambda event: wanted(event, self._filters))
+        listener = EventListener(build_test(self._filters))
         cluster = self._backend.cluster_events() if self._backend.is_manager else None
         past: list[Event] = []
         if cluster is not None:

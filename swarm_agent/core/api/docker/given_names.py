@@ -76,7 +76,7 @@ class GivenNames:
         if isinstance(networks, dict):
             found["network"] = {one: wanted for name, wanted in networks.items() for one in named(name)}
         elif isinstance(networks, list):
-            found["network"] = [one for name in networks for one in named(str(name))]
+            found["network"] = [one for name in dict.fromkeys(map(str, networks)) for one in named(name)]
         return msgspec.json.encode(found).decode()
 
     def container(self, shown: dict[str, Any]) -> None:

@@ -6,7 +6,7 @@ the network is its own, or if this node is not a manager.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Container, Iterable, Mapping
 from typing import Any
 from urllib.parse import quote
 
@@ -16,7 +16,16 @@ from swarm_agent.core.api.backend import Backend, Reader
 from swarm_agent.core.api.docker import prune_filters
 from swarm_agent.core.api.docker.given_names import GATEWAY_BRIDGE, engine_name, given_names, told
 from swarm_agent.core.api.docker.other_swarm import engine_network, is_other_swarms, prune_beside
-from swarm_agent.core.api.filters import Filters, keep, parse_filters, pattern_matches
+from swarm_agent.core.api.filters import (
+    Filters,
+    RowFilter,
+    by_labels,
+    by_prefix,
+    by_value,
+    keep,
+    parse_filters,
+)
+from swarm_agent.core.api.name_patterns import find_matching
 from swarm_agent.core.api.query import flag, given_id
 from swarm_agent.core.api.readiness import STALE_HEADER, current, is_managing, must_be_manager, without_leader
 from swarm_agent.core.api.resolve import resolve
@@ -36,20 +45,29 @@ ENGINE_S = 5.0  # how long the engine may take to list a network's containers
 FILTERS = ("driver", "id", "name", "label", "scope", "type", "dangling")
 
 
-def build_tests(filters: Filters, used: Container[str | None]) -> dict[str, Callable[[Network, str], bool]]:
-    """Return the test of each filter. ``used``: the ids of the networks that are not dangling."""
-    return {
-        "driver": lambda n, v: v == (n.spec.driver or "overlay"),
-        "id": lambda n, v: n.id.startswith(v),
-        "name": lambda n, v: pattern_matches(n.spec.name or "", v, len(filters["name"])),
-        "label": lambda n, v: _has_label(n.spec.labels or {}, v),
-        "scope": lambda _, v: v == "swarm",
-        "type": lambda _, v: v == "custom",
-        "dangling": lambda n, v: (n.id in used or bool(n.spec.ingress)) == (v in ("0", "false")),
+async def select(
+    networks: Iterable[Network], filters: Filters, used: Container[str | None] = (), scope: str = "swarm"
+) -> list[Network]:
+    """Return the networks that pass the filters. ``used``: the ids of those that are not dangling."""
+    known: dict[str, RowFilter[Network]] = {
+        "driver": by_value(lambda n: n.spec.driver or "overlay"),
+        "id": by_prefix(lambda n: n.id),
+        "label": by_labels(lambda n: n.spec.labels or {}, _has_label),
+        "scope": by_value(lambda _: scope),
+        "type": by_value(lambda _: "custom"),
+        "dangling": by_value(
+            lambda n: "false" if n.id in used or n.spec.ingress else "true",
+            lambda value: "false" if value in ("0", "false") else "true",
+        ),
     }
+    rows = keep(networks, filters | {"name": []}, known)
+    if not filters.get("name"):
+        return rows
+    names = await find_matching((n.spec.name or "" for n in rows), filters["name"])
+    return [n for n in rows if (n.spec.name or "") in names]
 
 
-def _has_label(labels: dict[str, str], wanted: str) -> bool:
+def _has_label(labels: Mapping[str, str], wanted: str) -> bool:
     """Unlike with other objects of the swarm, ``key=`` matches only an empty value."""
     key, separator, value = wanted.partition("=")
     return key in labels and (not separator or labels[key] == value)
@@ -68,8 +86,7 @@ async def list_(backend: Backend, request: Request) -> Any:
     known = backend.store.networks.all() if is_managing(backend) else told(view)
     by = views.carrier(backend.store) if is_managing(backend) else None
     used = _find_used(backend) if "dangling" in filters else set()
-    tests = build_tests(filters, used)
-    ours = [views.network(n, by) for n in keep(known, filters, tests)]
+    ours = [views.network(n, by) for n in await select(known, filters, used)]
     ids = {n["Id"] for n in ours}
     names = given_names(backend)
     shown = [n for n in local if n["Id"] not in ids and not _is_own(n) and not is_other_swarms(n)]
@@ -81,7 +98,7 @@ async def list_(backend: Backend, request: Request) -> Any:
     )
     if bridge is not None and not dockers_own:
         row = Network(id=bridge["Id"], spec=NetworkCreate(name=GATEWAY_BRIDGE, driver="bridge"))
-        if keep([row], filters, build_tests(filters, {row.id}) | {"scope": lambda _, v: v == "local"}):
+        if await select([row], filters, {row.id}, scope="local"):
             shown.append(bridge)
     answer = json_response(shown + ours)
     answer.headers += stale

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from swarm_agent.core.api import views
 from swarm_agent.core.api.backend import Reader
-from swarm_agent.core.api.filters import keep, label_matches, one_of, parse_filters
+from swarm_agent.core.api.filters import (
+    RowFilter,
+    by_labels,
+    by_prefix,
+    by_value,
+    keep,
+    one_of,
+    parse_filters,
+)
 from swarm_agent.core.api.query import flag, version_of
 from swarm_agent.core.api.resolve import resolve, the_cluster
 from swarm_agent.core.http.server import HttpError, Request, Response, json_list, json_response
@@ -13,13 +21,13 @@ from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.records import Node
 
-FILTERS = {
-    "id": lambda n, v: n.id.startswith(v),
-    "name": lambda n, v: n.description.hostname.startswith(v),
-    "label": lambda n, v: label_matches(n.description.engine_labels, v),
-    "node.label": lambda n, v: label_matches(n.spec.labels, v),
-    "role": lambda n, v: n.spec.role == v.lower(),
-    "membership": lambda n, v: v.lower() == "accepted",  # noqa: ARG005 - there are no pending nodes
+FILTERS: dict[str, RowFilter[Node]] = {
+    "id": by_prefix(lambda n: n.id),
+    "name": by_prefix(lambda n: n.description.hostname),
+    "label": by_labels(lambda n: n.description.engine_labels),
+    "node.label": by_labels(lambda n: n.spec.labels),
+    "role": by_value(lambda n: n.spec.role, str.lower),
+    "membership": by_value(lambda _: "accepted", str.lower),  # there are no pending nodes
 }
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from swarm_agent.core.api import views
 from swarm_agent.core.api.backend import Reader
-from swarm_agent.core.api.filters import keep, label_matches, parse_filters
+from swarm_agent.core.api.filters import RowFilter, by_labels, by_prefix, by_value, keep, parse_filters
 from swarm_agent.core.api.query import given_id, version_of
 from swarm_agent.core.api.resolve import content_of, resolve
 from swarm_agent.core.api.versions import TEMPLATES, must_have
@@ -19,11 +19,11 @@ from swarm_agent.core.objects.spec.specs import ConfigSpec, SecretSpec
 from swarm_agent.core.objects.stored.records import Config, Secret
 from swarm_agent.core.store import Store
 
-_TESTS = {
-    "id": lambda o, v: o.id.startswith(v),
-    "name": lambda o, v: (o.spec.name or "").lower().startswith(v.lower()),
-    "names": lambda o, v: (o.spec.name or "").lower() == v.lower(),
-    "label": lambda o, v: label_matches(o.spec.labels, v),
+_TESTS: dict[str, RowFilter[Any]] = {
+    "id": by_prefix(lambda o: o.id),
+    "name": by_prefix(lambda o: (o.spec.name or "").lower(), str.lower),
+    "names": by_value(lambda o: (o.spec.name or "").lower(), str.lower),
+    "label": by_labels(lambda o: o.spec.labels),
 }
 
 

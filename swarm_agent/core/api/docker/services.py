@@ -8,7 +8,7 @@ from swarm_agent.core.agent.engine.engine_client import EngineError
 from swarm_agent.core.api import versions, views
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.docker.other_swarm import engine_network
-from swarm_agent.core.api.filters import keep, label_matches, parse_filters
+from swarm_agent.core.api.filters import RowFilter, by_labels, by_prefix, by_value, keep, parse_filters
 from swarm_agent.core.api.query import flag, given_id, list_replaced, version_of
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.admission import held_everywhere
@@ -22,12 +22,12 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.spec.validate import PREDEFINED_NETWORKS
 from swarm_agent.core.objects.stored.records import Network, Service
 
-FILTERS = {
-    "id": lambda s, v: s.id.startswith(v),
-    "name": lambda s, v: (s.spec.name or "").startswith(v),
-    "label": lambda s, v: label_matches(s.spec.labels, v),
-    "mode": lambda s, v: defaults.mode(s.spec) == v,
-    "runtime": lambda s, v: (s.spec.task_template.runtime or "container") == v,
+FILTERS: dict[str, RowFilter[Service]] = {
+    "id": by_prefix(lambda s: s.id),
+    "name": by_prefix(lambda s: s.spec.name or ""),
+    "label": by_labels(lambda s: s.spec.labels),
+    "mode": by_value(lambda s: defaults.mode(s.spec)),
+    "runtime": by_value(lambda s: s.spec.task_template.runtime or "container"),
 }
 
 

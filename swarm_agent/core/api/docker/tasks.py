@@ -5,7 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarm_agent.core.api.backend import Reader, get_unscoped
-from swarm_agent.core.api.filters import Filters, keep, label_matches, one_of, parse_filters
+from swarm_agent.core.api.filters import (
+    Filters,
+    RowFilter,
+    by_labels,
+    by_prefix,
+    by_value,
+    keep,
+    one_of,
+    parse_filters,
+)
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.task_view import name_desired_state, render_task
 from swarm_agent.core.control.admission import held_ingress
@@ -17,14 +26,14 @@ from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.core.store import View
 
 _KEYS = ("id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date")
-FILTERS = {
-    "id": lambda t, v: t.id.startswith(v),
-    "name": lambda t, v: t.name.startswith(v),
-    "label": lambda t, v: label_matches(t.service_labels, v),
-    "service": lambda t, v: t.service_id == v,
-    "node": lambda t, v: (t.node_id or t.preset) == v,
-    "desired-state": lambda t, v: name_desired_state(t) == v.lower(),
-    "runtime": lambda t, v: v == "container",  # noqa: ARG005
+FILTERS: dict[str, RowFilter[Task]] = {
+    "id": by_prefix(lambda t: t.id),
+    "name": by_prefix(lambda t: t.name),
+    "label": by_labels(lambda t: t.service_labels),
+    "service": by_value(lambda t: t.service_id),
+    "node": by_value(lambda t: t.node_id or t.preset),
+    "desired-state": by_value(name_desired_state, str.lower),
+    "runtime": by_value(lambda _: "container"),
 }
 _DESIRED = tuple(state.word for state in TaskState)
 
@@ -76,9 +85,9 @@ def _view(backend: Reader, rows: list[Task]) -> Callable[[Task], Json]:
 
 def _resolve_references(view: View, filters: Filters) -> None:
     if "service" in filters:
-        filters["service"] = [resolve(view, Service, v).id for v in filters["service"]]
+        filters["service"] = [resolve(view, Service, v).id for v in dict.fromkeys(filters["service"])]
     if "node" in filters:
-        filters["node"] = [resolve(view, Node, v).id for v in filters["node"]]
+        filters["node"] = [resolve(view, Node, v).id for v in dict.fromkeys(filters["node"])]
 
 
 def _candidates(view: View, filters: Filters) -> list[Task]:

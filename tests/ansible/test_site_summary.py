@@ -108,7 +108,7 @@ def test_only_successful_changes_are_listed():
         "b": update("worker", "Role", "Availability", "Labels.zone"),
         "c": update("manager", "Role", failed=True),
         "d": {"swarm_worker_joined": {"changed": True}},
-        "e": {"swarm_worker_joined": {"changed": False}},
+        "e": {"swarm_worker_joined": {"changed": False}, "swarm_manager_renewed": {"changed": True}},
     }
     assert site_summary.list_changes(hosts, ["f", "f"], ["create service web"]) == [
         "join d as a worker",
@@ -116,6 +116,7 @@ def test_only_successful_changes_are_listed():
         "demote b to a worker",
         "set the availability of b to drain",
         "update the labels of b: zone",
+        "renew the root CA, which also changes the join tokens",
         "remove f from the swarm",
         "create service web",
     ]
@@ -162,7 +163,7 @@ def test_only_running_nodes_with_one_name_get_a_warning():
     nodes = [build_node("ubuntu", Addr=f"192.0.2.{n}") for n in (1, 2)]
     nodes += [build_node("rebuilt"), build_node("rebuilt", State="down")]
     (warning,) = site_summary.describe_shared_names(nodes)
-    assert warning.startswith("the hosts at 192.0.2.1 and 192.0.2.2 are all named ubuntu")
+    assert warning.startswith("the hosts at 192.0.2.1 and 192.0.2.2 have the same name, ubuntu")
 
 
 @LONG
@@ -170,4 +171,4 @@ def test_unchanged_run_warns_of_two_hosts_with_one_name(tmp_path):
     nodes = [build_node("m1", "manager"), build_node("worker") | {"Description": {"Hostname": "m1"}}]
     write_members(tmp_path, nodes)
     run = run_playbook(tmp_path, "[managers]\nm1\n[workers]\nworker", "swarm.cluster.site")
-    assert (run.code, "[WARNING]: the hosts at m1 and worker are all named m1" in run.output) == (0, True)
+    assert (run.code, "[WARNING]: the hosts at m1 and worker have the same name" in run.output) == (0, True)

@@ -268,7 +268,8 @@ class ActionModule(ActionBase):
             return result
         if arguments["playbook"]:
             result.update({"changed": False, "problems": [], **self._check_run(arguments["playbook"], task_vars)})
-            if result["problems"]:
+            if result["problems"]:  # the plan of the run would bury them
+                result = {key: result[key] for key in ("changed", "problems", "warnings") if key in result}
                 result.update(failed=True, msg="; ".join(result["problems"]))
             return result
         named = inventory_groups.read_names(self._templar, task_vars)

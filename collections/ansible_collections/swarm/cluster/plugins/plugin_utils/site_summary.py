@@ -27,6 +27,8 @@ def list_changes(
     for host, own in hosts.items():
         if _has_changed(result := own.get("swarm_manager_updated", {})):
             found += _describe_update(host, result["changes"], result["node"]["Spec"])
+        if _has_changed(own.get("swarm_manager_renewed", {})):
+            found.append("renew the root CA, which also changes the join tokens")
         settings = filter(_has_changed, own.get("swarm_manager_declared", {}).get("results", ()))
         found += [f"update the swarm's setting {result['item']}" for result in settings]
     return [*found, *(f"remove {host} from the swarm" for host in dict.fromkeys(removed)), *workloads]
@@ -73,9 +75,8 @@ def describe_shared_names(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
                 node["Status"].get("Addr") or node["ID"]
             )
     return [
-        f"the hosts at {' and '.join(found)} are all named {name}, so commands and constraints cannot select "
-        "one of them by name. Give each its own name (hostnamectl set-hostname NAME), and restart docker "
-        "and swarm-agent on it"
+        f"the hosts at {' and '.join(found)} have the same name, {name}, so commands and constraints cannot "
+        "select one of them by name. Rename all but one, with hostnamectl set-hostname NAME"
         for name, found in sorted(addresses.items())
         if len(found) > 1
     ]

@@ -17,6 +17,7 @@
         signing_ca_cert: "{{ swarm_signing_ca_cert }}"
         signing_ca_key: "{{ swarm_signing_ca_key | default(omit) }}"
       delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+      register: swarm_manager_renewed
       when: swarm_manager_renews | bool
 
     - name: Report a root CA that is not applied

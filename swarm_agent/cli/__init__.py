@@ -18,50 +18,43 @@ from swarm_agent.cli.projects.short_names import complete_services, complete_sta
 from swarm_agent.cli.projects.swarm_choice import choose_swarm
 from swarm_agent.cli.terminal import wrap_messages
 
-# The modules whose ``register`` adds commands, in the order of the reference.
-_MODULES = (
-    "inventory",
-    "projects.commands",
-    "versions",
-    "services",
-    "one_off",
-    "tasks",
-    "copying.command",
-    "backups",
-    "stacks",
-    "images.commands",
-    "secrets",
-    "volumes.commands",
-    "nodes",
-    "logins",
-    "policies",
-    "migrate",
-    "doctor",
-    "notify",
-    "https.routes",
-    "https.certificates",
-    "what_if",
-    "dashboard",
-    "plot",
-    "top",
-    "stats",
-    "audit",
-    "identities",
-)
-# Importing all modules takes longer than several round trips, so the daily commands import only their own.
-_DAILY_MODULES = {
-    **dict.fromkeys(("stack", "deploy", "ps", "restart", "stop", "start", "scale"), "stacks"),
-    "logs": "tasks",
-    "exec": "tasks",
-    "run": "one_off",
-    "cp": "copying.command",
+# The modules whose ``register`` adds these commands, in the order of the reference.
+_MODULES = {
+    "inventory": "init",
+    "projects.commands": "use",
+    "versions": "versions",
+    "services": "plan why drain history story revisions rollback pause retry rebalance",
+    "one_off": "run",
+    "tasks": "exec logs",
+    "copying.command": "cp",
+    "backups": "backup fetch-backup restore recover",
+    "stacks": "deploy ps restart stop start scale stack",
+    "images.commands": "image",
+    "secrets": "secret config",
+    "volumes.commands": "volume",
+    "nodes": "node",
+    "logins": "registry",
+    "policies": "policy",
+    "migrate": "migrate",
+    "doctor": "doctor net",
+    "notify": "notify",
+    "https.routes": "route",
+    "https.certificates": "certificate",
+    "what_if": "whatif",
+    "dashboard": "dashboard",
+    "plot": "plot",
+    "top": "top",
+    "stats": "stats",
+    "audit": "audit",
+    "identities": "identity",
 }
+# Importing all modules takes longer than several round trips, so a command imports only its own.
+_MODULE_OF = {command: module for module, commands in _MODULES.items() for command in commands.split()}
+_DAILY_MODULES = ("stacks", "tasks", "one_off", "copying.command")  # their usage omits --version
 
 
 def status(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
     """Show the state, role and managers of this node."""
-    from swarm_agent.core.objects.errors import strip_rpc_prefix  # noqa: PLC0415
-
     swarm = call(path, "GET", "/info")["Swarm"]
     role = "manager" if swarm["ControlAvailable"] else "worker" if swarm["NodeID"] else "-"
     print(f"state     {swarm['LocalNodeState']}")
@@ -71,6 +64,8 @@ def status(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
     if "FeatureLevel" in swarm:
         print(f"level     {swarm['FeatureLevel']}")
     if swarm["Error"]:
+        from swarm_agent.core.objects.errors import strip_rpc_prefix  # noqa: PLC0415 - slow to import
+
         print(f"error     {strip_rpc_prefix(swarm['Error'])}")
 
 
@@ -131,24 +126,26 @@ def arguments_parser(command_name: str = "") -> CommandParser:
         help=f"the local agent's socket (default {AGENT_SOCKET}, or SWARM_AGENT_SOCKET if set)",
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND", title="commands")
-    if command_name in _DAILY_MODULES:
-        importlib.import_module(f"{__name__}.{_DAILY_MODULES[command_name]}").register(commands)
-    else:
-        _add_all(parser, commands)
+    module = _MODULE_OF.get(command_name)
+    if module not in _DAILY_MODULES:
+        parser.add_argument(
+            "--version",
+            action=_PrintVersion,
+            nargs=0,
+            default=argparse.SUPPRESS,
+            help="show the version and exit",
+        )
+    add_command(commands, "status", "show the state, role and managers of this node", status)
+    if module:
+        importlib.import_module(f"{__name__}.{module}").register(commands)
+    elif command_name != "status":
+        _add_others(commands)
     return parser
 
 
-def _add_all(parser: argparse.ArgumentParser, commands: Any) -> None:
+def _add_others(commands: Any) -> None:
     from swarm_agent.core.system.log_format import LOG_LEVELS  # noqa: PLC0415
 
-    parser.add_argument(
-        "--version",
-        action=_PrintVersion,
-        nargs=0,
-        default=argparse.SUPPRESS,
-        help="show the version and exit",
-    )
-    add_command(commands, "status", "show the state, role and managers of this node", status)
     for name in _MODULES:
         importlib.import_module(f"{__name__}.{name}").register(commands)
     command = add_command(commands, "log-level", "set the agent's log level until it restarts", log_level)

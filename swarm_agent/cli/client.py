@@ -17,7 +17,6 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from swarm_agent.cli.links.link import AgentLink, ContextLink, LinkChannel, LinkError, LinkLost, LinkRefused
-from swarm_agent.cli.links.ssh import SshLink
 from swarm_agent.cli.links.ssh_options import parse_destination
 
 EXIT_FAILED = 2
@@ -117,6 +116,8 @@ def is_remote(path: str) -> bool:
 
 
 def _find_link(url: str) -> AgentLink:
+    from swarm_agent.cli.links.ssh import SshLink  # noqa: PLC0415 - slow to import
+
     with _links_lock:
         if url not in _links:
             try:

@@ -17,7 +17,6 @@ from swarm_agent.cli.links.ssh_options import KEEP_ALIVE
 from swarm_agent.cli.projects.commands import add_stack_option, choose_stack, report_project
 from swarm_agent.cli.projects.project_file import NAME, USER, ProjectFile, write_project
 from swarm_agent.cli.terminal import wrap
-from swarm_agent.version import compute_version
 
 _LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 _KEEP_ALIVE = " ".join(f"-o {key}={value}" for key, value in KEEP_ALIVE.items())
@@ -70,6 +69,8 @@ def _format_host(login: SshLogin) -> str:
 
 def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool, workers: int = 0) -> str:
     """``workers``: how many of the last servers are workers."""
+    from swarm_agent.version import compute_version  # noqa: PLC0415 - not for every command
+
     hosts, managers = list(map(_format_host, logins)), len(logins) - workers
     lines = [
         "[managers]",

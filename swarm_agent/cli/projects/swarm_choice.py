@@ -14,8 +14,6 @@ from http import HTTPStatus
 
 from swarm_agent.cli import contexts
 from swarm_agent.cli.client import Failed, call, is_remote
-from swarm_agent.cli.projects.failover import choose_manager
-from swarm_agent.cli.projects.ini_managers import list_managers
 from swarm_agent.cli.projects.project_file import FILE, has_project, read_project
 from swarm_agent.cli.terminal import plain
 
@@ -54,6 +52,8 @@ def choose_swarm(arguments: argparse.Namespace) -> str:
         if source := find_precedence(arguments, path):
             remark = f" (from {source}, not from {FILE})"
         elif urls := list_urls():
+            from swarm_agent.cli.projects.failover import choose_manager  # noqa: PLC0415 - slow
+
             path, remark = choose_manager(urls), f" (from {FILE})"
     if _is_announced(arguments, is_local=not (remark or is_remote(path))):
         print(plain(f"swarm: {format_endpoint(path)}{remark}"), file=sys.stderr, flush=True)
@@ -72,6 +72,8 @@ def is_named(arguments: argparse.Namespace) -> bool:
 
 def list_urls() -> tuple[str, ...]:
     """Return the managers of the project file. Raises Failed."""
+    from swarm_agent.cli.projects.ini_managers import list_managers  # noqa: PLC0415 - slow to import
+
     project = read_project()
     return list_managers(project.inventory) if project.inventory else project.managers
 

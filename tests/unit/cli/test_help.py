@@ -10,6 +10,7 @@ import sys
 
 import pytest
 
+from swarm_agent import cli
 from swarm_agent.cli import arguments_parser, main
 from swarm_agent.cli.client import add_command
 from swarm_agent.cli.help import (
@@ -97,6 +98,34 @@ def test_daily_help_fits_on_one_screen(monkeypatch):
     assert {"deploy", "ps", "restart", "stop", "start", "scale", "logs"} <= {
         line[2:14].strip() for line in lines
     }
+
+
+def list_commands(parser):
+    return parser._subparsers._group_actions[0].choices
+
+
+def describe(parser):
+    return [(one.prog, one.format_help(), sorted(one._defaults)) for one in walk_commands(parser)]
+
+
+def test_command_that_is_loaded_alone_is_the_same():
+    commands = list_commands(arguments_parser())
+    assert set(commands) - set(cli._MODULE_OF) == {"status", "log-level", "completion", "help"}
+    for module, names in cli._MODULES.items():
+        alone = list_commands(arguments_parser(names.split()[0]))
+        assert set(alone) == {"status", *names.split()}, module
+        assert all(describe(alone[name]) == describe(commands[name]) for name in alone), module
+
+
+@pytest.mark.parametrize("command", ["status", "doctor"])
+def test_usage_does_not_depend_on_the_loaded_commands(command):
+    assert arguments_parser(command).format_usage() == arguments_parser().format_usage()
+
+
+def test_status_imports_no_other_command():
+    program = "import sys; from swarm_agent import cli; cli.arguments_parser('status'); print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert {"msgspec", "yaml", *(f"swarm_agent.cli.{name}" for name in cli._MODULES)}.isdisjoint(loaded)
 
 
 def test_only_the_version_hashes_the_sources():

@@ -95,7 +95,7 @@ class _ContainerZone:
         for endpoint in self.endpoints:
             for name, _, alias in (link.lower().partition(":") for link in endpoint.links):
                 if alias and alias == question.name:
-                    linked = dataclasses.replace(question, name=name)
+                    linked = question._replace(name=name)
                     if known := self.zone.answer_on(linked, [endpoint.network], limit):
                         return known
         tasks = [task for id_ in attachments if (task := self.zone.get_task(id_))]

@@ -10,13 +10,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import functools
 import logging
 import secrets
 import socket
 import struct
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, Protocol, cast
+from typing import Final, Protocol
 
 from swarm_agent.core.network.dns import dnswire
 from swarm_agent.core.network.dns.resolver import read_engine_servers, upstreams
@@ -33,6 +34,9 @@ UPSTREAM_TIMEOUT: Final = 4.0
 NEXT_SERVER_AFTER: Final = 1.5
 """Seconds until the next server is queried as well, so that three are tried before the client gives up."""
 FORWARDS_AT_ONCE: Final = 512
+DATAGRAMS_AT_ONCE: Final = 64
+"""Of one socket, before the others get their turn."""
+LARGEST_DATAGRAM: Final = 65535
 TCP_CLIENTS: Final = 256
 TCP_IDLE: Final = 10.0
 
@@ -134,7 +138,7 @@ class Forwarder:
             udp.connect((server, self._port))
             await loop.sock_sendall(udp, identifier + data[2:])
             while True:
-                reply = await loop.sock_recv(udp, 65535)
+                reply = await loop.sock_recv(udp, LARGEST_DATAGRAM)
                 # Accept only the answer to this query; anything else is late or forged.
                 if (
                     reply[:2] == identifier
@@ -169,19 +173,11 @@ class NameSource(Protocol):
     def servers(self, asker: str, /) -> tuple[str, ...]: ...
 
 
-class _Datagrams(asyncio.DatagramProtocol):
-    def __init__(self, server: NameServer) -> None:
-        self._server = server
-        self._transport: asyncio.DatagramTransport | None = None
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.DatagramTransport", transport)  # not a subclass of it in Python 3.11
-
-    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        transport = self._transport
-        if transport is None or transport.is_closing():
-            return
-        self._server.datagram(data, addr, lambda reply: transport.sendto(reply, addr))
+def _send(udp: socket.socket, client: tuple[str, int], reply: bytes) -> None:
+    try:
+        udp.sendto(reply, client)
+    except OSError as error:  # the socket is full or closed, and the client will repeat its query
+        log.debug("cannot send a response to %s: %s", client[0], error)
 
 
 class NameServer:
@@ -237,18 +233,29 @@ class NameServer:
 
     async def serve(self, udp: socket.socket, tcp: socket.socket) -> Callable[[], None]:
         """Answer queries on bound sockets. Returns a function that closes them."""
-        transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
-            lambda: _Datagrams(self), sock=udp
-        )
+        loop = asyncio.get_running_loop()
         server = await asyncio.start_server(self._stream, sock=tcp)
+        udp.setblocking(False)
+        loop.add_reader(udp.fileno(), self._read_datagrams, udp)
 
         def close() -> None:
-            transport.close()
+            if udp.fileno() >= 0:
+                loop.remove_reader(udp.fileno())
+            udp.close()
             server.close()
 
         return close
 
     # --- answering
+
+    def _read_datagrams(self, udp: socket.socket) -> None:
+        """Answer the waiting queries. asyncio's transport reads only one in each turn of the loop."""
+        for _ in range(DATAGRAMS_AT_ONCE):
+            try:
+                data, source = udp.recvfrom(LARGEST_DATAGRAM)
+            except OSError:  # none is left, or the kernel reports an earlier response as undeliverable
+                return
+            self.datagram(data, source, functools.partial(_send, udp, source))
 
     def datagram(self, data: bytes, source: tuple[str, int], reply: Callable[[bytes], None]) -> None:
         try:

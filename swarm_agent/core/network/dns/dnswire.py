@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import socket
 import struct
 from collections.abc import Sequence
-from dataclasses import dataclass
+from typing import NamedTuple
 
 A, PTR, AAAA, OPT, ANY = 1, 12, 28, 41, 255
 IN = 1
@@ -19,6 +20,7 @@ PLAIN_UDP, LARGEST_UDP, LARGEST_TCP = 512, 1232, 65535
 _REVERSED_IPV4, _REVERSED_IPV6 = ".in-addr.arpa", ".ip6.arpa"
 REVERSED = (_REVERSED_IPV4, _REVERSED_IPV6)
 """Suffixes of the names that stand for addresses."""
+_HEADER = struct.Struct("!6H")
 _NAME_POINTER = b"\xc0\x0c"  # the question's name always begins at byte 12
 
 
@@ -30,8 +32,7 @@ class NotAQuestion(ValueError):
         self.reply = reply
 
 
-@dataclass(frozen=True, slots=True)
-class Question:
+class Question(NamedTuple):
     """``name`` is in lower case without a trailing dot. ``section`` is the question section as received, to be repeated in the answer."""
 
     id: int
@@ -43,38 +44,37 @@ class Question:
     size: int = PLAIN_UDP
 
 
+def _refuse(data: bytes, code: int, why: str) -> NotAQuestion:
+    identifier, flags = struct.unpack_from("!2H", data)
+    return NotAQuestion(why, _HEADER.pack(identifier, 0x8000 | flags & 0x7900 | 0x80 | code, 0, 0, 0, 0))
+
+
 def read_question(data: bytes) -> Question:
     if len(data) < 12:
         raise NotAQuestion("shorter than a header")
-    identifier, flags, questions, answers, authorities, additional = struct.unpack_from("!6H", data)
+    identifier, flags, questions, answers, authorities, additional = _HEADER.unpack_from(data)
     if flags & 0x8000:
         raise NotAQuestion("an answer")
-
-    def refuse(code: int, why: str) -> NotAQuestion:
-        return NotAQuestion(
-            why, struct.pack("!6H", identifier, 0x8000 | flags & 0x7900 | 0x80 | code, 0, 0, 0, 0)
-        )
-
     if flags & 0x7800:
-        raise refuse(NOTIMP, "not a standard query")
+        raise _refuse(data, NOTIMP, "not a standard query")
     if questions != 1 or answers or authorities:
-        raise refuse(FORMERR, "not exactly one question")
+        raise _refuse(data, FORMERR, "not exactly one question")
     labels: list[bytes] = []
     at, total = 12, 0
     while True:
         if at >= len(data):
-            raise refuse(FORMERR, "truncated name")
+            raise _refuse(data, FORMERR, "truncated name")
         length = data[at]
         at += 1
         if length == 0:
             break
         total += length + 1
         if length > 63 or at + length > len(data) or total > 254:
-            raise refuse(FORMERR, "bad label")
+            raise _refuse(data, FORMERR, "bad label")
         labels.append(data[at : at + length])
         at += length
     if at + 4 > len(data):
-        raise refuse(FORMERR, "truncated question")
+        raise _refuse(data, FORMERR, "truncated question")
     kind, klass = struct.unpack_from("!2H", data, at)
     at += 4
     size = PLAIN_UDP
@@ -104,13 +104,13 @@ def answer(
             break
         body += packed
         count += 1
-    return struct.pack("!6H", question.id, flags, 1, count, 0, 0) + question.section + bytes(body)
+    return _HEADER.pack(question.id, flags, 1, count, 0, 0) + question.section + bytes(body)
 
 
 def failure(question: Question, code: int) -> bytes:
     """An answer with only an error code; not authoritative."""
     flags = 0x8080 | question.flags & 0x0100 | code
-    return struct.pack("!6H", question.id, flags, 1, 0, 0, 0) + question.section
+    return _HEADER.pack(question.id, flags, 1, 0, 0, 0) + question.section
 
 
 def pack_name(name: str) -> bytes:
@@ -123,7 +123,7 @@ def pack_name(name: str) -> bytes:
 
 
 def pack_address(address: str) -> bytes:
-    return ipaddress.ip_address(address).packed
+    return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
 def reversed_address(name: str) -> str:
@@ -146,5 +146,5 @@ def reversed_address(name: str) -> str:
 
 def query(identifier: int, name: str, kind: int, *, size: int = 0) -> bytes:
     additional = b"\0" + struct.pack("!HHIH", OPT, size, 0, 0) if size else b""
-    header = struct.pack("!6H", identifier, 0x0100, 1, 0, 0, 1 if size else 0)
+    header = _HEADER.pack(identifier, 0x0100, 1, 0, 0, 1 if size else 0)
     return header + pack_name(name) + struct.pack("!2H", kind, IN) + additional

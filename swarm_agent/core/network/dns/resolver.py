@@ -10,9 +10,8 @@ import json
 import logging
 import random
 from collections.abc import Container, Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from swarm_agent.core.network.dns import dnswire
 from swarm_agent.core.network.dns.dnswire import Question
@@ -29,8 +28,7 @@ TTL = 2
 _T = TypeVar("_T", NamesEntry, TaskEntry)
 
 
-@dataclass(frozen=True, slots=True)
-class Resolved:
+class Resolved(NamedTuple):
     """The addresses of a known name. There may be none. ``subnets6``: of its network."""
 
     addresses: tuple[str, ...]
@@ -144,7 +142,8 @@ class Zone:
         if found is None:
             return None
         addresses = list(found.addresses)
-        self._rng.shuffle(addresses)
+        if len(addresses) > 1:
+            self._rng.shuffle(addresses)
         records = []
         if question.kind in {dnswire.A, dnswire.ANY}:
             records = [(dnswire.A, dnswire.pack_address(address)) for address in addresses]
@@ -167,8 +166,10 @@ class Zone:
             for spelling in (name, short, name.removesuffix(f".swarm-{network}")):
                 key = qualify_name(spelling, stack) if stack else spelling
                 if key in records.names:
-                    own = (records.names.get(qualify_address(a, task_id), (a,)) for a in records.names[key])
-                    return Resolved(tuple(addresses[0] for addresses in own), records.subnets6)
+                    own = [
+                        records.names.get(qualify_address(a, task_id), (a,))[0] for a in records.names[key]
+                    ]
+                    return Resolved(tuple(own), records.subnets6)
         return None
 
     def _pointer(self, name: str, networks: Sequence[str]) -> str | None:

@@ -7,7 +7,7 @@ import random
 import socket
 import struct
 from collections.abc import Awaitable, Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import cast
 
@@ -114,6 +114,28 @@ def run(bench: Bench, work: Callable[[], Awaitable[None]]) -> None:
 
 def addresses(reply: Reply) -> list[str]:
     return [text for _, _, _, text in reply.answers]
+
+
+def test_burst_is_answered_in_batches(tmp_path):
+    bench, count = Bench(tmp_path), dnsserver.DATAGRAMS_AT_ONCE + 10
+
+    async def work():
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sock:
+            sock.connect((HOME, bench.port))
+            sock.send(b"")
+            for number in range(count):
+                sock.send(dnswire.query(number, "web", dnswire.A))
+            batches = []
+            while sum(map(len, batches)) < count:
+                await asyncio.sleep(0)
+                batches.append([])
+                with suppress(BlockingIOError):
+                    while True:
+                        batches[-1].append(read_reply(sock.recv(512)).id)
+        assert [number for batch in batches for number in batch] == list(range(count))
+        assert 1 < max(map(len, batches)) <= dnsserver.DATAGRAMS_AT_ONCE
+
+    run(bench, work)
 
 
 def test_own_names_over_both_ways(tmp_path: Path) -> None:

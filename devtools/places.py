@@ -92,6 +92,7 @@ PLACES = {
     "tests/cluster/test_dashboard_live.py": "cluster-api",
     "tests/cluster/test_distant_client.py": "cluster-api",
     "tests/cluster/test_flags.py": "cluster-api",
+    "tests/cluster/test_kept_connections.py": "cluster-api",
     "tests/cluster/test_machine_engine.py": "cluster-api",
     "tests/cluster/test_modules.py": "cluster-api",
     "tests/cluster/test_observing.py": "cluster-api",

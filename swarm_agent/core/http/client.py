@@ -12,6 +12,7 @@ from swarm_agent.core.objects.errors import SwarmError
 
 _CHUNK = 64 * 1024
 MAX_HEAD = 1 << 20
+MAX_IDLE = 4
 
 
 class EngineUnreachable(SwarmError):
@@ -53,12 +54,16 @@ class EngineConnection:
                 self.writer.write(data)
         await self.writer.drain()
 
+    def poll_event(self) -> type[h11.NEED_DATA | h11.PAUSED] | h11.Event:
+        """Return the next event of the data that was already read."""
+        try:
+            return self.http.next_event()
+        except h11.RemoteProtocolError as err:
+            raise EngineUnreachable(f"the Docker Engine ended its response early: {err}") from err
+
     async def next_event(self) -> type[h11.NEED_DATA | h11.PAUSED] | h11.Event:
         while True:
-            try:
-                event = self.http.next_event()
-            except h11.RemoteProtocolError as err:
-                raise EngineUnreachable(f"the Docker Engine ended its response early: {err}") from err
+            event = self.poll_event()
             if event is not h11.NEED_DATA:
                 return event
             data = await self.reader.read(_CHUNK)
@@ -95,3 +100,32 @@ class EngineConnection:
 
     def close(self) -> None:
         self.writer.close()
+
+
+class IdleConnections:
+    """A few connections to the engine that wait for another request."""
+
+    def __init__(self) -> None:
+        self._by_path: dict[str, list[EngineConnection]] = {}
+
+    def take(self, path: str) -> EngineConnection | None:
+        """Return a connection that the engine is not known to have closed, as it does in a restart."""
+        while self._by_path.get(path):
+            connection = self._by_path[path].pop()
+            if not connection.reader.at_eof() and not connection.writer.is_closing():
+                return connection
+            connection.close()
+        return None
+
+    def release(self, path: str, connection: EngineConnection) -> None:
+        """Keep the connection if its exchange is complete and there is room, and otherwise close it."""
+        idle = self._by_path.setdefault(path, [])
+        if len(idle) < MAX_IDLE and connection.reusable():
+            idle.append(connection)
+        else:
+            connection.close()
+
+    def close(self) -> None:
+        while self._by_path:
+            for connection in self._by_path.popitem()[1]:
+                connection.close()

@@ -2,12 +2,16 @@
 
 Heads are parsed once and forwarded, bodies are streamed in both directions. After a 101, or a response for which the engine hijacks the
 connection, raw bytes are copied in both directions, with half-close.
+
+Only a GET for a list or an object keeps both connections open. Every other call has its own connection to the
+engine, so a write is never repeated.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Awaitable, Callable
 
 import h11
@@ -19,27 +23,92 @@ from swarm_agent.core.http.server import CHUNK, HANDED_OVER, HttpError, Request
 HOP_HEADERS = frozenset((b"connection", b"content-length", b"transfer-encoding", b"upgrade"))
 """Headers about one connection. They are left out when a complete response is passed on."""
 _HIJACKED = (b"application/vnd.docker.raw-stream", b"application/vnd.docker.multiplexed-stream")
+_DOCUMENT = re.compile(r".*/json|(/v[0-9.]+)?/(version|networks|volumes)(/[^/]+)?")  # these always end
+_BODY_HEADERS = frozenset((b"content-length", b"transfer-encoding", b"upgrade"))
 
 
-async def pass_through(request: Request, socket_path: str, extra: tuple[tuple[str, str], ...] = ()) -> object:
-    """Let the engine answer the request. ``extra`` headers replace the engine's. Takes over the connection."""
-    return await pass_to(await EngineConnection.open(socket_path), request, request.head.target, extra)
+async def pass_through(request: Request, socket_path: str) -> object:
+    """Let the engine answer the request, on the client's connection."""
+    if not _reads_document(request):
+        return await pass_to(await EngineConnection.open(socket_path), request, request.head.target)
+    client = request.connection
+    if await client.streams.is_interrupted(request.head):
+        raise HttpError(502, INTERRUPTED)
+    async for _ in client.request_body():  # only its end
+        pass
+    engine, response = await _get(request, socket_path)
+    try:
+        await _send_document(request, engine, response)
+    except EngineUnreachable:
+        if client.http.our_state is h11.SEND_RESPONSE:
+            raise
+        client.writer.transport.abort()  # with a clean close, an incomplete response could look complete
+    finally:
+        client.engines.release(socket_path, engine)
+    return HANDED_OVER
+
+
+def _reads_document(request: Request) -> bool:
+    if request.method != "GET" or not _DOCUMENT.fullmatch(request.path):
+        return False
+    return _BODY_HEADERS.isdisjoint(name.lower() for name, _ in request.head.headers.raw_items())
+
+
+def _list_headers(request: Request) -> list[tuple[bytes, bytes]]:
+    """Return the request's headers for the engine, without ``Connection``."""
+    headers = request.head.headers.raw_items()
+    return [*((k, v) for k, v in headers if k.lower() not in (b"host", b"connection")), (b"Host", b"docker")]
+
+
+async def _get(request: Request, socket_path: str) -> tuple[EngineConnection, h11.Response]:
+    """Send a GET and return the response's head. If a kept connection fails, try a new one once."""
+    head = h11.Request(method=b"GET", target=request.head.target, headers=_list_headers(request))
+    if kept := request.connection.engines.take(socket_path):
+        with contextlib.suppress(EngineUnreachable):
+            return kept, await _exchange_heads(kept, head)
+    engine = await EngineConnection.open(socket_path)
+    return engine, await _exchange_heads(engine, head)
+
+
+async def _exchange_heads(engine: EngineConnection, head: h11.Request) -> h11.Response:
+    """Return the response's head, or close the connection and raise."""
+    try:
+        await engine.send(head, h11.EndOfMessage())
+        return await engine.response()
+    except BaseException as err:
+        engine.close()
+        if isinstance(err, OSError):
+            raise EngineUnreachable(f"lost the connection to the Docker Engine: {err}") from err
+        raise
+
+
+async def _send_document(request: Request, engine: EngineConnection, response: h11.Response) -> None:
+    """Forward a response, with one write for all that has arrived together."""
+    if response.http_version != b"1.1":  # h11 sends no other
+        response = h11.Response(
+            status_code=response.status_code, headers=response.headers, reason=response.reason
+        )
+    events: list[h11.Event] = [response]
+    while not isinstance(events[-1], h11.EndOfMessage):
+        event = engine.poll_event()
+        if event is h11.NEED_DATA:
+            await request.connection.send(*events)
+            events, event = [], await engine.next_event()
+        assert isinstance(event, h11.Data | h11.EndOfMessage)
+        events.append(event)
+    await request.connection.send(*events)
 
 
 async def pass_to(
     engine: EngineConnection, request: Request, target: bytes, extra: tuple[tuple[str, str], ...] = ()
 ) -> object:
-    """As :func:`pass_through`, for a connection that is open, and another ``target`` than the client's."""
+    """Pass one call on, and close both connections. ``extra`` headers replace the engine's."""
     client = request.connection
     try:
         if await client.streams.is_interrupted(request.head):
             raise HttpError(502, INTERRUPTED)
         upgrade = bool(request.header("upgrade"))
-        headers = [
-            (k, v) for k, v in request.head.headers.raw_items() if k.lower() not in (b"host", b"connection")
-        ]
-        headers.append((b"Host", b"docker"))
-        headers.append((b"Connection", b"Upgrade" if upgrade else b"close"))
+        headers = [*_list_headers(request), (b"Connection", b"Upgrade" if upgrade else b"close")]
         await engine.send(h11.Request(method=request.head.method, target=target, headers=headers))
         if upgrade:
             await _send_body(request, engine)  # small: parameters of the stream that follows

@@ -1,7 +1,7 @@
 """HTTP/1.1 server on asyncio and h11.
 
 The requests of a connection are served one after another. A handler returns a :class:`Response`, a :class:`Streamed`, or
-:data:`HANDED_OVER` if it has taken over the connection.
+:data:`HANDED_OVER` if it has used the connection itself.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from urllib.parse import parse_qsl, urlsplit
 import h11
 import msgspec
 
+from swarm_agent.core.http.client import IdleConnections
 from swarm_agent.core.http.connection_limiter import Gate, Visitor, open_streams
 from swarm_agent.core.http.hijacked_streams import StreamLedger
 from swarm_agent.core.objects.errors import InvalidSpec, SwarmError, UserError
@@ -160,15 +161,25 @@ class ClientConnection:
     """One client connection. ``client``: who it is, for the log."""
 
     def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, client: str, streams: StreamLedger
+        self,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        client: str,
+        streams: StreamLedger,
+        engines: IdleConnections,
     ) -> None:
         self.client = client
         self.credential: ClientCredential | None = None  # None: an admin without an identity
         self.streams = streams
+        self.engines = engines
         self.relayed: asyncio.Event | None = None  # behind a TLS tunnel: set once that has sent all output
         self.reader = reader
         self.writer = writer
         self.http = h11.Connection(h11.SERVER, max_incomplete_event_size=API_HEAD)
+
+    def is_reusable(self) -> bool:
+        """Return whether the exchange is complete, and another request may follow."""
+        return self.http.our_state is h11.DONE and self.http.their_state is h11.DONE
 
     async def finish_output(self) -> None:
         """Wait until the output has also left the TLS tunnel, if there is one. Nothing may be sent later."""
@@ -220,6 +231,7 @@ class HttpServer:
 
     def __init__(self, handler: Handler, streams: StreamLedger | None = None) -> None:
         self._streams = streams or StreamLedger()
+        self._engines = IdleConnections()
         self._handler = handler
         self._gate = Gate("api socket", self.serve, API_SOCKET)
         self._idle: dict[asyncio.StreamWriter, None] = {}  # between two requests, idle for longest first
@@ -230,6 +242,7 @@ class HttpServer:
 
     async def stop(self) -> None:
         await self._gate.close()
+        self._engines.close()
 
     async def serve(
         self,
@@ -241,7 +254,7 @@ class HttpServer:
     ) -> None:
         """Answer the requests of one connection, until it ends. ``client``: who it is, if more is known than where it comes from."""
         reader, writer = await open_streams(sock, limit=API_HEAD)
-        connection = ClientConnection(reader, writer, client or visitor.source, self._streams)
+        connection = ClientConnection(reader, writer, client or visitor.source, self._streams, self._engines)
         connection.relayed, connection.credential = relayed, credential
         try:
             first = await connection.next_event()
@@ -301,14 +314,14 @@ class HttpServer:
             log.exception("%s %s", event.method, event.target)
             answer = json_response({"message": f"internal error: {err!r}"}, 500)
         if answer is HANDED_OVER:
-            return False
+            return connection.is_reusable()
         async for _ in connection.request_body():
             pass
         if isinstance(answer, Streamed):
             await self._send_stream(connection, event, answer)
         else:
             await self._send_whole(connection, event, answer)
-        return connection.http.our_state is h11.DONE and connection.http.their_state is h11.DONE
+        return connection.is_reusable()
 
     async def _send_whole(self, connection: ClientConnection, request: h11.Request, answer: Response) -> None:
         headers = [*answer.headers, ("Content-Length", str(len(answer.body)))]

@@ -305,3 +305,107 @@ def test_ping_without_an_engine_names_an_api_version(tmp_path):
         await wire.close()
 
     play(tmp_path, story)
+
+
+LIST = b"GET /v1.41/images/json HTTP/1.1\r\nHost: x\r\n\r\n"
+
+
+async def list_nothing(call):
+    await call.whole(b"[]")
+
+
+async def read_list(wire):
+    assert (await wire.head()).startswith(b"HTTP/1.1 200 OK\r\n")
+    assert await wire.reader.readexactly(2) == b"[]"
+
+
+def test_lists_share_one_connection_on_each_side(tmp_path):
+    async def story(home):
+        home.engine.answers["/images/json"] = list_nothing
+        for _client in range(2):
+            wire = await Wire.to(home, LIST * 3)
+            for _ in range(3):
+                await read_list(wire)
+            await wire.close()
+        assert (len(home.engine.calls), home.engine.connections) == (6, 1)
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("is_complete", [True, False])
+def test_list_in_pieces_keeps_the_connections_only_if_it_is_complete(tmp_path, is_complete):
+    async def story(home):
+        async def begin(call):
+            await call.say(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n[\r\n")
+
+        home.engine.answers.update({"/images/a/json": begin, "/images/json": list_nothing})
+        wire = await Wire.to(home, b"GET /images/a/json HTTP/1.1\r\nHost: x\r\n\r\n")
+        await wire.head()
+        assert await wire.reader.readexactly(6) == b"1\r\n[\r\n"
+        if is_complete:
+            await home.engine.calls[0].say(b"1\r\n]\r\n0\r\n\r\n")
+            assert await wire.reader.readexactly(11) == b"1\r\n]\r\n0\r\n\r\n"
+        else:
+            home.engine.calls[0].writer.close()
+            assert await wire.rest() == b""
+            await wire.close()
+            wire = await Wire.to(home, b"")
+        wire.writer.write(LIST)
+        await read_list(wire)
+        assert home.engine.connections == (1 if is_complete else 2)
+        await wire.close()
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize(
+    "request_head",
+    [LIST.replace(b"HTTP/1.1", b"HTTP/1.0"), LIST.replace(b"x\r\n", b"x\r\nConnection: close\r\n")],
+)
+def test_list_ends_the_connection_if_the_client_expects_that(tmp_path, request_head):
+    async def story(home):
+        home.engine.answers["/images/json"] = list_nothing
+        wire = await Wire.to(home, request_head)
+        await wire.head()
+        assert await wire.rest() == b"[]"
+        await wire.close()
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize(("failures", "status"), [(1, b"200"), (2, b"503")])
+def test_list_is_repeated_once_if_the_kept_connection_fails(tmp_path, failures, status):
+    async def story(home):
+        async def answer(call):
+            if 1 < len(home.engine.calls) <= 1 + failures:
+                call.writer.close()
+            else:
+                await list_nothing(call)
+
+        home.engine.answers["/images/json"] = answer
+        wire = await Wire.to(home, LIST * 2)
+        await read_list(wire)
+        assert (await wire.head()).split()[1] == status
+        assert len(home.engine.calls) == 3
+        await wire.close()
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("method", [b"POST", b"PUT", b"DELETE"])
+def test_write_has_its_own_connection_and_is_never_repeated(tmp_path, method):
+    async def story(home):
+        async def answer(call):
+            if call.method == "GET":
+                await list_nothing(call)
+            else:
+                call.writer.close()
+
+        home.engine.answers["/images/json"] = answer
+        wire = await Wire.to(home, LIST + LIST.replace(b"GET", method))
+        await read_list(wire)
+        assert (await wire.head()).startswith(b"HTTP/1.1 503")
+        assert (len(home.engine.calls), home.engine.connections) == (2, 2)
+        await wire.close()
+
+    play(tmp_path, story)

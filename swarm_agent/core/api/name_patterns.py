@@ -36,6 +36,7 @@ _TOKEN = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _CATEGORIES = {"d": string.digits, "s": " \t\n\f\r", "w": string.ascii_letters + string.digits + "_"}
+_SIGNS = {"*": (0, MAX_LENGTH), "+": (1, MAX_LENGTH), "?": (0, 1)}
 _CONTROLS = dict(zip("afnrtv", "\a\f\n\r\t\v", strict=True))
 _OTHER_CASES = {"i": "\u0130\u0131", "k": "\u212a", "s": "\u017f"}  # of ASCII letters in Unicode
 
@@ -167,7 +168,7 @@ def _unescape(text: str) -> str:
 def _read_count(token: re.Match[str]) -> tuple[int, int]:
     """Return how often a token's character occurs at least and at most."""
     if token["least"] is None:
-        return {"*": (0, MAX_LENGTH), "+": (1, MAX_LENGTH), "?": (0, 1), None: (1, 1)}[token["sign"]]
+        return _SIGNS.get(token["sign"], (1, 1))
     least = int(token["least"] or 0)
     most = int(token["most"][1:] or least + MAX_LENGTH) if token["most"] else least
     if most < least:

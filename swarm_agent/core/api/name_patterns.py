@@ -12,6 +12,7 @@ token maps the positions that were reached to the next ones.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 import string
 from collections.abc import Iterable
@@ -19,6 +20,7 @@ from itertools import accumulate
 
 MAX_LENGTH = 1000
 
+_PLAIN = re.compile(r"[\w-]*")
 _ESCAPE = r"\\(?:x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|0[0-7]{0,2}|[1-7][0-7]{1,2}|[afnrtv]|[^0-9A-Za-z])"
 _CATEGORY = r"\\[dDsSwW]"
 _MEMBER = rf"(?:{_ESCAPE}|[^\\])"
@@ -47,18 +49,17 @@ class _NotAnExpression(ValueError):
 
 async def find_matching(names: Iterable[str], patterns: Iterable[str]) -> set[str]:
     """Return the names that match any pattern. Other work of the event loop is done between two patterns."""
-    joined = _JoinedNames(list(names))
-    reached = 0
+    listed, found = list(names), set[str]()
+    joined, reached = None, 0
     for index, pattern in enumerate(dict.fromkeys(patterns)):
         if index:
             await asyncio.sleep(0)
-        reached |= joined.find_text(pattern)
-        if len(pattern) <= MAX_LENGTH:
-            try:
+        found.update(name for name in listed if pattern in name)
+        if len(pattern) <= MAX_LENGTH and not _PLAIN.fullmatch(pattern):
+            joined = joined or _JoinedNames(listed)
+            with contextlib.suppress(_NotAnExpression):
                 reached |= joined.find_expression(pattern)
-            except _NotAnExpression:
-                continue
-    return joined.list_names(reached)
+    return found | joined.list_names(reached) if joined else found
 
 
 class _JoinedNames:
@@ -84,13 +85,6 @@ class _JoinedNames:
         starts = accumulate((len(name) + 1 for name in self._names), initial=0)
         pairs = zip(self._names, starts, strict=False)
         return {name for name, start in pairs if "1" in bits[start : start + len(name) + 1]}
-
-    def find_text(self, text: str) -> int:
-        """Return the positions at which the text ends."""
-        reached = self._all
-        for character in text[: self._longest + 1]:
-            reached = (reached & self._before.get(character, 0)) << 1
-        return reached
 
     def find_expression(self, pattern: str) -> int:
         """Return the positions at which a match ends."""

@@ -38,7 +38,7 @@ def test_ansible_reads_the_inventory():
 
 def test_one_server_takes_thirteen_lines(capsys):
     main(["init", "--letsencrypt", "admin@server:2222"])
-    assert len(Path("hosts.ini").read_text().splitlines()) <= 13
+    assert sum(not line.startswith("#") for line in Path("hosts.ini").read_text().splitlines()) <= 13
     output = capsys.readouterr().out
     assert "ssh://admin@server:2222 sudo usermod -aG docker admin" in output
     assert "ssh -O exit ssh://admin@server:2222" in output

@@ -24,14 +24,14 @@ from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.labels.options import PREFIX, options
+from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.core.store import View, rehearsal
+from swarm_agent.core.store import View, dependency_index, rehearsal
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import other_stacks
 
-LABEL = f"{PREFIX}backup-first"
+LABEL = dependency_index.BACKUP_FIRST
 POLL = SECOND
 
 
@@ -72,10 +72,9 @@ def judge(view: View, service: Service, task: Task, now: int) -> BackupGate:
 
 def is_due(view: View, name: str, now: int) -> bool:
     """Return whether a migration waits for a backup of this volume to begin."""
-    services = (one for one in view.services.all() if LABEL in one.spec.labels)
     return any(
         judge(view, service, task, now).due == name
-        for service in services
+        for service in view.services.by("awaits", LABEL)
         for task in view.tasks.by("service", service.id)
         if task.desired_state == TaskState.READY
         and task.node_id

@@ -48,7 +48,7 @@ class DataStore(NamedTuple):
 def uses_backups(view: View) -> bool:
     """Return whether the swarm has a backup target, or a volume with backups."""
     has_target = view.cluster is not None and bool(list_targets(view.cluster.spec.labels))
-    return has_target or any(volume.last_backup or volume.backup_due for volume in view.volumes.all())
+    return has_target or view.volumes.has("backed-up", True)
 
 
 def list_stores(

@@ -67,9 +67,7 @@ def is_ready(view: View, volume: ManagedVolume, now: int) -> bool:
     stack = view.stacks.get(name) if name else None
     if stack is not None and stack.deployments and stack.deployments[-1].state == "running":
         return False
-    services = [writers[0].service]
-    if name:
-        services = [one for one in view.services.all() if one.spec.labels.get(STACK_LABEL) == name]
+    services = list(view.services.by("stack", name)) if name else [writers[0].service]
     if any(map(going, services)):
         return False
     has_waited = all(now >= task.status.started_at + STACK_WAIT for task in tasks)

@@ -76,7 +76,7 @@ def list_changed_volumes(view: View, service: Service) -> set[str]:
     stack = service.spec.labels.get(STACK_LABEL)
     if not stack or options(service.spec.labels).depends_on:
         return list_dependent_volumes(view, service)
-    return _list_written(view, (s for s in view.services.all() if s.spec.labels.get(STACK_LABEL) == stack))
+    return _list_written(view, view.services.by("stack", stack))
 
 
 def _find_completion(view: View, service: Service) -> int:

@@ -8,4 +8,5 @@ from swarm_agent.core.store import View
 
 
 def list_services(view: View, stack: str) -> list[Service]:
-    return [s for s in view.services.all() if s.spec.labels.get(STACK_LABEL) == stack and s.one_off is None]
+    found = view.services.by("stack", stack)  # the key "" also has the services without the label
+    return [s for s in found if s.spec.labels.get(STACK_LABEL) == stack and s.one_off is None]

@@ -94,6 +94,9 @@ class _Rows(Generic[R]):
             found.extend(self._index().by(index, key))
         return iter(found)
 
+    def has(self, index: str, key: Hashable) -> bool:
+        return any(self.by(index, key)) if self.local or self.gone else self.base.has(index, key)
+
     def _index(self) -> Table[R]:
         """The local rows with their indexes."""
         if self._indexed is None:

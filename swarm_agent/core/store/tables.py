@@ -37,7 +37,7 @@ from swarm_agent.core.objects.stored.records import (
     VolumeClaim,
 )
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
-from swarm_agent.core.store import volume_index
+from swarm_agent.core.store import dependency_index, volume_index
 from swarm_agent.core.store.derived import DerivedValues, is_relevant
 
 _RUNNING, _COMPLETE = TaskState.RUNNING, TaskState.COMPLETE
@@ -79,7 +79,7 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
         "service": attrgetter("service"),
         "slot": attrgetter("service", "slot"),
     },
-    ManagedVolume: {},
+    ManagedVolume: {"backed-up": lambda v: bool(v.last_backup or v.backup_due)},
     StoredImage: {"repository": attrgetter("repository")},
     HostPath: {},
     SlotHostName: {
@@ -92,6 +92,7 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
 
 MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
     Service: {
+        "awaits": dependency_index.list_index_keys,
         "port": published_ports,
         "volume": volume_index.list_index_keys,
         "volume-group": volume_index.list_group_keys,
@@ -132,6 +133,7 @@ class Rows(Protocol[R_co]):
     def get(self, id_: str) -> R_co | None: ...
     def all(self) -> Iterator[R_co]: ...
     def by(self, index: str, key: Hashable) -> Iterator[R_co]: ...
+    def has(self, index: str, key: Hashable) -> bool: ...
     def __len__(self) -> int: ...
 
 
@@ -211,6 +213,8 @@ class Table(Generic[R]):
             if key != before:
                 _leave(index, before, id_)
                 _enter(index, key, id_)
+                if type(row) is Service:
+                    self._restore_order(index, key)
         for keys_of, index in self._multi_list:
             now, then = keys_of(row), keys_of(old)
             if now != then:
@@ -220,6 +224,11 @@ class Table(Generic[R]):
                     _enter(index, key, id_)
         self._tally(row, old)
         return old
+
+    def _restore_order(self, index: dict[Hashable, str | dict[str, None]], key: Hashable) -> None:
+        """Sort a bucket like the table, so that a stack's services have one order on every manager."""
+        if not isinstance(bucket := index[key], str):
+            index[key] = {id_: None for id_ in self.rows if id_ in bucket}
 
     def rehearse(self, row: R) -> None:
         """Raises what :meth:`put` would raise."""

@@ -151,7 +151,7 @@ def list_related(view: View, service: Service) -> Iterator[Service]:
 
 
 def list_stack(view: View, stack: str) -> Iterator[Service]:
-    return (one for one in view.services.all() if one.spec.labels.get(STACK_LABEL, "") == stack)
+    return view.services.by("stack", stack)
 
 
 def _get_networks(view: View, service: Service) -> set[str]:

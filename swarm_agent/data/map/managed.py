@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
 from swarm_agent.backups.control import backups
 from swarm_agent.core.control.scheduler.feasibility import options_of, state_of
@@ -128,11 +128,20 @@ def list_tasks(view: View, volume: ManagedVolume) -> list[Task]:
     """The tasks on the owner that mount the volume and are not known to have ended."""
     return [
         task
-        for task in view.tasks.by("node", volume.owner)
-        if (not task.status.state.terminal or _is_orphaned(view, task))
-        and volume.id in get_mounts(view, task)
-        and (not task.preset or stops_global_task(view, volume, task))
+        for task in _group_unfinished(view, volume.owner).get(volume.id, ())
+        if not task.preset or stops_global_task(view, volume, task)
     ]
+
+
+@remember
+def _group_unfinished(view: View, node_id: str) -> Mapping[str, Sequence[Task]]:
+    """Return a node's tasks that are not known to have ended, by the names of their volumes."""
+    found: dict[str, list[Task]] = {}
+    for task in view.tasks.by("node", node_id):
+        if not task.status.state.terminal or _is_orphaned(view, task):
+            for name in get_mounts(view, task):
+                found.setdefault(name, []).append(task)
+    return found
 
 
 def stops_global_task(view: View, volume: ManagedVolume, task: Task) -> bool:

@@ -25,8 +25,9 @@ from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.pool_records import NO_DATA
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
-from swarm_agent.core.objects.volumes import has_copy
+from swarm_agent.core.objects.volumes import TEMPLATED, has_copy, list_volume_keys
 from swarm_agent.core.store import View, rehearsal
+from swarm_agent.core.store.tables import remember
 from swarm_agent.data.failover import owners, rules, writes
 from swarm_agent.data.map import data_map, followers, managed, other_copies
 
@@ -301,18 +302,25 @@ def _list_stacks(view: View, name: str) -> set[str]:
 
 def _has_newer_copy(view: View, stack: str, group: list[ManagedVolume]) -> bool:
     """Return whether ``--lost`` refuses a volume of the stack. The cheap tests come first."""
-    held = {name for node in view.nodes.all() if not lost_node(node) for name in node.description.volumes}
+    keys = {key for service in view.services.by("stack", stack) for key in list_volume_keys(service)}
+    mounted = view.volumes.all() if TEMPLATED in keys else filter(None, map(view.volumes.get, sorted(keys)))
     suspects = (
         one
-        for one in view.volumes.all()
+        for one in mounted
         if one.lost_at
-        and (one.standbys or one.copies or one.id in held)
+        and (one.standbys or one.copies or one.id in _list_held(view))
         and stack in _list_stacks(view, one.id)
         and (one.standbys or any(_may_be_newer(view, one, copy) for copy in _list_reachable(view, one)))
     )
     if any(describe_newer_copy(view, one) for one in group):
         return True
     return any(managed.find_backup(view, one.id) and describe_newer_copy(view, one) for one in suspects)
+
+
+@remember
+def _list_held(view: View) -> frozenset[str]:
+    """Return the names of the volumes on nodes that are up."""
+    return frozenset().union(*(node.description.volumes for node in view.nodes.all() if not lost_node(node)))
 
 
 def _may_be_newer(view: View, volume: ManagedVolume, copy: KeptCopy) -> bool:

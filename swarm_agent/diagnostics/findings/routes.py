@@ -17,8 +17,9 @@ from swarm_agent.core.objects.labels import http_routes
 from swarm_agent.core.objects.labels.options import PROGRESS_DEADLINE, options
 from swarm_agent.core.objects.spec.defaults import DAY, MINUTE
 from swarm_agent.core.objects.stored.certificate_records import SiteCertificate
-from swarm_agent.core.objects.stored.records import Service, Task
+from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.core.store import View
+from swarm_agent.core.store.tables import remember
 from swarm_agent.diagnostics.findings.findings import Finding, finding
 from swarm_agent.https.control.http_admission import list_outdated_proxies
 from swarm_agent.https.control.route_secrets import list_password_errors
@@ -36,12 +37,17 @@ class NameProblem(NamedTuple):
     critical: bool
 
 
+@remember
+def _list_proxies(view: View) -> list[Node]:
+    return [node for node in view.nodes.all() if http_routes.is_proxy(node.spec.labels)]
+
+
 def find_unavailable(view: View, service: Service, others: Iterable[Finding], now: int) -> Iterator[Finding]:
     """``others``: the service's other findings. Tasks that are still starting in time raise none."""
     if not (subject := _format_url(service)):
         return
     name = service.spec.name or ""
-    proxies = [node for node in view.nodes.all() if http_routes.is_proxy(node.spec.labels)]
+    proxies = _list_proxies(view)
     tasks = list(view.tasks.by("service", service.id))
     short = [one for one in others if one.code in ("SERVICE_SHORT", "SERVICE_FAILED")]
     hosts: Iterable[str] = ()

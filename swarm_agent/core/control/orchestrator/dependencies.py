@@ -123,8 +123,9 @@ def _resolve_awaited(view: View, service: Service) -> Iterator[Service]:
 
 
 def is_awaited(view: View, service: Service) -> bool:
-    """Return whether another service waits for this one to complete. Reads all services."""
-    return any(one.id == service.id for other in view.services.all() for one in _resolve_awaited(view, other))
+    """Return whether another service waits for this one to complete."""
+    waiting = view.services.by("awaits", (service.spec.name or "").lower())
+    return any(one.id == service.id for other in waiting for one in _resolve_awaited(view, other))
 
 
 def _has_run(task: Task) -> bool:

@@ -23,7 +23,7 @@ from swarm_agent.core.objects.ports import PortKey
 from swarm_agent.core.objects.spec import defaults, go_types
 from swarm_agent.core.objects.spec.driver_options import VNI_OPTION
 from swarm_agent.core.objects.spec.local_networks import config_of, is_local
-from swarm_agent.core.objects.spec.specs import EndpointSpec, ServiceSpec
+from swarm_agent.core.objects.spec.specs import EndpointSpec, ServiceSpec, TaskTemplate
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.mute_records import Mute
 from swarm_agent.core.objects.stored.records import (
@@ -44,6 +44,8 @@ from swarm_agent.core.rpc.messages import ManagerHealth
 from swarm_agent.core.store import Store
 
 ROUTED_OPTION = "swarm-agent.routed"  # of the ingress network: what really carries published ports
+_NO_TEMPLATE = TaskTemplate()
+_RUNNING, _DOWN = TaskState.RUNNING, NodeState.DOWN  # reading a member is slow in Python 3.11
 
 
 @functools.lru_cache(maxsize=1024)  # rows of one commit share their times
@@ -250,7 +252,8 @@ def render_iteration(number: int) -> Json:
 
 def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False, level: int = features.FIRST) -> Json:
     spec = defaults.with_defaults(spec) if insert_defaults else defaults.with_enum_defaults(spec)
-    shown: Json = builtins(spec) | {"TaskTemplate": render_template(spec.task_template, level)}
+    shown: Json = builtins(msgspec.structs.replace(spec, task_template=_NO_TEMPLATE))
+    shown["TaskTemplate"] = render_template(spec.task_template, level)
     shown["TaskTemplate"].setdefault("Runtime", "container")
     shown.pop("SwarmAgentDefaults", None)  # a client would send it back with other values
     if defaults.is_replicated(spec):
@@ -293,16 +296,13 @@ def render_port(port: Any) -> Json:
 
 def service_status(record: Service, store: Store) -> Json:
     """Docker's counts (behaviour.md 5.19), except that tasks of a lost node do not count as running, whatever it last reported."""
-    from swarm_agent.core.control.tasks import lost_node  # noqa: PLC0415
-
     tasks = list(store.tasks.by("service", record.id))
     mode, complete = defaults.mode(record.spec), 0
     if record.job is not None:
         tasks = [t for t in tasks if t.iteration == record.job.iteration]
         complete = sum(1 for t in tasks if t.status.state == TaskState.COMPLETE)
-    running = sum(
-        1 for t in tasks if t.status.state == TaskState.RUNNING and not lost_node(store.nodes.get(t.node_id))
-    )
+    nodes = [store.nodes.get(t.node_id) for t in tasks if t.status.state == _RUNNING]
+    running = len([node for node in nodes if node is not None and node.status.state != _DOWN])
     wanted = defaults.replicas(record.spec)
     if record.stopped_at:
         wanted = 0

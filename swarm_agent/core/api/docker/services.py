@@ -11,11 +11,11 @@ from swarm_agent.core.api.docker.other_swarm import engine_network
 from swarm_agent.core.api.filters import RowFilter, by_labels, by_prefix, by_value, keep, parse_filters
 from swarm_agent.core.api.query import flag, given_id, list_replaced, version_of
 from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.api.service_json import ServiceEncoder
 from swarm_agent.core.control.admission import held_everywhere
 from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.http.server import HttpError, Request, Response, json_list, json_response
 from swarm_agent.core.objects.commands import CreateService, RemoveService, RollBackService, UpdateService
-from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 from swarm_agent.core.objects.spec.specs import ServiceSpec
@@ -34,15 +34,8 @@ FILTERS: dict[str, RowFilter[Service]] = {
 async def list_(backend: Reader, request: Request) -> Response:
     filters = parse_filters(request.query.get("filters", ""), FILTERS)
     with_status = flag(request, "status") and versions.has(request.api_version, versions.SERVICE_STATUS)
-
-    def show(service: Service) -> Json:
-        shown = views.service(
-            service, nowhere=held_everywhere(backend.store, service), level=backend.store.feature_level
-        )
-        if with_status:
-            shown["ServiceStatus"] = views.service_status(service, backend.store)
-        return shown
-
+    encoder = ServiceEncoder(backend.store)
+    show = encoder.encode_with_status if with_status else encoder.encode
     return await json_list(keep(backend.store.services.all(), filters, FILTERS), show)
 
 

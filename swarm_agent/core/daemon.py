@@ -245,9 +245,9 @@ class Daemon:
 
     @property
     def manager(self) -> Manager:
-        if self.member is None or self.member.manager is None:
+        if (member := self.host.member) is None or (manager := member.manager) is None:
             raise NoLeader
-        return self.member.manager
+        return manager
 
     @property
     def controllers(self) -> Controllers:

@@ -184,7 +184,9 @@ class Store:
 
     @property
     def cluster(self) -> Cluster | None:
-        return next(iter(self.tables[Cluster].rows.values()), None)
+        for row in self.tables[Cluster].rows.values():  # cheaper than next(), and this is read very often
+            return row
+        return None
 
     @property
     def notifications(self) -> Notifications | None:

@@ -91,7 +91,8 @@ def check_server(view: View, service: Service, images: Mapping[str, ImageFacts])
 def list_server_warnings(_view: View, accepted: AcceptedService) -> list[str]:
     """Warn if two tasks of a database could open the same files. Only a placed service is refused that."""
     template = accepted.service.spec.task_template
-    if template.placement and template.placement.max_replicas == 1:
+    is_alone = template.placement and template.placement.max_replicas == 1
+    if is_alone or not defaults.container(template).mounts:
         return []
     found = (data for data in _list_database_data(accepted.service, {}) if not data.has_variable_path)
     shared = {data.source for data in found if not re.search(r"\.Task\.(ID|Name)", data.source)}

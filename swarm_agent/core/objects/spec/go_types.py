@@ -72,7 +72,8 @@ def _find_invalid(value: Any, path: str) -> Iterator[tuple[str, str]]:
             yield path, "must be base64"
     elif isinstance(value, dict):
         for key, item in value.items():
-            yield from _find_invalid(item, f"{path}.{key}" if path else key)
+            if type(item) is not str or ".Privileges" in path:  # any other string is valid
+                yield from _find_invalid(item, f"{path}.{key}" if path else key)
     elif isinstance(value, tuple):
         for index, item in enumerate(value):
             yield from _find_invalid(item, f"{path}[{index}]")

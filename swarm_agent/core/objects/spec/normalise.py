@@ -67,7 +67,13 @@ def normalise(raw: Any, into: type[S]) -> S:
 @functools.cache
 def _fields(cls: type[Spec]) -> dict[str, tuple[str, Any]]:
     hints = typing.get_type_hints(cls)
-    return {f.encode_name.lower(): (f.name, hints[f.name]) for f in msgspec.structs.fields(cls)}
+    return {f.encode_name.lower(): (f.name, _strip_none(hints[f.name])) for f in msgspec.structs.fields(cls)}
+
+
+def _strip_none(hint: Any) -> Any:
+    if typing.get_origin(hint) in (typing.Union, types.UnionType):
+        (hint,) = (a for a in typing.get_args(hint) if a is not type(None))
+    return hint
 
 
 def _struct(raw: Any, cls: type[Spec], path: str) -> Spec:
@@ -139,14 +145,13 @@ _SPELLINGS: dict[tuple[type[Spec], str], Callable[[Any], Any]] = {
 
 
 def _value(raw: Any, hint: Any, path: str) -> Any:
+    if hint is str and type(raw) is str:
+        return raw
     origin = typing.get_origin(hint)
-    if origin in (typing.Union, types.UnionType):
-        (inner,) = (a for a in typing.get_args(hint) if a is not type(None))
-        return _value(raw, inner, path)
     if origin is tuple:
         if not isinstance(raw, list):
             raise _mismatch(raw, path, "array")
-        inner = typing.get_args(hint)[0]
+        inner = _strip_none(typing.get_args(hint)[0])
         return tuple(_value(v, inner, f"{path}[{i}]") for i, v in enumerate(raw) if v is not None)
     if origin is dict:
         return _map(raw, typing.get_args(hint)[1], path)

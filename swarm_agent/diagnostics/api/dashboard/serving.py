@@ -42,6 +42,7 @@ PAUSE_S: Final = 0.25  # between two messages of the stream
 FRESH_S: Final = 0.5
 STATS_FRESH_S: Final = 3.0
 FINDINGS_FRESH_S: Final = 5.0  # at most; they are reused only if their query is slow
+FINDINGS_PAUSE: Final = 50  # times the query's duration, so that viewers take 2% of the leader's time
 USAGE_TIMEOUT_S: Final = 1.0
 BUSY_S: Final = 0.005  # without a pause, in which the manager does other work
 LOOK_S: Final = 2.0  # how often to see whether there still is a leader
@@ -106,7 +107,7 @@ class _Shared:
             self._next_stats = clock() + max(STATS_FRESH_S, 20 * (clock() - began))
         if (began := clock()) >= self._next_findings:  # the leader evaluates them for each query
             self._findings = await scoped_parts.query_findings(backend)
-            self._next_findings = clock() + min(FINDINGS_FRESH_S, 4 * (clock() - began))
+            self._next_findings = clock() + min(FINDINGS_FRESH_S, FINDINGS_PAUSE * (clock() - began))
         filters = get_unscoped(backend).extensions.load_manager().control.filters
         usage = ClusterUsage(backend.store, filters, at_once=False)  # pages explain placements with it
         taking = overview.taken(

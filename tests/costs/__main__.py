@@ -1,0 +1,68 @@
+"""Counts the work of the hot paths, and compares it with ``recorded.json``."""
+
+import argparse
+import json
+import logging
+import os
+import sys
+from pathlib import Path
+
+from tests.costs import rules
+from tests.costs.calls import count_paths
+from tests.costs.modules import PROGRAMS, count_modules
+
+RECORD = Path(__file__).with_name("recorded.json")
+PYTHON = f"{sys.implementation.name} {sys.version_info.major}.{sys.version_info.minor}"
+SHOWN = 25  # functions
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(prog="python -m tests.costs", description=__doc__, allow_abbrev=False)
+    parser.add_argument("--write", action="store_true", help="record the figures")
+    parser.add_argument(
+        "--show", metavar="PATH", help="list a path's calls by function, as in 'outage: idle'"
+    )
+    return parser.parse_args()
+
+
+def show_functions(runs, path):
+    if path not in runs[-1]:
+        sys.exit(f"unknown path {path!r}: use one of {', '.join(map(repr, runs[-1]))}")
+    print(*(f"{size:7}" for size in rules.SIZES), "services")
+    for function, _ in runs[-1][path].most_common(SHOWN):
+        print(*(f"{run[path][function]:7}" for run in runs), function)
+
+
+def main():
+    arguments, record = parse_arguments(), json.loads(RECORD.read_text())
+    if arguments.write and record["python"] != PYTHON:
+        sys.exit(
+            f"the figures are those of {record['python']}, not of {PYTHON}: record them with that version"
+        )
+    runs = [count_paths(size) for size in rules.SIZES]
+    if arguments.show:
+        show_functions(runs, arguments.show)
+    calls = {path: [run[path].total() for run in runs] for path in runs[0]}
+    faults = list(rules.list_growths(calls))
+    if record["python"] == PYTHON:
+        figures = {path: counts[-1] for path, counts in calls.items()}
+        figures |= {name: count_modules(program) for name, program in PROGRAMS.items()}
+        if arguments.write:
+            record["figures"] = figures
+            RECORD.write_text(json.dumps(record, indent=2) + "\n")
+        for fall in rules.list_falls(figures, record["figures"]):
+            print(f"{fall}: keep the gain with python -m tests.costs --write")
+        remedy = "if that is intended, run python -m tests.costs --write, and give the reason in the commit"
+        faults += [f"{rise}: {remedy}" for rise in rules.list_rises(figures, record["figures"])]
+    else:
+        print(f"only the growth is checked, because the figures are those of {record['python']}")
+    print(*faults, f"{len(calls)} paths counted, {len(faults)} regressions", sep="\n")
+    sys.exit(bool(faults))
+
+
+if __name__ == "__main__":
+    if os.environ.get("PYTHONHASHSEED") != "0":  # the order of a set can decide when a search ends
+        command = [sys.executable, "-m", "tests.costs", *sys.argv[1:]]
+        os.execve(sys.executable, command, os.environ | {"PYTHONHASHSEED": "0"})
+    logging.disable(logging.CRITICAL)
+    main()

@@ -6,6 +6,7 @@ import re
 from devtools.hosts.controller import extract_commands
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.readme import HOSTS, open_recorder, run_recorded
+from devtools.hosts.releases import find_own_engine, read_major_version
 
 SITE = extract_commands(ROOT / "docs/install.md", "From a clone")[-1].splitlines()[-1]
 # Ansible's own defaults for what the clone's ansible.cfg shortens, and with the warnings.
@@ -15,7 +16,9 @@ PLAIN_SITE = f"ANSIBLE_DISPLAY_SKIPPED_HOSTS=true ANSIBLE_CALLBACK_RESULT_FORMAT
 def test_three_engine_releases_form_one_swarm(docker):
     listed = docker("node", "ls", "--format={{.EngineVersion}} {{.Status}} {{.Availability}}")
     nodes = sorted(re.sub(r"\.\S+", "", line) for line in listed.splitlines())
-    assert nodes == ["20 Ready Active", "26 Ready Active", "28 Ready Active"]
+    own = find_own_engine()  # replaces the engine of every host
+    releases = [read_major_version(str(own))] * 3 if own else [20, 26, 28]
+    assert nodes == [f"{release} Ready Active" for release in releases]
 
 
 def test_host_variants_are_in_effect(hosts):

@@ -200,12 +200,12 @@ def plan(variables, facts):
     ("variables", "facts", "expected"),
     [
         ({}, {}, (None, False)),
-        ({}, {"platform": ROCKY}, ("28", False)),
+        ({}, {"platform": ROCKY}, ("29", False)),
         ({}, {"platform": ROCKY, **INSTALLED}, (None, False)),
         ({}, {"platform": ROCKY, "other_sources": ["docker-ce.repo"]}, (None, False)),
         ({"offline": True}, {"platform": ROCKY}, (None, False)),
         ({}, {"has_repository": True, **INSTALLED}, ("29", False)),
-        ({"repository": "docker"}, {}, ("28", False)),
+        ({"repository": "docker"}, {}, ("29", False)),
         ({"version": "29.1"}, INSTALLED, ("29.1", False)),
         ({"version": "29.10.0"}, INSTALLED, ("29.10.0", True)),
         ({"repository": "distribution"}, {"has_repository": True, **INSTALLED}, (None, False)),
@@ -217,11 +217,29 @@ def test_repository_is_pinned_only_where_it_is_needed(variables, facts, expected
     assert result["managed"] == any("content" in file for file in result["files"])
 
 
+@pytest.mark.parametrize("repository", ["auto", "docker"])
+@pytest.mark.parametrize(
+    ("platform", "package", "pin"),
+    [
+        (UBUNTU, "5:28.5.2-1~ubuntu.22.04~jammy", "Pin: version 5:{}.*\n"),
+        (ROCKY, "28.5.2-1.el9", ",docker-ce-{}.*,"),
+    ],
+    ids=["apt", "dnf"],
+)
+def test_default_release_applies_only_to_hosts_without_an_engine(repository, platform, package, pin):
+    new = {"platform": platform, "has_repository": True}
+    installed = {**new, "has_engine": True, "docker_ce": package}
+    for facts, release in ((new, "29"), (installed, "28")):
+        result = plan({"repository": repository}, facts)
+        assert pin.format(release) in result["files"][0]["content"]
+        assert not result["pending"]
+
+
 @pytest.mark.parametrize(
     ("variables", "facts", "message"),
     [
-        ({"version": "latest"}, {}, "must be like 28"),
-        ({"version": "28\nPin: x"}, {}, "must be like 28"),
+        ({"version": "latest"}, {}, "must be like 29"),
+        ({"version": "28\nPin: x"}, {}, "must be like 29"),
         ({"url": "https://a\nTrusted: yes"}, {}, "URL without spaces"),
         ({"key_sha256": "abc"}, {}, "64 hexadecimal"),
         ({"version": "28", "repository": "distribution"}, {}, "unset one"),

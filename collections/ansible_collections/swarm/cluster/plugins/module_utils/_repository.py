@@ -19,7 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._platforms import DO
 if TYPE_CHECKING:
     from ansible_collections.swarm.cluster.plugins.module_utils._platforms import Platform, RepositoryLayout
 
-DEFAULT_RELEASE = "28"
+DEFAULT_RELEASE = "29"
 _PINNED = ("docker-ce", "docker-ce-cli", "docker-ce-rootless-extras")
 _HEADER = "# Written by the role swarm.cluster.swarm_engine.\n"
 
@@ -88,7 +88,7 @@ def plan(request: RepositoryRequest, host: EngineHost) -> dict[str, Any]:
 
 def _validate(request: RepositoryRequest) -> None:
     if not re.fullmatch(r"(\d+(\.\d+){0,2})?", request.version):
-        raise RepositoryError(f"swarm_engine_version must be like 28, 28.5 or 28.5.2: {request.version!r}")
+        raise RepositoryError(f"swarm_engine_version must be like 29, 29.7 or 29.7.2: {request.version!r}")
     if not re.fullmatch(r"(https?|file)://\S+", request.url):
         raise RepositoryError("swarm_engine_repository_url must be an https, http or file URL without spaces")
     if not re.fullmatch(r"([0-9a-fA-F]{64})?", request.key_sha256):

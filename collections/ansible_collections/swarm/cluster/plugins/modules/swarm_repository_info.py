@@ -26,7 +26,7 @@ options:
     choices: [auto, distribution, docker]
     default: auto
   version:
-    description: The release of docker-ce to pin, such as V(28) or V(28.5.2).
+    description: The release of docker-ce to pin, such as V(29) or V(29.7.2).
     type: str
     default: ""
   url:
@@ -48,7 +48,7 @@ author:
 EXAMPLES = r"""
 - name: Plan Docker's repository
   swarm.cluster.swarm_repository_info:
-    version: "28.5.2"
+    version: "29.7.2"
 """
 
 RETURN = r"""

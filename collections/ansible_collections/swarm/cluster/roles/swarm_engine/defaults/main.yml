@@ -15,8 +15,8 @@ swarm_engine_upgrade: false
 # removes it.
 swarm_engine_repository: auto
 
-# Release that Docker's repository is pinned to, such as 28 or 28.5.2. Defaults to the installed major
-# release, or else 28. upgrade.yml installs a higher one.
+# Release that Docker's repository is pinned to, such as 29 or 29.7.2. Defaults to the installed major
+# release, or else 29. upgrade.yml installs a higher one.
 swarm_engine_version: ""
 
 # Docker's repository, or a mirror of it.

@@ -36,8 +36,8 @@ argument_specs:
         default: auto
       swarm_engine_version:
         description: >-
-          Release that Docker's repository is pinned to, such as 28 or 28.5.2. Defaults to the installed major
-          release, or else 28. C(upgrade.yml) installs a higher one.
+          Release that Docker's repository is pinned to, such as 29 or 29.7.2. Defaults to the installed major
+          release, or else 29. C(upgrade.yml) installs a higher one.
         type: str
         default: ""
       swarm_engine_repository_url:

@@ -156,7 +156,8 @@ def test_old_program_is_accepted_if_the_run_replaces_it(changes, pending, guest,
 def test_preflight_names_what_the_run_installs(variables, pending):
     (task,) = yaml.safe_load((COLLECTION / "roles/swarm_agent/tasks/facts.yml").read_text())
     template = trust_as_template(task["swarm.cluster.swarm_host_info"]["pending"])
-    assert Templar(variables=variables).template(template) == pending
+    own = {name: trust_as_template(value) for name, value in task["vars"].items()}
+    assert Templar(variables=variables | own).template(template) == pending
 
 
 def test_all_problems_are_told_at_once() -> None:

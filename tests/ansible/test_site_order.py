@@ -117,7 +117,7 @@ PARTS = {
         ("", set(PARTS)),
         *((f"--tags={tag}", {tag}) for tag in PARTS),
         *((f"--skip-tags={tag}", set(PARTS) - {tag}) for tag in ("engine", "membership", "workloads")),
-        ("--skip-tags=always", set(PARTS)),
+        ("--tags=engine,agent --skip-tags=always", {"engine", "agent"}),
         ("--tags=always", set()),
         ("--tags=own", set()),
         ("--tags=agent,workloads --skip-tags=agent", {"workloads"}),

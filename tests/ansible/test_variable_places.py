@@ -274,7 +274,8 @@ def run_without_variables(repository, *words, **unread):
 def test_run_without_the_variables_keeps_the_settings_of_hosts(repository, stated, level):
     repository.define("group_vars/all.yml", stated)
     run, sent = run_without_variables(repository, swarm_agent_log_level="debug")
-    assert f'log_level = "{level}"' in sent["swarm_drift_info"]["files"][0]["content"]
+    (config,) = (one for one in sent["swarm_drift_info"]["files"] if one["path"].endswith("agent.toml"))
+    assert f'log_level = "{level}"' in config["content"]
     assert "were not read: swarm_agent_log_level." in run.output
     assert ("kept the settings that the inventory does not define: m1." in run.output) == (not stated)
 

@@ -32,7 +32,7 @@ author:
 EXAMPLES = r"""
 - name: Find the nodes that may belong to no host of the inventory
   swarm.cluster.swarm_node_plan:
-    nodes: "{{ found.nodes }}"
+    nodes: []
   run_once: true
   register: decision
 """

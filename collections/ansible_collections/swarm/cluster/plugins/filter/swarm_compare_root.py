@@ -33,11 +33,14 @@ _value:
   type: str
 """
 
+import contextlib
 from typing import Any
 
-from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+# ansible-core depends on it, but ansible-test loads plugins without it.
+with contextlib.suppress(ImportError):
+    from cryptography import x509
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 
 def _read(pem: str) -> tuple[x509.Certificate, bytes, float]:

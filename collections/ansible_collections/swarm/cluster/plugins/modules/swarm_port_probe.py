@@ -137,7 +137,9 @@ def inspect_host(module: AnsibleModule, job: dict[str, Any]) -> dict[str, Any]:
         "sources": sorted({address, data_address, desired, desired_data} - {""}),
         "address_lost": not all(map(_routes.is_local, had)),
         # Stated addresses that the host lacks. They are outdated, mistyped, or behind NAT.
-        "foreign": [] if member else [one for one in {address, data_address} if not _routes.is_local(one)],
+        "foreign": []
+        if member
+        else sorted({one for one in (address, data_address) if not _routes.is_local(one)}),
         "interfaces": interfaces,
         "routes": _routes.read_routes(),
         "guarded": "inet swarm_guard" in tables or "ip swarm" in tables,

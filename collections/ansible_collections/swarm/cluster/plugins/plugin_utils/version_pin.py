@@ -12,7 +12,7 @@ def describe_mismatch(pin: object, installation: str) -> str:
     ``installation`` is like ``0.12.0+SOURCES.PACKAGES``. A pin names the release, or the sources too.
     """
     stated = "" if pin is None else str(pin).strip()
-    release, _, digests = installation.partition("+")
+    release, _plus, digests = installation.partition("+")
     version = f"{release}+{digests.partition('.')[0]}"
     if stated in ("", release, version, installation):
         return ""

@@ -184,7 +184,8 @@ class Store:
 
     @property
     def cluster(self) -> Cluster | None:
-        for row in self.tables[Cluster].rows.values():  # cheaper than next(), and this is read very often
+        table: Table[Cluster] = self.tables[Cluster]
+        for row in table.rows.values():  # cheaper than next(), and this is read very often
             return row
         return None
 

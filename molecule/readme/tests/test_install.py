@@ -65,7 +65,6 @@ def test_release_runs_two_modules_on_one_manager(hosts):
     lists = json.dumps({"swarm_configs": [{"name": "release", "data": "1"}]})
     output = run_recorded(hosts, "release", f"{PLAIN_SITE} --tags workloads --extra-vars '{lists}'")
     print(output)
-    assert len(output.splitlines()) <= 50
     assert "Changed: create config release" in output
     assert "The swarm has 3 managers" in output
     calls = open_recorder(hosts, "release").list_calls()

@@ -60,13 +60,9 @@ SHAPES = (
     Shape(1_000, 10_000, 100, "binpack"),
     Shape(1_000, 10_000, 10_000, "plain", 2.9),
     Shape(1_000, 10_000, 10_000, "constraints"),
+    Shape(1_000, 1_000, 1_000, "spread"),
     Shape(1_000, 100_000, 100),
     Shape(1_000, 100_000, 1),
-    Shape(100_000, 1_000, 1, "plain", 193),
-    Shape(100_000, 1_000, 1_000, "plain", 193),
-    Shape(100_000, 100_000, 100),
-    Shape(100_000, 100_000, 100, "constraints"),
-    Shape(100_000, 100_000, 100_000),
 )
 
 
@@ -162,7 +158,7 @@ METHOD = """\
 ## The scheduler alone
 
 `./run bench scheduler`, on one of {cores} cores: pending tasks are placed in passes of {writes} writes, without Raft or
-network. *Commit* encodes and applies them; *longest* is one pass. Constraints match one node in seven or eight;
+network. *Commit* encodes and applies them; *longest* is one such pass, which the control loop's budget would split. Constraints match one node in seven or eight;
 spread uses 5 zones and 50 racks. Rows with 10,000 tasks are the best of {runs} runs.
 
 The last column is swarmkit's own benchmark on a core up to four times slower, so it shows only the order of magnitude.

@@ -14,13 +14,14 @@ import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from swarm_agent.core.control.scheduler import ranking_cache
+from swarm_agent.core.control.scheduler import node_cache, usage
 from swarm_agent.core.control.scheduler.feasibility import (
     ARCHITECTURES,
     demand_of,
     local_volumes,
     options_of,
 )
+from swarm_agent.core.control.scheduler.node_selection import NodeSearch
 from swarm_agent.core.control.scheduler.spread import path_of
 from swarm_agent.core.control.tasks import live
 from swarm_agent.core.objects.enums import NodeState, TaskState
@@ -405,7 +406,7 @@ def _retold(before: tuple[Generic, ...], after: tuple[Generic, ...]) -> list[Any
 
 
 ONE_EACH = {"placement": Placement(max_replicas=1)}
-# a node that has lost the only task of a service stands in its order twice: as it was, and as one like all others
+# a node that has lost the only task of a service is feasible again
 EMPTIED = [
     ("node", "n0", {}),
     ("node", "n1", {}),
@@ -435,21 +436,23 @@ MOVING = [
 def test_placements_are_those_of_the_plain_rules_and_give_nothing_twice(
     steps: list[Any], large: bool
 ) -> None:
-    """``large``: as if these few nodes were many."""
-    few, again, kept = (0, 2, 2) if large else (8, 4, 1000)
-    with mock.patch.multiple(ranking_cache, FEW=few, AGAIN=again, MAX_REMEMBERED=kept):
+    """``large``: the cache and the changelog overflow, as in a large swarm."""
+    with (
+        mock.patch.object(node_cache, "MAX_LISTS", 2 if large else node_cache.MAX_LISTS),
+        mock.patch.object(usage, "MAX_CHANGELOG", 0 if large else usage.MAX_CHANGELOG),
+    ):
         _go(steps)
 
 
 def _go(steps: list[Any]) -> None:
     desk, forgetful = SchedulerFixture(), SchedulerFixture()
+    forgetful.memory.node_search = NodeSearch(forgetful.usage)  # without the cache
     for step in steps:
         do(desk, step)
         do(forgetful, step)
         waiting = desk.waiting()
         expected = Plain(desk).place(waiting)
         desk.run()
-        forgetful.memory.rankings = ranking_cache.RankingCache(forgetful.usage)
         forgetful.run()
         assert {t.id: desk.task(t).node_id for t in waiting} == expected
         assert {t.id: t for t in desk.store.tasks.all()} == {t.id: t for t in forgetful.store.tasks.all()}

@@ -1,4 +1,4 @@
-"""Caches that the controllers keep between passes: rankings of nodes, and the state of slots when they were last examined.
+"""Caches that the controllers keep between passes: the order of nodes, and the state of slots when they were last examined.
 
 Everything here can be dropped at any time without changing a decision; it only makes the next one cheaper. ``usage`` reports every task whose row
 changes, tentatively or committed, so that the caches can be updated.
@@ -9,7 +9,8 @@ from __future__ import annotations
 from typing import Protocol
 
 from swarm_agent.core.control.extensions import ControlExtensions
-from swarm_agent.core.control.scheduler.ranking_cache import RankingCache
+from swarm_agent.core.control.scheduler.node_cache import CachedNodeSearch
+from swarm_agent.core.control.scheduler.node_selection import NodeSearch
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.objects.stored.records import Revision, Service, Task
 from swarm_agent.core.store import Change, Store
@@ -39,7 +40,8 @@ class Memory:
         """``at_once``: see ``ClusterUsage``."""
         self.extensions = extensions
         self.usage = usage = ClusterUsage(store, extensions.filters, at_once=at_once)
-        self.rankings = RankingCache(usage)
+        self.node_search: NodeSearch = CachedNodeSearch(usage)
+        self.awaited_services: set[str] = set()  # ids of those beside which pending tasks must be placed
         self.slots: dict[str, KeptSlots] = {}  # by service id
         # by node id; a node's entries are dropped when it changes
         self.node_fits: dict[NodeFitKey, dict[str, int]] = {}
@@ -67,7 +69,6 @@ class Memory:
         """Drop deleted revisions. Call this after the deletions of their tasks were applied, which still need them."""
         for id_ in self._forgotten:
             self.usage.forget_revision(id_)
-            self.rankings.forget(id_)
         self._forgotten.clear()
 
     def _task_changed(self, task: Task) -> None:

@@ -53,6 +53,7 @@ MAX_COST = 10_000
 SETTLING = 60  # approximate cost of reconciling a slot, in rows read
 WRITING = 100  # approximate cost of creating and placing a task
 LEAST = 50  # minimum number of tasks that a pass may create for a service
+SEARCHING = 4  # approximate cost of filtering and ranking a node
 PLACING = 40  # approximate additional cost per revision whose tasks are placed
 
 
@@ -80,7 +81,8 @@ class Transaction:
         self.again: list[Key] = []
         self.most = most
         self.most_cost = MAX_COST * max(1, most // MAX_WRITES)  # scales with ``most``
-        self.cost = 0
+        self._charged = 0
+        self._nodes_read_before = self.usage.nodes_read
         self.puts = 0  # number of writes and deletes so far
         # ids of services that must not be changed (``work_queue.Quarantine``)
         self.quarantined: Collection[str] = ()
@@ -132,7 +134,7 @@ class Transaction:
         if task.revision_id not in self._to_place:
             self._to_place.add(task.revision_id)
             # the nodes with tasks of the service may have to be ranked again
-            self._placing += PLACING + len(self.usage.hosting.get(task.service_id, ()))
+            self._placing += PLACING + len(self.usage.hosting.get(task.service_id, ())) * SEARCHING
 
     def delete(self, row: Record) -> None:
         self.puts += 1
@@ -194,7 +196,12 @@ class Transaction:
 
     def charge(self, rows: int) -> None:
         """Count rows that were read against ``MAX_COST``."""
-        self.cost += rows
+        self._charged += rows
+
+    @property
+    def cost(self) -> int:
+        """The approximate cost of what the pass has read."""
+        return self._charged + (self.usage.nodes_read - self._nodes_read_before) * SEARCHING
 
     @property
     def portion(self) -> int:

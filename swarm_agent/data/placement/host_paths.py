@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.scheduler.feasibility import Preferences, on_nodes
 from swarm_agent.core.control.scheduler.pipeline import NodeCheck, PlacementFilter, PlacementRequest
-from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage, takes_tasks
+from swarm_agent.core.control.scheduler.usage import NodeUsage, takes_tasks
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.labels.host_paths import list_parents, list_paths, normalise_source
@@ -55,9 +55,6 @@ class PathFilter(NodeCheck):
 
     def prefers(self, node_id: str) -> bool:
         return node_id in self.preferred
-
-    def list_candidates(self, _usage: ClusterUsage) -> Iterable[str]:
-        return sorted(self.nodes)
 
     def is_provisional(self) -> bool:
         return self.is_checking

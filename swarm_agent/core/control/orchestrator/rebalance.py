@@ -22,7 +22,8 @@ from swarm_agent.core.control.controller import Later, PerServiceController, Wan
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator.drain import move
 from swarm_agent.core.control.orchestrator.update import going, is_limited_per_node
-from swarm_agent.core.control.scheduler.feasibility import preferences_of, spread_of, unmet
+from swarm_agent.core.control.scheduler.feasibility import preferences_of, spread_of
+from swarm_agent.core.control.scheduler.node_selection import rank_node
 from swarm_agent.core.control.scheduler.scheduler import place
 from swarm_agent.core.control.scheduler.spread import path_of
 from swarm_agent.core.control.scheduler.usage import takes_tasks
@@ -330,6 +331,7 @@ def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> lis
             and not task.replaces
             and task.status.state == TaskState.RUNNING
             and task.revision_id == service.revision_id
+            and task.node_id in p.usage.rows
             and not draining(p.view.nodes.get(task.node_id))
         ):
             standing[task.node_id].append(task)
@@ -375,12 +377,9 @@ def _is_worse(p: Transaction, service: Service, revision: Revision, source: str,
     """Whether the new node has more recent failures or meets fewer soft preferences than the task's current one."""
     p.discount(placed)  # neither the task nor its replacement counts as a neighbour of the other
     wish = preferences_of(revision, service, p.view, p.usage)
-    here, there = (
-        (p.usage.failures(node_id, revision.id, p.now), unmet(wish, node_id, p.usage))
-        for node_id in (source, placed.node_id)
-    )
+    here, there = (rank_node(p.usage, wish, p.usage.rows[id_], p.now) for id_ in (source, placed.node_id))
     p.recount(placed)
-    return there > here
+    return (there.recent_failures, there.unmet_preferences) > (here.recent_failures, here.unmet_preferences)
 
 
 def _target(p: Transaction, service: Service, task: Task) -> Task | None:
@@ -389,7 +388,7 @@ def _target(p: Transaction, service: Service, task: Task) -> Task | None:
     if not move(p, service, task, "rebalance", Key(KeyKind.REBALANCE, service.id)):
         return None
     made = next(t for t in p.at(service.id, task.slot_key) if t.id not in known)
-    place(p, [made], in_any_case=True)
+    place(p, [made])
     p.unplaced.pop(made.id, None)
     placed = p.view.tasks.get(made.id)
     if placed is None or not placed.node_id:

@@ -1,7 +1,12 @@
-"""Places tasks: finds the feasible nodes and the best of them, or explains why there is none.
+"""Gives each task a node, or the reasons why it has none. ``orchestrator`` decides which tasks exist.
 
-``feasibility`` has the built-in filters, ``pipeline`` the interface for further ones,
-``spread`` the spread preferences, ``usage`` the resources in use. ``feasible_nodes`` orders the nodes that meet the
-same requirements, ``ranking`` orders them for one service, and ``ranking_cache`` decides which of these orders are kept. ``rejections`` explains why
-a task is not placed. Which tasks exist is decided in ``orchestrator``.
+Read in this order:
+
+- ``placement`` selects the tasks that a pass tries to place.
+- ``scheduler`` groups them, and assigns each to a node.
+- ``node_selection`` is the algorithm that chooses the node: filter, rank and pick.
+- ``feasibility`` has the built-in filters, and ``pipeline`` the interface for those of features.
+- ``pending`` and ``rejections`` explain why a task has no node.
+
+``usage`` tracks what is in use on each node. ``node_cache`` makes the search faster, and changes no result.
 """

@@ -349,13 +349,16 @@ def wish_refusal(preferences: Preferences, node: Node, use: NodeUsage, usage: Cl
 
 def unmet(preferences: Preferences, node_id: str, usage: ClusterUsage) -> int:
     """How many soft preferences a node does not meet."""
-    hosting = usage.hosting
-    return (
-        sum(node_id not in hosting.get(other, ()) for other in preferences.with_soft)
-        + sum(node_id in hosting.get(other, ()) for other in preferences.apart_soft)
-        + sum(node_id not in usage.volumes.get(name, ()) for name in preferences.preferred)
-        + sum(not check.prefers(node_id) for check in preferences.checks)
-    )
+    count = 0
+    for other in preferences.with_soft:
+        count += node_id not in usage.hosting.get(other, ())
+    for other in preferences.apart_soft:
+        count += node_id in usage.hosting.get(other, ())
+    for name in preferences.preferred:
+        count += node_id not in usage.volumes.get(name, ())
+    for check in preferences.checks:
+        count += not check.prefers(node_id)
+    return count
 
 
 # --- messages -------------------------------------------------------------------------------------------------------------

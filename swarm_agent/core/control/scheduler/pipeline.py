@@ -17,12 +17,12 @@ from swarm_agent.core.store import View
 
 if TYPE_CHECKING:
     from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirements
-    from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage
+    from swarm_agent.core.control.scheduler.usage import NodeUsage
     from swarm_agent.core.control.transaction import Transaction
 
 
 class NodeCheck(ABC):
-    """A filter's test for one revision. Make it a frozen dataclass: equal checks share a cached ranking."""
+    """A filter's test for one revision. Make it a frozen dataclass: checks are compared."""
 
     code: ClassVar[str]
     """Identifies the reason of a pending task. It must differ from that of every other filter."""
@@ -38,10 +38,6 @@ class NodeCheck(ABC):
     def prefers(self, node_id: str) -> bool:
         """Return False to rank an accepted node behind the others."""
         return True
-
-    def list_candidates(self, usage: ClusterUsage) -> Iterable[str]:
-        """Return the ids of the nodes that may be accepted. The others need not be ranked."""
-        return usage.rows
 
     def is_provisional(self) -> bool:
         """Return whether the results are about to change, so that an update should not fail yet."""

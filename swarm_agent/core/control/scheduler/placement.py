@@ -15,13 +15,14 @@ from msgspec.structs import replace
 from swarm_agent.core.control.allocator import allocate
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.memory import Memory
-from swarm_agent.core.control.scheduler.feasibility import Requirements, static_refusal
+from swarm_agent.core.control.scheduler.feasibility import Requirements, demand_of, static_refusal
+from swarm_agent.core.control.scheduler.pending import mark_unallocated
 from swarm_agent.core.control.scheduler.rejections import ADDRESS, ALLOCATION, KNOWN_CODES
-from swarm_agent.core.control.scheduler.scheduler import pend, place
+from swarm_agent.core.control.scheduler.scheduler import PlacementLimit, place
 from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.subnets import Exhausted
 from swarm_agent.core.control.tasks import live, same_for_tasks
-from swarm_agent.core.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import PLACING, RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec import defaults
@@ -91,13 +92,11 @@ class PlacementController(Controller):
             case Cluster():
                 return (RESCHEDULE,) if encryption.of_all(change.old) != encryption.of_all(change.new) else ()
             case Network() as network if network.spec.ingress:
-                self.memory.rankings.forget_requirements()  # it may be encrypted, or not any more
-                return (RESCHEDULE,)
+                return (RESCHEDULE,)  # it may be encrypted, or not any more
             case StackPolicy():
                 if change.old is not None and change.new is not None:
                     return ()
-                self.memory.rankings.forget_requirements()  # the source guard
-                return (RESCHEDULE,)
+                return (RESCHEDULE,)  # the source guard is required, or not any more
             case Attachment() if change.old is None:  # takes addresses, and frees none
                 return ()
             case _:
@@ -112,7 +111,10 @@ class PlacementController(Controller):
             self._is_tried(old.id, ())
         if _frees_something(old, new):
             return self._if_it_helps(TASK_ENDED)
-        return self._if_it_helps(OTHERS_CHANGED) if self.memory.rankings.is_awaited(change.row) else ()
+        if change.row.node_id and change.row.service_id in self.memory.awaited_services:
+            self.memory.awaited_services.remove(change.row.service_id)
+            return self._if_it_helps(OTHERS_CHANGED)
+        return ()
 
     def _handle_node(self, change: Change) -> Iterable[Wanted]:
         old, new = change.old, change.new
@@ -176,32 +178,58 @@ class PlacementController(Controller):
                 ready.append(task)
             elif p.room_for(task):
                 p.view.group(task.service_id)
-                pend(p, task, trouble)
+                mark_unallocated(p, task, trouble)
             else:
                 self._waiting[id_] = None
-        for task in place(p, ready):
+        for task in place(p, ready, _PassLimit(p)):
             self._waiting[task.id] = None
+        requirements: dict[str, Requirements] = {}  # by revision id
         for id_ in ids:
             task = p.view.tasks.get(id_)
             self._is_tried(
                 id_, () if task is None or task.node_id else [reason.code for reason in task.reasons]
             )
             if task is not None and not task.node_id and live(task) and task.service_id not in p.quarantined:
-                self._record_unschedulable(p, task)
+                self._record_unschedulable(p, task, requirements)
 
-    def _record_unschedulable(self, p: Transaction, task: Task) -> None:
+    def _record_unschedulable(
+        self, p: Transaction, task: Task, requirements: dict[str, Requirements]
+    ) -> None:
         revision, service = p.view.revisions.get(task.revision_id), p.view.services.get(task.service_id)
         if revision is None or service is None or task.id in self._waiting:
             return
         p.view.group(service.id)
+        if revision.id not in requirements:
+            requirements[revision.id] = demand_of(revision, p.view)
         dependency = NodeDependency(
-            self.memory.rankings.requirements(revision, p.view),
+            requirements[revision.id],
             defaults.constraints(service.spec.task_template),
             broad=uses_volumes(service, revision.template)
             or any(r.code in (ADDRESS, ALLOCATION, HOST_PATH) for r in task.reasons),
             opaque=any(r.code not in KNOWN_CODES for r in task.reasons),
         )
         self._unschedulable.add(task.id, dependency)
+
+
+class _PassLimit(PlacementLimit):
+    """Keeps placements within the budget of a pass. The first group is always tried."""
+
+    def __init__(self, tx: Transaction) -> None:
+        self._tx = tx
+        self._has_searched = False
+
+    def allows_write(self, task: Task) -> bool:
+        return self._tx.room_for(task)
+
+    def allows_search(self, group: list[Task]) -> bool:
+        tx = self._tx
+        # New tasks get a second budget, so that they enter the log already assigned.
+        budgets = 2 if any(task.id in tx.unplaced for task in group) else 1
+        if self._has_searched and tx.cost >= budgets * tx.most_cost:
+            return False
+        self._has_searched = True
+        tx.charge(PLACING)
+        return True
 
 
 def _frees_something(old: Task | None, new: Task | None) -> bool:

@@ -19,7 +19,6 @@ from swarm_agent.core.control.scheduler.feasibility import (
     state_of,
     wish_refusal,
 )
-from swarm_agent.core.control.scheduler.feasible_nodes import FeasibleNodes
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage, takes_bound_tasks, takes_tasks
 from swarm_agent.core.control.subnets import NO_FREE_ADDRESS
 from swarm_agent.core.objects import ports
@@ -104,22 +103,6 @@ def refusal_of(usage: ClusterUsage, requirements: Requirements, preferences: Pre
     return refusal(requirements, node, use, given) or wish_refusal(preferences, node, use, usage)
 
 
-def count_refusals(pool: FeasibleNodes, preferences: Preferences) -> dict[str, int]:
-    """How many nodes each filter rejects, by code. Call this only if no node accepts the task."""
-    usage = pool.usage
-    away = len(usage.rows) - len(usage.up)
-    counts = {"ready": away} if away else {}
-    if pool.best() is None:
-        return {**counts, **{code: n for code, n in pool.counts.items() if n}}
-    for node in usage.rows.values():
-        if takes_tasks(node):
-            code = pool.verdict(node.id) or wish_refusal(preferences, node, usage.nodes[node.id], usage)
-            if code:
-                counts[code] = counts.get(code, 0) + 1
-    pool.meter.cost += len(usage.up)
-    return counts
-
-
 def texts(usage: ClusterUsage, preferences: Preferences, counts: Mapping[str, int]) -> tuple[Reason, ...]:
     """Reasons without nearest misses, sorted by number of nodes, then by the order of the filters."""
     order = list(TEXTS)
@@ -148,7 +131,7 @@ def reasons(
     only: str = "",
 ) -> tuple[Reason, ...]:
     """Reasons with the nearest miss of each filter. Checks every node, or only the one with id ``only``."""
-    nodes = [usage.rows[only]] if only in usage.rows else ([] if only else list(usage.rows.values()))
+    nodes = [usage.rows[only]] if only in usage.rows else ([] if only else usage.list_nodes())
     refused: dict[str, list[Node]] = {}
     for node in nodes:
         code = refusal_of(usage, requirements, preferences, node) if only or takes_tasks(node) else "ready"

@@ -1,8 +1,8 @@
 """Everything that is in use: node resources, host ports, addresses, published ports, numbers.
 
 Derived from the stored rows and updated incrementally, so that the cost of a decision depends on the service, not on the cluster. A pass also applies
-its tentative writes here and reverts them at its end. Changed nodes are listed in a changelog, from which the scheduler updates its caches
-(``control.memory``).
+its tentative writes here and reverts them at its end. Changed nodes are listed in a changelog, from which the scheduler updates its cache
+(``node_cache``).
 """
 
 from __future__ import annotations
@@ -81,6 +81,7 @@ class ClusterUsage:
         # ids of nodes whose row or usage changed, in order; only the latest entries are kept
         self.changelog: list[str] = []
         self.written = 0  # total number of entries written
+        self.nodes_read = 0  # how often a search has examined a node, which counts as work of a pass
         self.on_task: Callable[[Task], None] = lambda task: None  # noqa: ARG005 - called for each task whose row changes, also tentatively
         self._revisions: dict[str, Revision] = {}
         self._taken: dict[str, _Taken] = {}  # revision id -> what each of its tasks uses
@@ -135,11 +136,22 @@ class ClusterUsage:
             if node_id in self.nodes:
                 self.nodes[node_id].failures.pop(id_, None)
 
+    def list_nodes(self) -> list[Node]:
+        """Return all nodes for a search."""
+        self.nodes_read += len(self.rows)
+        return list(self.rows.values())
+
+    def list_changed_nodes(self, position: int) -> set[str] | None:
+        """Return the ids of the nodes that changed since ``written`` was ``position``; None if that is too long ago."""
+        start = len(self.changelog) - (self.written - position)
+        return set(self.changelog[start:]) if start >= 0 else None
+
     def failures(self, node_id: str, revision_id: str, now: int) -> int:
         """How often a revision failed on a node recently; 0 if too rarely to count against the node."""
         use = self.nodes.get(node_id)
-        times = use.failures.get(revision_id, ()) if use is not None and use.failures else ()
-        recent = sum(1 for at in times if at > now - FAILURE_MEMORY)
+        if use is None or revision_id not in use.failures:
+            return 0
+        recent = sum(1 for at in use.failures[revision_id] if at > now - FAILURE_MEMORY)
         return recent if recent >= FAILURES_THAT_COUNT else 0
 
     def forgiven_at(self, revision_id: str, now: int) -> int:
@@ -251,6 +263,7 @@ class ClusterUsage:
                     _count(self.addresses[part.network_id], bare(part.address), sign)
             if attachment.node_address:
                 _count(self.node_addresses[attachment.node_id], attachment.node_address, sign)
+                self._touch(attachment.node_id)
 
     def _network(self, old: Network | None, new: Network | None) -> None:
         if old is not None:

@@ -100,7 +100,7 @@ def test_one_service_nobody_can_decide_about_does_not_stop_the_others(
                     patch,
                     scheduler,
                     "_place_group",
-                    lambda p, revision, *_: named(cluster, revision.service_id) == "bad",
+                    lambda tx, tasks, count, needs, avoid: named(cluster, needs.service.id) == "bad",
                 )
             bad, first = declare(cluster, "bad"), declare(cluster, "first")
             await asyncio.sleep(1)

@@ -93,6 +93,8 @@ def standing(
         notes += _describe_start(service, task)
         if found is not None and found.fits:
             notes.append(f"{found.fits} node{'' if found.fits == 1 else 's'} would accept it now")
+        elif found is not None:
+            notes += _separate_rejections(found)
         told.append(TaskReport(task, task.reasons if found is None else found.reasons, tuple(notes)))
     state = classify_service(view, service, now)
     halted = f"the service is stopped: swarmctl start {service.spec.name}, or the next deployment, starts it"
@@ -164,6 +166,15 @@ def _explained(
     if key not in seen:
         seen[key] = explain(view, usage, revision, service, key[1], key[2])
     return seen[key]
+
+
+def _separate_rejections(found: Explanation) -> list[str]:
+    """Separate excluded nodes from those that lack room, unless the reasons are all of one kind."""
+    counts = [(one.code, one.nodes) for one in found.reasons]
+    if not found.excluded or counts == [(one.code, one.nodes) for one in found.excluded]:
+        return []
+    kinds = (("excluded", found.excluded), ("eligible, but without room", found.lacking_room))
+    return [f"{kind}: {'; '.join(one.text for one in reasons)}" for kind, reasons in kinds if reasons]
 
 
 def _describe_update(

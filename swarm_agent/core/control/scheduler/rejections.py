@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections import Counter
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.feasibility import (
@@ -17,6 +18,7 @@ from swarm_agent.core.control.scheduler.feasibility import (
     preferences_of,
     refusal,
     state_of,
+    static_refusal,
     wish_refusal,
 )
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage, takes_bound_tasks, takes_tasks
@@ -38,7 +40,9 @@ class Explanation(NamedTuple):
     """What would happen to a task: ``fits`` nodes accept it, the others reject it for these reasons."""
 
     fits: int
-    reasons: tuple[Reason, ...]
+    reasons: tuple[Reason, ...]  # in Docker's order of filters, which checks resources before constraints
+    excluded: tuple[Reason, ...] = ()  # about the nodes that the task could not use even if they were empty
+    lacking_room: tuple[Reason, ...] = ()  # about the other rejected nodes
 
 
 def lacks_allocation(task: Task) -> bool:
@@ -68,30 +72,39 @@ def explain(
     preferences = preferences_of(revision, service, view, usage, avoid, preset=bool(preset))
     if preset and preset not in usage.rows:
         return Explanation(0, texts(usage, preferences, {"ready": 1}))
-    nodes = (usage.rows[preset],) if preset else usage.rows.values()
-    counts, fits = _count(usage, requirements, preferences, nodes, is_bound=bool(preset))
-    return Explanation(fits, reasons(usage, view, requirements, preferences, counts, preset))
+    rejected = _list_rejected(usage, requirements, preferences, preset)
+    counts = {code: len(nodes) for code, nodes in rejected.items()}
+    excluded: Counter[str] = Counter()
+    lacking_room: Counter[str] = Counter()
+    for code, nodes in rejected.items():
+        for node in nodes:
+            exclusion = code if code == "ready" else _find_exclusion(usage, requirements, preferences, node)
+            (excluded if exclusion else lacking_room)[exclusion or code] += 1
+    return Explanation(
+        (1 if preset else len(usage.rows)) - sum(counts.values()),
+        reasons(usage, view, requirements, preferences, counts, preset),
+        texts(usage, preferences, excluded),
+        texts(usage, preferences, lacking_room),
+    )
 
 
-def _count(
-    usage: ClusterUsage,
-    requirements: Requirements,
-    preferences: Preferences,
-    nodes: Iterable[Node],
-    *,
-    is_bound: bool,
-) -> tuple[dict[str, int], int]:
-    counts: dict[str, int] = {}
-    fits = 0
-    for node in nodes:
-        code = (
-            refusal_of(usage, requirements, preferences, node) if is_bound or takes_tasks(node) else "ready"
-        )
+def _list_rejected(
+    usage: ClusterUsage, requirements: Requirements, preferences: Preferences, only: str
+) -> dict[str, list[Node]]:
+    """Return the rejected nodes by the filter's code. Checks every node, or only the one with id ``only``."""
+    rejected: dict[str, list[Node]] = {}
+    for node in filter(None, [usage.rows.get(only)] if only else usage.list_nodes()):
+        code = refusal_of(usage, requirements, preferences, node) if only or takes_tasks(node) else "ready"
         if code:
-            counts[code] = counts.get(code, 0) + 1
-        else:
-            fits += 1
-    return counts, fits
+            rejected.setdefault(code, []).append(node)
+    return rejected
+
+
+def _find_exclusion(
+    usage: ClusterUsage, requirements: Requirements, preferences: Preferences, node: Node
+) -> str:
+    """Return the code of a filter that rejects an available node however much room it has; "" if none does."""
+    return static_refusal(requirements, node) or wish_refusal(preferences, node, NodeUsage(), usage)
 
 
 def refusal_of(usage: ClusterUsage, requirements: Requirements, preferences: Preferences, node: Node) -> str:
@@ -131,12 +144,10 @@ def reasons(
     only: str = "",
 ) -> tuple[Reason, ...]:
     """Reasons with the nearest miss of each filter. Checks every node, or only the one with id ``only``."""
-    nodes = [usage.rows[only]] if only in usage.rows else ([] if only else usage.list_nodes())
-    refused: dict[str, list[Node]] = {}
-    for node in nodes:
-        code = refusal_of(usage, requirements, preferences, node) if only or takes_tasks(node) else "ready"
-        if code:
-            refused.setdefault(code, []).append(node)
+    refused = _list_rejected(usage, requirements, preferences, only)
+    if small := refused.get("resources"):  # more room on an excluded node would not help
+        eligible = [node for node in small if not _find_exclusion(usage, requirements, preferences, node)]
+        refused["resources"] = eligible or small
     out = []
     for reason in texts(usage, preferences, counts):
         miss = _MISSES.get(reason.code)

@@ -574,6 +574,35 @@ def test_why_shows_the_nearest_miss_of_now(desk: SchedulerFixture) -> None:
     assert told.notes == ("1 node would accept it now",)
 
 
+def test_why_separates_excluded_nodes_from_those_that_lack_room(desk: SchedulerFixture) -> None:
+    desk.node("n1", memory=2 * GiB, labels={"disk": "ssd"})
+    ssd = Placement(constraints=("node.labels.disk==ssd",))
+    service = desk.service("db", resources=reserving(memory_bytes=9 * GiB), placement=ssd)
+    (task,) = desk.place("db")
+    assert task.status.err == "no suitable node (insufficient resources on 3 nodes)", "as with Docker"
+    assert why(task) == [("resources", 3, "requests 9 GiB of memory, only 2 GiB available on n1")]
+    (report,) = standing(desk.store, desk.usage, service, 0).tasks
+    assert report.notes == (
+        "excluded: scheduling constraints not satisfied on 2 nodes",
+        "eligible, but without room: insufficient resources on 1 node",
+    )
+    desk.node("n1", memory=2 * GiB)
+    (report,) = standing(desk.store, desk.usage, service, 0).tasks
+    assert report.notes == ("excluded: scheduling constraints not satisfied on 3 nodes",)
+
+
+@pytest.mark.parametrize(
+    "template",
+    [{"resources": reserving(memory_bytes=9 * GiB)}, {"placement": Placement(constraints=("node.id==n9",))}],
+)
+def test_why_does_not_repeat_reasons_of_one_kind(desk: SchedulerFixture, template: dict[str, Any]) -> None:
+    service = desk.service("db", **template)
+    desk.place("db")
+    (report,) = standing(desk.store, desk.usage, service, 0).tasks
+    assert report.reasons
+    assert report.notes == ()
+
+
 def test_explaining_a_placement_that_is_not_asked_for_changes_nothing(desk: SchedulerFixture) -> None:
     desk.node("n1", labels={"disk": "ssd"})
     service = desk.service("web", placement=Placement(constraints=("node.labels.disk==ssd",)))

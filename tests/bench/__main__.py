@@ -10,6 +10,7 @@ services, beside Docker's (``api``), ``./run bench dashboard`` what open pages c
 ``./run bench images`` compares uploaded images with a registry (``images``).
 ``./run bench https`` compares the reverse proxy with Traefik (``https``).
 ``./run bench scale`` compares thirty hosts, and one with 200 tasks (``scale``).
+``./run bench releases`` compares this checkout with the last two releases (``against_releases``).
 ``./run bench distant`` measures the daily commands over a slow link, and ``site.yml`` (``distant``).
 """
 
@@ -24,13 +25,13 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from devtools.hosts import releases
 from tests.bench import (
+    against_releases,
     api,
     capacity,
     dashboard,
@@ -50,12 +51,13 @@ from tests.bench import (
 )
 from tests.bench.report import render
 from tests.bench.sections import sections
-from tests.bench.subjects import Docker, Ours, Subject, cpu_seconds, floor, pss_mb, timed
+from tests.bench.subjects import Docker, Ours, Subject, cpu_seconds, creates, floor, pss_mb, timed
 from tests.cluster.cpu_groups import prioritize_agents
 from tests.cluster.network.lab import ROOT, until
 from tests.cluster.swarm_lab import IMAGE, Lab, swarm_lab
 
 RAW = ROOT / ".cache" / "bench.json"
+SHORT_HEARTBEAT_NS = 1_000_000_000  # Docker Swarm marks a node down after three periods
 FLOORS = {"floor_host": ["host"], "floor_bridge": ["bridge"], "floor_two_bridges": ["outer", "inner"]}
 
 
@@ -167,6 +169,25 @@ def lose_worker_after_starts(subject: Subject) -> float:
     return worker_loss(subject)
 
 
+def lose_worker_with_short_heartbeat(subject: Subject) -> float:
+    """Like ``worker_loss``, with a heartbeat period that gives Docker Swarm a timeout like ours."""
+    default = set_heartbeat_period(subject, SHORT_HEARTBEAT_NS)
+    took = worker_loss(subject)
+    set_heartbeat_period(subject, default)
+    return took
+
+
+def set_heartbeat_period(subject: Subject, nanoseconds: int) -> int:
+    """Change the period, wait until every node has received it, and return the previous one."""
+    via = subject.leader()
+    swarm = subject.ok(via, "GET", "/swarm")
+    previous: int = swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"]
+    swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"] = nanoseconds
+    subject.ok(via, "POST", f"/swarm/update?version={swarm['Version']['Index']}", swarm["Spec"])
+    time.sleep(previous / 1e9 + 1)  # a node gets the new period with its next heartbeat
+    return previous
+
+
 def rolling_update(subject: Subject, order: str) -> float:
     via = subject.leader()
     config = {"Parallelism": 1, "Order": order, "Monitor": 1_000_000_000}
@@ -190,25 +211,6 @@ def rolling_update(subject: Subject, order: str) -> float:
     took = timed(run)
     subject.remove(via, "roll")
     return took
-
-
-def creates(subject: Subject, clients: int, count: int = 200) -> float:
-    """Services (of no replicas) created per second through the leader's API."""
-    via = subject.leader()
-
-    def one(index: int) -> str:
-        return subject.create(via, f"c{clients}x{index}", 0)
-
-    started = time.monotonic()
-    if clients == 1:
-        ids = [one(i) for i in range(count)]
-    else:
-        with ThreadPoolExecutor(clients) as pool:
-            ids = list(pool.map(one, range(count)))
-    rate = count / (time.monotonic() - started)
-    for service in ids:
-        subject.ok(via, "DELETE", f"/services/{service}")
-    return rate
 
 
 def footprint(subject: Subject, seconds: float = 20.0) -> dict[str, float]:
@@ -259,6 +261,8 @@ def measure(kind: type[Subject], runs: int, folder: Path) -> dict[str, object]:
         ]
         if kind is Ours:
             steps.insert(-1, ("worker_loss_after_starts", lambda: lose_worker_after_starts(subject)))
+        else:
+            steps.insert(1, ("worker_loss_short", lambda: lose_worker_with_short_heartbeat(subject)))
         out["footprint"] = footprint(subject)
         say(f"  {subject.name}: footprint {out['footprint']}")
         for name, step in steps:
@@ -282,6 +286,7 @@ def main() -> None:
         "playbook": playbook.main,
         "distant": distant.main,
         "scale": scale.main,
+        "releases": against_releases.main,
         "usage": usage.main,
         "volumes": volumes.main,
         "silent": silent.main,

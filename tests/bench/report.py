@@ -23,7 +23,9 @@ Median of {runs} runs, with the range.
   The floor varies up to twofold between invocations, so a ratio to it can fall below 1.
 - **leader process killed**: from kill -9 to the next acknowledged write. This resets connections, so it is detected
   sooner than a [silent host](#a-silent-host).
-- **worker loss**: from cutting a host's link until all six tasks run on the others.
+- **worker loss**: from cutting a host's link until all six tasks run on the others. Most of it is the timeout:
+  3.5 s for us, and three heartbeat periods for Docker Swarm, whose default period is 5 s. A second row
+  sets Docker's period to 1 s, with `docker swarm update --dispatcher-heartbeat 1s`.
 - **rolling update**: ten replicas, one at a time, no delay, monitor 1 s, until all ten run the new image.
 - **creates**: services without replicas created per second through the leader's API, by one client and by sixteen.
   A run lasts under a second, and these rows vary by a third between invocations.
@@ -37,6 +39,7 @@ ROWS = (
     ("50 replicas, overlay, s", "replicas_50_overlay", False),
     ("leader process killed, s", "failover", False),
     ("worker loss to replacement, s", "worker_loss", False),
+    ("the same, with a heartbeat period of 1 s for Docker, s", "worker_loss_short", False),
     ("rolling update of 10, stop-first, s", "update_10_stop_first", False),
     ("rolling update of 10, start-first, s", "update_10_start_first", False),
     ("creates per second, 1 client", "creates_per_s_1", True),
@@ -46,6 +49,7 @@ ROWS = (
 
 def render(results: dict[str, Any]) -> str:
     ours, docker = results["ours"], results["docker"]
+    ours = {**ours, "worker_loss_short": ours["worker_loss"]}
     lines = [METHOD.format(machine=describe_machine(), runs=ours["failover"]["runs"])]
     lines += ["| what | swarm-agent | Docker Swarm | ratio (ours / Docker's) |", "|---|---|---|---|"]
     for text, key, _ in ROWS:

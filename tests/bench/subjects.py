@@ -167,6 +167,25 @@ class Docker(Subject):
         return [engine.pid] if engine is not None else []
 
 
+def creates(subject: Subject, clients: int, count: int = 200) -> float:
+    """Services (of no replicas) created per second through the leader's API."""
+    via = subject.leader()
+
+    def one(index: int) -> str:
+        return subject.create(via, f"c{clients}x{index}", 0)
+
+    started = time.monotonic()
+    if clients == 1:
+        ids = [one(i) for i in range(count)]
+    else:
+        with ThreadPoolExecutor(clients) as pool:
+            ids = list(pool.map(one, range(count)))
+    rate = count / (time.monotonic() - started)
+    for service in ids:
+        subject.ok(via, "DELETE", f"/services/{service}")
+    return rate
+
+
 def floor(lab: Lab, count: int, networks: Sequence[str], parallel: int = 8) -> float:
     """Seconds for the same containers by plain engine calls: create and start, spread over the hosts."""
 

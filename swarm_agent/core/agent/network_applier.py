@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 RECHECK_EVERY_S = 60.0
 FULL_RECHECK_EVERY = 15  # rechecks; it reloads every rule
-BURST, INTERVAL_S = 10, 0.2  # after so many changes in a row, additions are applied at this interval
+BURST, INTERVAL_S = 10, 1.0  # after so many changes in a row, additions are applied at this interval
 RETRY_S = 0.5
 REMEMBERED_NAMES = 1024
 LATE_S = 15.0  # for a change

@@ -336,6 +336,9 @@ class StackDraft:
             accepted = AcceptedService(usage, service, may_forecast=number < MAX_FORECASTS)
             found = service_rows.warnings(self._backend, self.view, accepted)
             self.warnings += stack_warnings.name_service(service.spec, found)
+        store = self._backend.store
+        previous = list(filter(None, (store.services.get(one.id) for one, _ in self.services)))
+        self.warnings += standbys.list_ended(store, self.view, previous)
         remaining = [one.spec for one in list_services(self.view, self._name)] if self.removed else []
         for service in self.removed:
             unmounted = kept_volumes.list_unmounted(service.spec, remaining).values()

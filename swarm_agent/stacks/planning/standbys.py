@@ -99,6 +99,16 @@ def review(
     return report, report.list_warnings(is_new=is_new)
 
 
+def list_ended(before: View, after: View, services: Sequence[Service]) -> list[str]:
+    """Warn of volumes that stay in use but lose their standbys. ``services``: as in ``before``."""
+    protected = (name for group in standby_needs.list_groups(before, services) for name in group.volumes)
+    used = (name for name in protected if data_map.list_writers(after, name))
+    ended = sorted(name for name in used if not data_map.wants_standbys(after, name))
+    if not ended:
+        return []
+    return [f"this change ends the standbys of {join_names(ended)}, so that data will no longer fail over"]
+
+
 def describe(report: StandbyReport | None) -> Json:
     """Return the key that a response gets for the report."""
     return {} if report is None else {"Standbys": msgspec.to_builtins(report)}

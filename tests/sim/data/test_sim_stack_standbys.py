@@ -297,7 +297,12 @@ def test_line_is_added_to_a_running_stack_and_removed_again(play, chosen):
         again = await site.deploy(SMALL, **defaults)
         assert (again["Changes"], again["Warnings"]) == ([], [])
         assert (await c.api("GET", STACK))["Drift"] == []
+        ending = "this change ends the standbys of "
+        plan = await site.deploy(SMALL, 0, verb="plan", **defaults)
+        (warning,) = (text for text in plan["Warnings"] if text.startswith(ending))
+        assert all(name in warning for name in ("shop_data", REDIS))
         undone = await c.api("POST", f"{STACK}/rollback", {"To": 1})
+        assert warning not in undone["Warnings"]
         assert any(f"keeps its labels {GROUP_LABEL}" in text for text in undone["Warnings"])
         assert all(GROUP_LABEL in site.get_labels(name) for name in SMALL)
 

@@ -39,6 +39,15 @@ def needs_image(spec: ContainerSpec) -> bool:
     return bool(server and catalogue.PRODUCTS[server.product].option) and not list_server_data(spec)
 
 
+def states_directory(spec: ContainerSpec, facts: ImageFacts) -> bool:
+    """Whether the settings of the service or its image name the data directory. Otherwise it is inferred."""
+    return _has_directory_option(servers.recognize(spec, facts.build_config()))
+
+
+def _has_directory_option(server: servers.Server | None) -> bool:
+    return bool(server and server.is_standard and catalogue.PRODUCTS[server.product].option)
+
+
 def list_server_data(spec: ContainerSpec, images: Mapping[str, ImageFacts] | None = None) -> set[ServerData]:
     """Return where the container's server writes. An unknown image counts only with its own command.
 
@@ -50,7 +59,7 @@ def list_server_data(spec: ContainerSpec, images: Mapping[str, ImageFacts] | Non
     if server is None and (spec.command or spec.args):
         return set()
     product, written = catalogue.get_origin(server.product) if server else "", _list_written(spec)
-    if server and server.is_standard and catalogue.PRODUCTS[server.product].option:
+    if server and _has_directory_option(server):
         settings = servers.combine_settings(spec, image)
         source, path = servers.locate(settings.mounts, servers.find_directory(server, settings))
         return {ServerData(product, source, path) for mount in written if mount.source == source}

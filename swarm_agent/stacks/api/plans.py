@@ -70,7 +70,7 @@ async def plan(backend: Leader, command: PlanService) -> Response:
         action = "update" if touched else "none"
     if action != "none":
         await run_surveys(backend, [spec])
-        await check_new_servers(backend, store, [after], None)
+        warnings += await check_new_servers(backend, store, [after], None)
     return json_response(
         {
             "Action": action,

@@ -72,10 +72,11 @@ async def _apply(backend: Leader, command: ApplyStack, warnings: list[str]) -> R
     draft, index = prepare(), backend.store.index
     live = await survey_live_files(backend, command.name, draft, is_rollback=False)
     await run_surveys(backend, command.spec.services)
-    await check_new_servers(backend, draft.view, (one for one, _ in draft.services), command.registry_auth)
-    hidden = await hidden_files.list_warnings(backend, [service.spec for service, _ in draft.services])
-    warnings += hidden
-    if hidden or backend.store.index != index:
+    changed = [service for service, _ in draft.services]
+    probed = await check_new_servers(backend, draft.view, changed, command.registry_auth)
+    probed += await hidden_files.list_warnings(backend, [service.spec for service in changed])
+    warnings += probed
+    if probed or backend.store.index != index:
         draft = prepare()
     if command.dry_run:
         _check_uploaded(backend, draft)

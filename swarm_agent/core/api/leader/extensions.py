@@ -96,8 +96,9 @@ class Admission:
     """These raise UserError to refuse a ``CheckedChange``. The view has the state before it."""
     secret_uses: tuple[Callable[[View, Service, Secret | Config], bool], ...]
     """Whether a service needs a secret that its tasks do not mount, which then cannot be removed."""
-    probes: tuple[Callable[[Reader, View, Sequence[Service], Mapping[str, str]], Awaitable[None]], ...]
-    """Checks of new services that wait for nodes or registries. They get the logins by service name."""
+    probes: tuple[Callable[[Reader, View, Sequence[Service], Mapping[str, str]], Awaitable[list[str]]], ...]
+    """Checks of new services that wait for nodes or registries. Each gets the logins by service name, and
+    returns warnings."""
 
     # Changes to a service before it is stored.
     defaults: tuple[SpecDefaults, ...]

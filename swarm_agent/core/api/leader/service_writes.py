@@ -51,9 +51,9 @@ async def create(backend: Leader, command: CreateService) -> Response:
         service = _amend(backend, view, service, replaced)
         return [*_list_deletions(replaced), Put(revision, 0), Put(service, 0)]
 
-    await _probe(backend, command, Service(id=id_, spec=spec))
+    notices = await _probe(backend, command, Service(id=id_, spec=spec))
     await write_until(backend, id_, decide)
-    said = _warnings(backend, usage, id_)
+    said = notices + _warnings(backend, usage, id_)
     return json_response({"ID": id_, "Warnings": said or None}, 201)
 
 
@@ -99,13 +99,14 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     return json_response({"Warnings": [*notices, *_warnings(backend, usage, service.id)] or None})
 
 
-async def _probe(backend: Leader, command: CreateService, service: Service) -> None:
+async def _probe(backend: Leader, command: CreateService, service: Service) -> list[str]:
     """Run the checks that wait for nodes or registries, unless the name already rules the service out."""
-    name = service.spec.name or ""
+    name, warnings = service.spec.name or "", []
     if not name_is_taken(backend.store.services, name):
         view, _ = _remove_replaced(backend.store, command.replaces)
         for probe in backend.admission.probes:
-            await probe(backend, view, [service], {name: command.registry_auth})
+            warnings += await probe(backend, view, [service], {name: command.registry_auth})
+    return warnings
 
 
 def _amend(backend: Leader, view: View, service: Service, replaced: list[Service]) -> Service:

@@ -18,6 +18,7 @@ IMAGES = {
     "bitnami/postgresql:17": ImageFacts(cmd=("run.sh",), volumes=(BITNAMI, "/docker-entrypoint-initdb.d")),
     "linuxserver/mariadb:11": ImageFacts(entrypoint=("/init",), volumes=("/config",)),
 }
+INFERRED = ("bitnami/postgresql:17", "linuxserver/mariadb:11")  # they name no data directory
 layouts = pytest.mark.parametrize(
     ("image", "target", "has_data"),
     [
@@ -42,12 +43,14 @@ def build_spec(image, target, replicas):
 
 
 @layouts
-def test_new_service_with_two_servers_is_refused(tmp_path, image, target, has_data):
+def test_new_service_with_two_servers_is_refused_or_warned(tmp_path, image, target, has_data):
+    is_refused = has_data and image not in INFERRED
+
     async def story(home):
         await prepare(home)
         home.backend.registry.update(IMAGES)
         status, response = await home.ask("POST", "/services/create", build_spec(image, target, 2))
-        assert (status, "two database servers" in str(response)) == (400 if has_data else 201, has_data)
+        assert (status, "two database servers" in str(response)) == (400 if is_refused else 201, has_data)
 
     play(tmp_path, story)
 
@@ -57,9 +60,22 @@ def test_stack_is_refused_only_until_it_is_deployed(tmp_path):
         await prepare(home)
         home.backend.registry.update(IMAGES)
         for replicas, expected in ((2, 400), (1, 200), (2, 200)):
-            stack = {"Services": [build_spec("linuxserver/mariadb:11", "/config", replicas)]}
+            stack = {"Services": [build_spec("postgres:18", f"{HOME}/18/docker", replicas)]}
             status, response = await home.ask("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": stack})
             assert (status, "two database servers" in str(response)) == (expected, expected == 400), response
+
+    play(tmp_path, story)
+
+
+def test_servers_with_inferred_directories_may_share_a_volume(tmp_path):
+    async def story(home):
+        await prepare(home)
+        home.backend.registry.update(IMAGES)
+        specs = [build_spec("bitnami/postgresql:17", BITNAMI, 1) | {"Name": f"shop_{one}"} for one in "ab"]
+        stack = {"Spec": {"Services": specs}}
+        status, response = await home.ask("POST", "/swarm-agent/stacks/shop/deploy", stack)
+        assert status == 200, response
+        assert any(one.startswith("unless each server has a data directory") for one in response["Warnings"])
 
     play(tmp_path, story)
 

@@ -127,7 +127,6 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     trimming.cancel()
     host_stops = await is_host_stopping()
     if host_stops:
-        log.info("the host is shutting down; stopping its tasks")
         extend_timeout(shutdown.LIMIT_S + shutdown.DELAY_S + STOP_MARGIN_S)
         await daemon.stop_tasks()
     else:

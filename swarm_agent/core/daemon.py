@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import random
 import socket
 from collections.abc import AsyncGenerator, Mapping
@@ -61,6 +63,8 @@ if TYPE_CHECKING:
     from swarm_agent.core.manager.log_reading import LogLine, LogQuery
     from swarm_agent.core.manager.manager import Manager
 
+log = logging.getLogger(__name__)
+
 
 class Daemon:
     """One agent process. Implements ``core.api.backend.Backend``."""
@@ -81,6 +85,7 @@ class Daemon:
         self._environment = environment or Environment(rpc=Grpc(Path(f"{config.socket}.rpc")))
         self._events: ClusterEvents | None = None
         self._events_of: Store | None = None
+        self._shutdown_lock, self._has_stopped_tasks = asyncio.Lock(), False
         self.api = Api(self)
         self.server = HttpServer(self.api.handle, StreamLedger(config.socket))
         self._socket = ApiSocket(config.socket, config.engine_socket, Path(config.state_dir) / "net")
@@ -136,11 +141,16 @@ class Daemon:
         self.host.resume()
 
     async def stop_tasks(self) -> None:
-        """Stop this host's tasks, because it shuts down."""
-        state_dir, write = Path(self.config.state_dir), self._environment.write_state
-        member = self.member
-        containers = member.workload.containers if member else self._environment.containers(self.engine)
-        await shutdown.HostShutdown(member, containers, state_dir, write).run()
+        """Stop this host's tasks, because it shuts down. A later call does not wait for the network again."""
+        async with self._shutdown_lock:
+            if self._has_stopped_tasks:
+                return
+            log.info("the host is shutting down; stopping its tasks")
+            state_dir, write = Path(self.config.state_dir), self._environment.write_state
+            member = self.member
+            containers = member.workload.containers if member else self._environment.containers(self.engine)
+            await shutdown.HostShutdown(member, containers, state_dir, write).run()
+            self._has_stopped_tasks = True
 
     async def stop(self, *, pausing: bool = False) -> None:
         """``pausing``: the process is expected to start again within seconds."""

@@ -3,6 +3,7 @@
 import argparse
 
 from tests.servers.lab import ServerLab, build_images
+from tests.servers.vpn import unpack_tools
 
 parser = argparse.ArgumentParser(prog="python -m tests.servers", allow_abbrev=False, description=__doc__)
 parser.add_argument(
@@ -11,6 +12,7 @@ parser.add_argument(
 action = parser.parse_args().action
 if action == "prepare":
     build_images()
+    unpack_tools()
 elif action == "update":
     with ServerLab().open(keep=True) as lab:
         lab.play()

@@ -401,8 +401,8 @@ def _check_return(site, number):
 
 
 @contextlib.contextmanager
-def open_site(keep=False, checkout=ROOT):
-    with ServerLab(checkout).open(keep) as lab:
+def open_site(keep=False, checkout=ROOT, kind=ServerLab):
+    with kind(checkout).open(keep) as lab:
         site = Site(lab)
         with site.watch.watching(), site.customers.ordering():
             yield site

@@ -248,13 +248,15 @@ class ServerLab:
             file.write("x-swarm-standbys: 1\n")
         return ["compose.yaml", "grace.yaml"]
 
+    def get_host_variables(self, number):
+        return {} if number in self.present else {"swarm_node_state": self.managers[number]}
+
     def _write_inventory(self):
         path = self.hosts.write_inventory(list(self.managers), [])
         inventory = json.loads(path.read_text())
         swarm = inventory["all"]["children"]["swarm"]
-        for number in self.managers.keys() - self.present:
-            host = swarm["children"]["managers"]["hosts"][self.hosts.name(number)]
-            host["swarm_node_state"] = self.managers[number]
+        for number in self.managers:
+            swarm["children"]["managers"]["hosts"][self.hosts.name(number)] |= self.get_host_variables(number)
         inventory["swarm_proxies"] = {"children": {"managers": None}}
         repository = f"rest:http://{self.hosts.subnet[1]}:{BACKUP_PORT}"
         target = {"repository": repository, "schedule": "@yearly", "secret": "restic", "env_secret": "login"}

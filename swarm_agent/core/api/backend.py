@@ -208,6 +208,9 @@ class Backend(Leader, Protocol):
     def certificate_trouble(self) -> str:
         """Why this node's certificate is or will soon be refused; "" if nothing is wrong."""
 
+    async def stop_tasks(self) -> None:
+        """Stop this host's tasks, because it shuts down."""
+
     def describe_tls_port(self, host: str) -> tuple[int, str]:
         """Return the port of ``api_addr``, and the operator's CA that verifies it, if any, as PEM.
 

@@ -7,7 +7,7 @@ Each row has where the call runs, who may make it, its handler, and its descript
 from __future__ import annotations
 
 from swarm_agent.core.api.docker import attach, containers, events, info, networks, swarm
-from swarm_agent.core.api.native import restarts
+from swarm_agent.core.api.native import host_shutdown, restarts
 from swarm_agent.core.api.routing import (
     ADMIN,
     DEPLOYER,
@@ -171,6 +171,9 @@ ROUTES = (
     route(NODE, ADMIN, "POST /swarm-agent/announce-restart", restarts.announce,
           "Keep this node from being marked down until its agent has restarted, for so many seconds at most",
           query=("seconds",)),
+    route(NODE, ADMIN, "POST /swarm-agent/prepare-shutdown", host_shutdown.stop_tasks,
+          "Stop this node's tasks and send its last snapshots. Refused unless the host is shutting down",
+          "text/plain"),
     route(LEADER, ADMIN, "POST /swarm-agent/rebalance", revisions.parse_rebalance,
           "Preview a rebalance, or start it with Apply", answers.MovesView, takes=openapi.RebalanceRequest),
     route(MANAGER, VIEWER, "GET /swarm-agent/services/{id}/revisions", revisions.list_,

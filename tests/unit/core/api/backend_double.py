@@ -252,6 +252,9 @@ class BackendDouble:
     async def leave(self, *, force: bool) -> None:
         self.called.append(("leave", force))
 
+    async def stop_tasks(self) -> None:
+        self.called.append("stop_tasks")
+
     async def announce_restart(self, seconds: float) -> None:
         self.called.append(("announce_restart", seconds))
 

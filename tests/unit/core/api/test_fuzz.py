@@ -115,7 +115,7 @@ BODIES: dict[str, tuple[Any, ...]] = {
     "/swarm-agent/volumes/{}/accept": ({"Service": "web", "Slot": 1},),
     "/swarm-agent/mutes": ({"Code": "NODE_DOWN", "Node": "host2", "For": 3600 * SECOND, "Because": "being repaired"},),
     "/swarm-agent/rebalance": ({"Services": ["web"], "Apply": True},), "/swarm-agent/log-level": ({"Level": "info"},),
-    "/swarm-agent/announce-restart": ({},),
+    "/swarm-agent/announce-restart": ({},), "/swarm-agent/prepare-shutdown": ({},),
 }  # fmt: skip
 WORDS = (
     "", "web", "a" * 300, "\x00", "ü☃", "\ud800", "{{", "{{.Task.Name}}", "{{.Node.Labels.x}}", "../..", "a b", "10.0.0.0/8", "::1", "::/0", "0", "-1", "1e999", "node.role==x",

@@ -167,7 +167,12 @@
 
     - name: Stop the agent, its network plugin and the reverse proxy
       swarm.cluster.swarm_unit:
-        units: [swarm-agent.service, swarm-agent-net.service, swarm-agent-wireguard.service, swarm-agent-proxy.service]
+        units:
+          - swarm-agent-shutdown.service
+          - swarm-agent.service
+          - swarm-agent-net.service
+          - swarm-agent-wireguard.service
+          - swarm-agent-proxy.service
         state: stopped
         enabled: false
 

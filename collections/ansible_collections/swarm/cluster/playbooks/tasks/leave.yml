@@ -27,7 +27,7 @@
 
 - name: Stop the agent and its network plugin
   swarm.cluster.swarm_unit:
-    units: [swarm-agent.service, swarm-agent-net.service, swarm-agent-wireguard.service]
+    units: [swarm-agent-shutdown.service, swarm-agent.service, swarm-agent-net.service, swarm-agent-wireguard.service]
     state: stopped
     enabled: false
 
@@ -135,6 +135,7 @@
       - {path: /etc/systemd/system/swarm-agent.service, state: absent}
       - {path: /etc/systemd/system/swarm-agent-net.service, state: absent}
       - {path: /etc/systemd/system/swarm-agent-wireguard.service, state: absent}
+      - {path: /etc/systemd/system/swarm-agent-shutdown.service, state: absent}
       - {path: /etc/systemd/system/docker.socket.d/swarm-agent.conf, state: absent}
       - {path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf, state: absent}
       - {path: /etc/systemd/system/docker-.scope.d, state: not_empty}

@@ -21,6 +21,8 @@ swarm_agent_files:
   - path: /etc/systemd/system/swarm-agent-wireguard.service
     state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
     content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') if swarm_agent_wireguard_go else '' }}"
+  - path: /etc/systemd/system/swarm-agent-shutdown.service
+    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-shutdown.service.j2') }}"
   # With the systemd cgroup driver, each container is a unit. Units stop in the reverse of this order.
   - path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf
     content: |

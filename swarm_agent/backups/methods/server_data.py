@@ -44,7 +44,7 @@ def states_directory(spec: ContainerSpec, facts: ImageFacts) -> bool:
     return _has_directory_option(servers.recognize(spec, facts.build_config()))
 
 
-def _has_directory_option(server: servers.Server | None) -> bool:
+def _has_directory_option(server: servers.DatabaseServer | None) -> bool:
     return bool(server and server.is_standard and catalogue.PRODUCTS[server.product].option)
 
 

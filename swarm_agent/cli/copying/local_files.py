@@ -44,7 +44,8 @@ def read_tree(root: Path) -> Iterator[Member]:
             with path.open("rb") if info.isreg() else contextlib.nullcontext() as data:
                 yield info, data
                 if data and data.read(1):
-                    raise Failed(f"{path} has grown while it was copied")
+                    warning = f"warning: {path} has grown, and only its first {info.size} bytes are copied"
+                    print(escape_controls(warning), file=sys.stderr)
             pending += sorted(path.iterdir(), reverse=True) if info.isdir() else ()
 
 

@@ -18,6 +18,8 @@ is_folder() { [ -d "$1" ] && [ ! -L "$1" ]; }
 
 # Arguments: the path, and a text if a link is to be followed. It prints an archive. Then it waits for the end
 # of its input, because the engine drops unread output soon after an exit.
+# GNU tar exits with 1 if a file has changed meanwhile. Its archive is then complete, except that it pads a
+# file that has shrunk with zeros. BusyBox exits with 1 for every error.
 READ = (
     _COMMON
     + r"""
@@ -28,7 +30,15 @@ exists "$path" || fail "$1 does not exist, or the task's user cannot reach it"
 [ -z "$2" ] || path=$(readlink -f "$path") || fail "cannot follow the link $1"
 case $1 in */. | */..) path=$path/ ;; esac
 name=${path##*/}
-cd -P "${path%/*}/" && tar -cf - -- "${name:-.}" || exit 1
+cd -P "${path%/*}/" || exit 1
+{ errors=$(LC_ALL=C tar -cf - -- "${name:-.}" 2>&1 >&3); code=$?; } 3>&1
+[ -z "$errors" ] || printf '%.2000s\n' "$errors" >&2
+case $code:$errors in
+  0:*) ;;
+  1:?*) case $(tar --version 2>&1) in *'GNU tar'*) ;; *) exit 1 ;; esac ;;
+  *) exit 1 ;;
+esac
+case $errors in *': File shrank by '*) exit 1 ;; esac
 mark
 read -r _
 exit 0

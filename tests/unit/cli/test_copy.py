@@ -290,3 +290,48 @@ def test_nearest_mount_decides():
 def test_volume_that_a_crashing_service_holds_needs_a_stop():
     with pytest.raises(Failed, match="swarmctl stop"):
         TaskMounts("sda /data ext4 ro 0 0", ["/data"]).check_target("/data/a", is_one_off=True)
+
+
+def change_log_during_copy(monkeypatch, way, change):
+    """Call ``change`` when about a tenth of src/log has been read."""
+    Path("src/log").write_bytes(b"a request\n" * 300_000)
+
+    def interrupt(pieces):
+        size = 0
+        for piece in pieces:
+            yield piece
+            before, size = size, size + len(piece[1] if way == "out" else piece)
+            if before < 300_000 <= size:
+                change()
+
+    if way == "out":
+        monkeypatch.setattr(tasks, "read_pieces", lambda output, **_: interrupt(output))
+    else:
+        encode = archives.encode
+        monkeypatch.setattr(archives, "encode", lambda *given: interrupt(encode(*given)))
+
+
+@BOTH_WAYS
+def test_growing_log_is_copied_with_a_warning(web, monkeypatch, way):
+    def append():
+        with Path("src/log").open("ab") as log:
+            log.write(b"another\n")
+
+    change_log_during_copy(monkeypatch, way, append)
+    assert web.copy(way, "src", "fresh") == ""
+    assert read_files("fresh") == {"a": "new", "sub/b": "new", "log": "a request\n" * 300_000}
+    (warning,) = (one for one in web.capsys.readouterr().err.splitlines() if one.startswith(b"warning: "))
+    assert b"src/log" in warning
+
+
+@BOTH_WAYS
+def test_log_that_shrinks_is_not_padded(web, monkeypatch, way):
+    change_log_during_copy(monkeypatch, way, lambda: os.truncate("src/log", 0))
+    assert "shr" in web.copy(way, "src", "fresh")
+    assert not Path("fresh").exists()
+
+
+def test_error_of_another_tar_is_no_warning(web):
+    web.replace_tar('[ "$1" = --version ] && echo "tar (busybox)" && exit; tar "$@"; echo denied >&2; exit 1')
+    assert "denied" in web.copy("out", "src", "fresh")
+    assert not Path("fresh").exists()

@@ -50,7 +50,7 @@ def _equal(left: Any, *others: Any) -> bool:
 
 def _less(left: Any, right: Any) -> bool:
     _comparable(left, right)
-    if _kind(left) in ("bool", "NoneType"):
+    if _kind(left) == "bool" or left is None or right is None:
         raise BadCall("invalid type for comparison")
     return bool(left < right)
 

@@ -112,6 +112,8 @@ def test_what_go_makes_of_it(text: str, result: str) -> None:
         ('{{eq 1 "a"}}', "incompatible types for comparison"),
         ("{{eq .List .List}}", "non-comparable type"),
         ("{{lt true false}}", "invalid type for comparison"),
+        ("{{lt 1 nil}}", "invalid type for comparison"),
+        ('{{ge "a" nil}}', "invalid type for comparison"),
         ("{{eq 1}}", "missing argument for comparison"),
         ("{{lt 1}}", "wrong number of args for lt: got 1"),
         ("{{and}}", "wrong number of args for and"),

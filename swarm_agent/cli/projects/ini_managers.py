@@ -65,7 +65,8 @@ def _choose_group(inventory: IniInventory, name: str) -> str:
     if not groups:
         value = next((one for one in wanted.values() if one.place), _DEFAULT)
         source = f", which {_VARIABLE} names at {value.place}" if value.place else ""
-        raise Failed(f"{name} has no host under [{value.text}]{source}")
+        hint = "" if value.place else " (swarmctl reads only inventories in the INI format)"
+        raise Failed(f"{name} has no host under [{value.text}]{source}{hint}")
     return groups[0]
 
 

@@ -132,7 +132,7 @@ def test_inventory_gives_only_host_user_and_port():
         ("[managers]\na ansible_host=-oProxyCommand=id", "is not like"),
         ("[managers]\na ansible_user='{{ user }}'", "is not like"),
         ("[managers]\na 'b", "not an INI inventory"),
-        ("all:\n  hosts: {a: }", "no host under"),
+        ("all:\n  hosts: {a: }", "only inventories in the INI format"),
     ],
 )
 def test_unusable_inventory_is_rejected(text, cause):

@@ -50,16 +50,18 @@ class Project(Swarmctl):
         self.starts = []  # the services of all containers that were started
         self.storage = Storage(self.cluster)
 
-    def start(self, workers):
-        equip = self.cluster.prepare_host
+    def start(self, workers, managers=1, equip=lambda host: None):
+        """``equip``: changes each host before its agent starts."""
+        add_storage = self.cluster.prepare_host
 
         def prepare(host):
-            equip(host)
+            add_storage(host)
             host.engine.registry = dict(PROGRAMS)
             host.engine.on_start = lambda container: self.starts.append(container.name.partition(".")[0])
+            equip(host)
 
         self.cluster.prepare_host = prepare
-        self.swarm.sim.run(self.cluster.start(1, workers))
+        self.swarm.sim.run(self.cluster.start(managers, workers))
         self.sleep(2)
 
     def act(self, function, *arguments):
@@ -116,11 +118,11 @@ class Project(Swarmctl):
 
 
 @contextlib.contextmanager
-def open_project(folder, workers=0, level=None):
+def open_project(folder, workers=0, level=None, **more):
     with simulation(1) as sim, contextlib.ExitStack() as cleanup:
         cleanup.callback(locale.setlocale, locale.LC_ALL, locale.setlocale(locale.LC_ALL))  # modules set it
         sim.cluster.feature_level = level
         project = Project(Swarm(sim, Story(())), folder)
         with project.connect():
-            project.start(workers)
+            project.start(workers, **more)
             yield project

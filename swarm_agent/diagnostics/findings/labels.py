@@ -7,6 +7,7 @@ import functools
 import re
 from collections.abc import Iterable, Iterator
 
+from swarm_agent.core.objects.labels.declarations import BOOKKEEPING
 from swarm_agent.core.objects.labels.http_routes import split_label
 from swarm_agent.core.objects.labels.options import PREFIX, SERVICE_LABELS, SOCKET_LABEL, SWARM_LABELS
 from swarm_agent.core.objects.labels.volume_options import TARGET_PREFIX
@@ -33,6 +34,8 @@ _PLACES = {
 @functools.lru_cache(maxsize=1024)
 def _identify(label: str) -> tuple[str, str] | None:
     """Return the label of ours that was meant, and the kind of object that takes it."""
+    if label in BOOKKEEPING:  # our own clients write these, and they may resemble an option
+        return None
     for separator in re.finditer("[-_./]", label[:20]):
         prefix, key = label[: separator.start()].lower(), label[separator.end() :]
         if difflib.SequenceMatcher(None, re.sub("[^a-z]", "", prefix), "swarmagent").ratio() < _SIMILAR:

@@ -481,6 +481,12 @@ CODES: Final[dict[str, Code]] = {
         "the affected replicas are pending, failing or being replaced",
         "fix the cause; swarmctl why {service} shows each task and its log",
     ),
+    "SERVICE_NO_NODE": Code(
+        WARNING,
+        "A global service has lost all its tasks, because the nodes that match it are drained or down",
+        "the service does not run anywhere",
+        "start or activate one of these nodes; docker node ls shows their state",
+    ),
     "AUTOSCALE_AT_MAXIMUM": Code(
         WARNING,
         "The load has needed more than the maximum replicas for two minutes",

@@ -6,15 +6,20 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control.orchestrator import global_
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_exited
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason, going
 from swarm_agent.core.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.core.control.orchestrator.upgrades import is_upgrade
-from swarm_agent.core.control.tasks import live
+from swarm_agent.core.control.tasks import live, lost_node
 from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.findings import CRITICAL, INFO
+from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.diagnostics.findings import slots
 from swarm_agent.diagnostics.findings.findings import Finding, finding
@@ -24,14 +29,18 @@ from swarm_agent.diagnostics.findings.service_state import (
     has_rolled_itself_back,
 )
 from swarm_agent.diagnostics.findings.slots import GRACE, SlotFault, SlotState, StateReason
+from swarm_agent.stacks.deployments.history import find_deployed
 from swarm_agent.stacks.deployments.update_outage import find_outage
 
 ROLLBACK_REMEMBERED = 60 * MINUTE
+_MAX_NAMES = 3
 
 
 def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
     state = classify_service(view, service, now)
     yield from _find_missing(view, service, state, now)
+    if not state.slots and defaults.is_global(service.spec):
+        yield from _find_vanished(view, service)
     if going(service):
         yield from _find_stuck(view, service, state, now)
     yield from _find_stopped_update(view, service, state, now)
@@ -69,6 +78,37 @@ def _find_missing(view: View, service: Service, state: ServiceState, now: int) -
         )
     if faults:
         yield summarize("SERVICE_SHORT", name, count, faults, critical=not working)
+
+
+def _find_vanished(view: View, service: Service) -> Iterator[Finding]:
+    """Report a global service that has lost all its tasks, because no matching node is available.
+
+    Constraints that match no node at all are a way to switch a service off, so they cause no finding.
+    """
+    constraints = defaults.constraints(service.spec.task_template)
+    nodes = [node for node in view.nodes.all() if node_matches(constraints, node)]
+    if not nodes or any(global_.gets(service, node) for node in nodes) or not _had_tasks(view, service):
+        return
+    name, hosts = service.spec.name or "", sorted(node.description.hostname for node in nodes)
+    what = f"global service {name} has no task, because no node that matches it is available"
+    yield finding(
+        "SERVICE_NO_NODE",
+        "",
+        f"service {name}",
+        f"{what}: {join_names(hosts, _MAX_NAMES)}",
+        hosts=hosts if all(map(lost_node, nodes)) else (),
+        service=name,
+    )
+
+
+def _had_tasks(view: View, service: Service) -> bool:
+    """Return whether it ran and did not complete. Its stack's result outlives the history of its tasks."""
+    last = max(view.tasks.by("service", service.id), key=lambda task: task.created_at, default=None)
+    if last is not None:
+        return last.status.state != TaskState.COMPLETE
+    deployed = find_deployed(view, service)
+    result = deployed.result if deployed is not None else None
+    return result is not None and (result.has_run_steadily or result.replaces_worker)
 
 
 def summarize(code: str, name: str, what: str, faults: list[SlotFault], *, critical: bool = False) -> Finding:

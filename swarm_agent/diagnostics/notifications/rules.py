@@ -49,6 +49,7 @@ _MAINTENANCE_EFFECTS = frozenset(
         NO_LEADER,
         "NO_SPARE_MANAGER",
         "SERVICE_SHORT",
+        "SERVICE_NO_NODE",
         "UPDATE_STUCK",
         "JOB_OVERDUE",
         "VOLUME_UNAVAILABLE",

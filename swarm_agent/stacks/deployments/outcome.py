@@ -42,6 +42,7 @@ from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once, 
 from swarm_agent.stacks.deployments.texts import has_change, list_changed
 from swarm_agent.stacks.deployments.verdict import (
     MIN_MONITOR,
+    STOPPED,
     DeploymentVerdict,
     blame,
     explain_undone,
@@ -214,9 +215,10 @@ def _find_result(view: View, service: Service, asked_at: int) -> ServiceResult |
     """
     deployed = history.find_deployed(view, service) if history.get_level(view) >= features.LEVEL_13 else None
     result = deployed.result if deployed is not None and not service.stopped_at else None
-    if result is None or result.since != asked_at or (result.state == UNPROVEN and not result.lacks_evidence):
+    if result is None or result.since != asked_at:
         return None
-    return result
+    is_undecided = result.state == UNPROVEN and (not result.lacks_evidence or result.message == STOPPED)
+    return None if is_undecided else result
 
 
 def _conclude(subject: str, verdict: DeploymentVerdict) -> ChangeOutcome:

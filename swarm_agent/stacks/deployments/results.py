@@ -6,7 +6,7 @@ still watched when the next deployment has begun. For each service, the first ru
 1. It has returned to its earlier release, by itself or on request: failed.
 2. A client has changed or removed it: a decided result stays. A pending one becomes unproven, or a success if
    the release has no replicas.
-3. It is pending or lacks evidence: the verdict. A success with a doubt is unproven, unless the release has no
+3. It is pending or lacks evidence: the verdict. One with a doubt is unproven, unless the release has no
    replicas. A failure after a rotation leaves a release unproven if it had run before.
 4. It has succeeded: that is final, unless a task exits early or the verdict fails within ``PROBATION``.
 5. It has failed: that stays until its tasks work. After a rotation they must have run for ``PROBATION``,
@@ -119,8 +119,7 @@ def record(view: View, stack: Stack, now: int) -> Stack | None:
     stored = get_results(last)
     news = {name: one for name, one in _judge(view, stack, now) if one.state != stored[name].state}
     pending = {name for name, one in (stored | news).items() if one.state == PENDING}
-    active = (name for name, one in _map_services(view, stack).items() if not one.stopped_at)
-    if now < last.at + PATIENCE and pending.intersection(list_changed(last), active):
+    if now < last.at + PATIENCE and pending.intersection(list_changed(last)):
         news = {n: one for n, one in news.items() if one.state != SUCCEEDED or one.deployment != last.number}
     return _store(stack, news) if news else None
 
@@ -259,7 +258,7 @@ def _decide(
         if not verdict.failure and verdict.doubt != EXITED:
             return blank if _has_exited_early(verdict) else _note_route(result, service)
     if not verdict.failure:
-        return _note_obstacle(result, service, verdict) if verdict.pending else passed
+        return _note_obstacle(result, verdict) if verdict.pending and not verdict.doubt else passed
     if is_rotated and deployed.revision_id not in service.unproven_revisions:
         return replace(blank, state=UNPROVEN)
     return _fail(blank, verdict, now)
@@ -276,14 +275,12 @@ def _has_recovered(result: ServiceResult, verdict: DeploymentVerdict, now: int, 
     return not is_rotated or (result.cause != Cause.ROUTE_ERRORS and verdict.started_at <= now - PROBATION)
 
 
-def _note_obstacle(result: ServiceResult, service: Service, verdict: DeploymentVerdict) -> ServiceResult:
-    """Add what keeps a release pending until a person acts, and the cause if that fails its client."""
+def _note_obstacle(result: ServiceResult, verdict: DeploymentVerdict) -> ServiceResult:
+    """Add what keeps a release pending until a person acts, and the cause that its client reports."""
     if result.state != PENDING:
         return result
-    is_failure = verdict.obstacle and not 0 < service.stopped_at <= result.since
-    return replace(
-        result, message=verdict.obstacle, cause=str(get_cause(verdict.reason)) if is_failure else ""
-    )
+    cause = str(get_cause(verdict.reason)) if verdict.obstacle else ""
+    return replace(result, message=verdict.obstacle, cause=cause)
 
 
 def _note_route(result: ServiceResult, service: Service) -> ServiceResult:

@@ -1,8 +1,8 @@
 """Chooses the deployment to which a rollback returns, by the stored results. Pure.
 
 A deployment is *good* if all its services have succeeded. A one-time job of an earlier deployment does not
-count, because no rollback changes it, and neither does an unproven release that is still the present one.
-The default target is:
+count, because no rollback changes it. An unproven release counts only if a rollback could replace it by an
+earlier one that has worked, and if it is not still the present one. The default target is:
 
 1. the last good one, unless that would undo more than ``MAX_UNDONE`` deployments that have succeeded:
    a service that has been broken for long must not take all the others back with it;
@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
+from itertools import takewhile
 from typing import NamedTuple
 
 from swarm_agent.core.control.stack_members import list_services
@@ -88,7 +89,13 @@ def describe_default(stack: Stack, target: Deployment) -> list[str]:
             warnings.append(f"deployment {one.number} is skipped, because it {why}")
         elif defect is not None:
             warnings.insert(0, f"deployment {one.number} {defect.text}, but {excuse}")
-    return warnings
+    latest = get_results(stack.deployments[-1])
+    return warnings + [
+        f"deployment {target.number} has an unproven {name}, but no earlier release of it has worked"
+        for name, result in sorted(get_results(target).items())
+        if _has_never_worked(stack, target, name)
+        and (name not in latest or latest[name].deployment != result.deployment)
+    ]
 
 
 def choose_fallback(view: View, stack: Stack) -> int:
@@ -174,7 +181,22 @@ def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, 
     states = deployment.services
     doubtful = sorted(name for name, result in get_results(deployment).items() if result.state != SUCCEEDED)
     awaited = list_awaited(stack.id, (one.spec for one in states.values())) if doubtful else set()
-    return ((name, states[name]) for name in doubtful if not runs_once(states[name].spec, awaited))
+    for name in doubtful:
+        if not (runs_once(states[name].spec, awaited) or _has_never_worked(stack, deployment, name)):
+            yield name, states[name]
+
+
+def _has_never_worked(stack: Stack, deployment: Deployment, name: str) -> bool:
+    """Return whether a service's release lacks evidence, and no proven one is kept since its creation.
+
+    Skipping the deployment would then repair nothing, and would undo the good releases of other services.
+    """
+    result = deployment.services[name].result
+    if result is None or not result.lacks_evidence:
+        return False
+    earlier = (one for one in reversed(stack.deployments) if one.number < deployment.number and one.services)
+    results = (one.services[name].result for one in takewhile(lambda one: name in one.services, earlier))
+    return all(one is not None and one.state != SUCCEEDED for one in results)  # an older record has none
 
 
 def _find_defect(stack: Stack, deployment: Deployment) -> _Defect | None:

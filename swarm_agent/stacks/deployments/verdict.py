@@ -7,7 +7,7 @@ A change has failed as soon as one service has, and has succeeded once all have.
 2. Its update was paused because of failures, or rolled itself back: failed.
 3. A job that it waits for has failed: failed.
 4. Its update is in progress or was paused on request, or its volume needs a decision: pending. So is a
-   service that a client has stopped since. One that was stopped before does not count.
+   service that a client has stopped since, with a doubt. One that was stopped before does not count.
 5. All slots have failed, or more than its ``max_failure_ratio`` allows: failed. A slot fails when its restart
    policy gives up, after ``MAX_FAILURES`` early exits in a row or one start timeout, or if it does not run
    by its deadline.
@@ -69,6 +69,7 @@ from swarm_agent.stacks.deployments.texts import format_failure
 MAX_FAILURES = 3  # unless the restart policy has a limit
 MIN_MONITOR = history.MIN_STEADY
 EXITED = "it has exited with 0, although an earlier release kept running"
+STOPPED = "it was stopped before its result was known"
 _STARTING = (StateReason.STARTING, StateReason.NOT_LISTENING, StateReason.PULL_STALLED)
 _RETURNING = (StateReason.ROLLING_BACK, StateReason.ROLLED_BACK)
 _CAUSES = {
@@ -99,7 +100,7 @@ class DeploymentVerdict(NamedTuple):
     route: str = ""  # the URL whose requests fail
     upgrading: tuple[Service, ...] = ()  # those for which the rollback of a failed deployment waits
     is_steady: bool = False  # a task has run steadily
-    doubt: str = ""  # why a success has no evidence
+    doubt: str = ""  # why a success or a stopped service has no evidence
 
 
 def recall(view: View, service: str, result: ServiceResult) -> DeploymentVerdict:
@@ -163,6 +164,7 @@ def judge_each(
             once = runs_once(service.spec, awaited)
             if service.stopped_at:
                 verdict = DeploymentVerdict(StateReason.STOPPED, pending=True, obstacle="it was stopped")
+                verdict = verdict._replace(doubt=STOPPED)
             elif was_undone(service, max(since, asked_at)):
                 verdict = explain_stopped_update(view, service, classify_service(view, service, now))
             else:

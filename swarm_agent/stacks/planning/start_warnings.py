@@ -27,7 +27,7 @@ from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import has_replaced_worker
 from swarm_agent.stacks.deployments.results import has_no_replicas
 from swarm_agent.stacks.deployments.update_outage import MAY_UPGRADE, advise_rollback, find_outage
-from swarm_agent.stacks.deployments.verdict import EXITED, judge_each
+from swarm_agent.stacks.deployments.verdict import EXITED, STOPPED, judge_each
 
 SLOW_START = MINUTE
 RECENT_EXIT = 10 * MINUTE  # later deployments do not repeat the warning
@@ -44,9 +44,10 @@ def list_warnings(view: View, service: Service, now: int) -> Iterator[str]:
     finished = (task for task in tasks if has_finished(service, task))
     remedy = f"see swarmctl logs {name}. If it is a server or a worker, write restart: always"
     if doubt := _find_doubt(view, service, tasks, now):
-        remedy = (
-            f'{remedy}; for a one-time task, restart: "no"' if doubt == EXITED else f"see swarmctl why {name}"
-        )
+        remedy = {
+            EXITED: f'{remedy}; for a one-time task, restart: "no"',
+            STOPPED: f"to find out whether it works, run swarmctl start {name}",
+        }.get(doubt, f"see swarmctl why {name}")
         yield f"the release of service {name} is unproven, because {doubt}: {remedy}"
     elif any(now < ended_at(task) + RECENT_EXIT for task in finished) and has_replaced_worker(view, service):
         yield (
@@ -57,13 +58,15 @@ def list_warnings(view: View, service: Service, now: int) -> Iterator[str]:
 
 def _find_doubt(view: View, service: Service, tasks: list[Task], now: int) -> str:
     """Return why the service's release is unproven, unless one of its ``tasks`` may be about to prove it."""
-    if any(map(live, tasks)):
+    if any(map(live, tasks)) and not service.stopped_at:
         return ""
     deployed = history.find_deployed(view, service)
     result = deployed.result if deployed and history.runs_release(view, service, deployed) else None
     if result is not None and result.state != PENDING:
-        return result.message if result.lacks_evidence else ""
-    if has_no_replicas(service.spec) or any(has_worked(task, now) for task in tasks):
+        is_started = result.message == STOPPED and not service.stopped_at
+        return result.message if result.lacks_evidence and not is_started else ""
+    needs_none = result is None if service.stopped_at else any(has_worked(task, now) for task in tasks)
+    if needs_none or has_no_replicas(service.spec):
         return ""
     return "".join(one.doubt for one in judge_each(view, [(service, now)], set(), now, now))
 

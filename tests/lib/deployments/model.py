@@ -59,7 +59,7 @@ class Deployment(NamedTuple):
     is_ok: bool  # as the client reported
     has_run: bool  # all its services, including those that it did not change
     is_rollback: bool = False
-    has_idle: bool = False  # a service gave no evidence then
+    idle: AbstractSet[str] = frozenset()  # the services that gave no evidence then
 
 
 class Step(NamedTuple):
@@ -84,6 +84,8 @@ class Model:
         self.releases: set[tuple[str, Service]] = set()  # each service that ran
         self.stopped: set[str] = set()
         self.worker_has_run = False
+        self.global_has_run = False
+        self.has_vanished = False
         self.evidence: set[Process] = set()
         self.sharers: set[tuple[str, frozenset[str]]] = set()  # the writers that the user has asked for
         self.mounted: set[str] = set()
@@ -106,6 +108,7 @@ class Model:
             self.steps.append(Step(edit, result.is_ok, self.live, specs, result.text, self.exception))
             self.stopped &= self.live.keys()
             self.check_volumes(before)
+            self.check_findings()
 
     def note_what_works(self) -> None:
         """A release without tasks has not failed. ``is_proven`` distinguishes it from one that has run."""
@@ -163,6 +166,24 @@ class Model:
             for name, one in without_job(self.live).items()
             if one.replicas and not self.count_tasks(name, one) and not (name == WORKER and is_seed)
         }
+
+    def list_never_placed(self) -> set[str]:
+        """Return the global service if no node has matched any of its releases. It spoils no deployment."""
+        states = (self.live, *(one.services for one in self.history.values()))
+        is_unplaced = all(one[GLOBAL].place == "nowhere" for one in states if GLOBAL in one)
+        return {GLOBAL} - self.stopped if is_unplaced else set()
+
+    def has_no_fallback(self, name: str, number: int) -> bool:
+        """Return whether a service gave no evidence in a deployment, and no earlier good one has run it."""
+        if name not in self.history[number].idle:
+            return False
+        good = self.list_good()
+        for earlier in sorted((n for n in self.history if n < number), reverse=True):
+            if name not in self.history[earlier].services:
+                break
+            if earlier in good and name not in self.history[earlier].idle:
+                return False
+        return True
 
     def settle(self, names: AbstractSet[str]) -> set[str]:
         """Wait until these services run as declared, or have stopped. Return those that still fail."""
@@ -279,6 +300,7 @@ class Model:
             )
             is_proven = self.is_proven(name, service)
             require(is_proven or state != "succeeded", "a good release has evidence", details)
+            require(state != "pending" or name not in self.stopped, "a stopped release has a result", details)
             if result.is_ok and name in changed and stored["Deployment"] == latest["Number"]:
                 is_named = f"{PREFIX}{name} is unproven" in result.text
                 require(is_proven or is_named, "the output names an unproven release", details)
@@ -384,7 +406,7 @@ class Model:
             before,
             *([self.history[good].services] if good and (failing or before != deployed) else []),
         ]
-        if any(one.has_idle for number, one in self.history.items() if number > good):
+        if any(one.idle - self.list_never_placed() for number, one in self.history.items() if number > good):
             # Evidence from another time may have proven these, or their unproven release may stay.
             choices += [one.services for number, one in self.history.items() if number >= good and one.is_ok]
         choices = [self.keep_finished(one, wanted) for one in choices]
@@ -406,6 +428,7 @@ class Model:
             n
             for n, one in self.live.items()
             if (one.is_broken or not self.is_proven(n, one)) and one == deployed.get(n) != wanted.get(n)
+            if not self.has_no_fallback(n, max(self.history))
         }
         require(
             not (good and again), "an automatic rollback brings back no bad release", self.describe(result)
@@ -416,15 +439,14 @@ class Model:
 
     def record(self, previous: int, result: Result, wanted: Services, *, is_rollback: bool = False) -> None:
         """Note the entries that the history has gained. An automatic rollback is the second of two."""
-        latest, has_idle = self.swarm.read_deployment(), bool(self.list_idle())
-        runs = not (has_idle or self.list_failing(self.live) - {JOB})
-        if latest > previous + 1:
+        latest, idle = self.swarm.read_deployment(), self.list_idle()
+        is_undone = latest > previous + 1
+        if is_undone:
             self.history[latest - 1] = Deployment(wanted, is_ok=False, has_run=False)
-            self.history[latest] = Deployment(
-                self.live, is_ok=True, has_run=runs, is_rollback=True, has_idle=has_idle
-            )
-        elif latest > previous:
-            self.history[latest] = Deployment(self.live, result.is_ok, runs, is_rollback, has_idle)
+        runs = not (idle - self.list_never_placed() or self.list_failing(self.live) - {JOB})
+        if latest > previous:
+            is_ok = result.is_ok or is_undone
+            self.history[latest] = Deployment(self.live, is_ok, runs, is_rollback or is_undone, idle)
 
     # Rollbacks
 
@@ -488,7 +510,10 @@ class Model:
             is_latest = number or target >= good[0] or services == without_job(self.history[good[0]].services)
             require(is_latest, "a rollback skips no good deployment", details)
             last = self.history[state[0]]  # a second rollback undoes the first
-            is_proven = all(self.is_proven(*item) for item in services.items() - last.services.items())
+            is_proven = all(
+                self.is_proven(name, one) or self.has_no_fallback(name, target)
+                for name, one in services.items() - last.services.items()
+            )
             require(is_proven or last.is_rollback, "a rollback prefers no unproven release", details)
         staying |= {name for name, one in services.items() if one != self.live[name]} & failing  # a seed
         # An unproven release that it may choose can turn out to be broken.
@@ -549,6 +574,21 @@ class Model:
         else:
             require(not self.settle({name}), "an update by hand reaches the tasks", self.describe(result))
         return result
+
+    # Findings
+
+    def check_findings(self) -> None:
+        """The global service has a finding exactly while it lacks the nodes that match it."""
+        service, had_vanished = self.live.get(GLOBAL), self.has_vanished
+        runs = any(one.service == GLOBAL for one in self.swarm.list_healthy().values())
+        self.global_has_run = service is not None and (self.global_has_run or runs)
+        lacks_node = service is not None and service.place == "worker" and self.swarm.node_state != "active"
+        self.has_vanished = self.global_has_run and lacks_node and GLOBAL not in self.stopped
+        if self.has_vanished or had_vanished:
+            self.swarm.sleep(3)  # a failed deployment does not wait for its tasks to stop
+            report = self.client.run_command("doctor", "--json")[1]
+            is_reported = "SERVICE_NO_NODE" in report
+            require(is_reported == self.has_vanished, "a vanished global service has a finding", report)
 
     # Volumes
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 from tests.lib.deployments.clients import Result
 from tests.lib.deployments.model import NODE_CHANGE_S, Deployment, Model, require, without_job
-from tests.lib.deployments.stories import GLOBAL, JOB, WORKER
+from tests.lib.deployments.stories import EXITS, GLOBAL, GOOD_IMAGES, JOB, WORKER
 from tests.lib.deployments.swarm import PREFIX, STACK
 
 
@@ -95,10 +96,50 @@ class OperatedModel(Model):
         result = self.client.run_command(*words)[0]
         require(result.is_ok, "a valid file is a valid update", result.text)
         self.live = self.live | declared
-        self.history[self.swarm.read_deployment()] = Deployment(self.live, True, has_run=False, has_idle=True)
+        self.history[self.swarm.read_deployment()] = Deployment(self.live, True, False, idle={WORKER})
         self.releases.add((WORKER, declared[WORKER]))  # it has not failed
         self.worked.append(without_job(self.live))
         return self.control("scale", WORKER, 0)
+
+    def interrupt(self, name: str) -> Result | None:
+        """Stop a service during its guarded release, which is all that the files change."""
+        declared, old = self.project.services, self.live.get(name)
+        if not (
+            self.client.is_stack and name in declared and old and old.replicas and old.image in GOOD_IMAGES
+        ):
+            return None
+        wanted = self.live | {name: old._replace(release=declared[name].release)}
+        is_all = self.live != wanted == self.predict(declared, prune=False)
+        if not is_all or self.stopped or self.list_working() != self.live.keys():
+            return None
+        previous = self.swarm.read_deployment()
+        request = {"Action": "stop", "Services": [PREFIX + name], "Force": True}
+        self.client.write_files(declared)
+        self.client.meanwhile = lambda: self.swarm.call("POST", "/swarm-agent/services/control", request)
+        result = self.client.deploy(prune=False, is_guarded=True)
+        self.live, self.stopped = wanted, {name}
+        details = self.describe(result)
+        require(result.is_ok and not self.settle({name}), "a stop causes no rollback", details)
+        stored = {one["Service"]: one["State"] for one in self.swarm.read_latest()["Results"]}
+        is_named = f"{PREFIX}{name} is unproven" in result.text
+        require(stored[PREFIX + name] == "unproven" and is_named, "a stopped release is unproven", details)
+        self.record(previous, result, wanted)
+        return result
+
+    def plan_step(self, name: str) -> None:
+        """A stack with a policy gets no jobs for its steps, which the manual states."""
+        if not self.client.is_stack or self.story.has_policy or name not in self.project.services:
+            return
+        self.client.write_files(self.project.services)
+        words = ("stack", "plan", "--strict", "-c", self.client.file, "--resolve-image", "never", STACK)
+        if not self.client.run_command(*words)[0].is_ok:
+            return
+        project = json.loads(Path(self.client.file).read_text())
+        project["services"][name]["pre_start"] = [{"image": EXITS}]
+        Path(self.client.file).write_text(json.dumps(project))
+        result = self.client.run_command(*words)[0]
+        has_job = f"{PREFIX}{name}-pre-start would be created" in result.text
+        require(result.is_ok and has_job, "a step before the start passes --strict", result.text)
 
     def node(self, state: str) -> None:
         working, healthy, result = self.list_working(), self.swarm.list_healthy(), Result(True, "")

@@ -13,6 +13,7 @@ NAMES = ("web", "api", "db", "site", "jobs")
 GLOBAL, JOB, WORKER = "agent", "migrate", "queue"  # the last is restarted only after a failure
 EXITS = "exits:1"  # with 0, after a second
 FIRST_FULL_SEED = 1000  # lower seeds keep the stories with which they once found faults
+FIRST_EXTENDED_SEED = 100_000  # likewise
 GOOD_IMAGES = ("app:1", "app:2", "app:3", "other:1")
 STORE_IMAGES = ("store:1", "store:2")  # these have a VOLUME
 BAD_IMAGES = ("crash:1", "late-crash:1", "missing:1")
@@ -61,7 +62,8 @@ class Edit(NamedTuple):
     and ``docker-update NAME FIELD VALUE``. The daily commands are ``stop NAME``, ``start NAME``,
     ``restart NAME``, ``scale NAME COUNT``, ``run`` for the job, and ``look`` for those that only read.
     ``abandon`` deploys the worker without waiting, and scales it to 0. ``node STATE`` makes the worker node
-    ``lost``, ``drained`` or ``active``.
+    ``lost``, ``drained`` or ``active``. ``interrupt NAME`` stops a service while its release is watched, and
+    ``plan-step NAME`` plans the files with ``--strict`` and a ``pre_start`` step for it.
 
     The options of ``deploy`` are ``prune``, ``rollback-on-failure``, ``elect`` or ``lose`` for a change of
     leader or a lost node while the client waits, and ``outage`` for an external cause that crashes the new
@@ -342,5 +344,44 @@ class FullAuthor(Author):
         self.write("node", self.rng.choice(("lost", "lost", "drained")) if last == "active" else "active")
 
 
+class ExtendedAuthor(FullAuthor):
+    """Also writes global services without a node, releases that are stopped, and steps before a start."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        more = (self.release_beside_idle, self.take_nodes_away, self.interrupt, self.plan_step)
+        self.actions += self.choose_some(more)
+
+    def add_global(self, place: str) -> None:
+        self.write("add", GLOBAL, Service(place=place))
+        self.write("set", GLOBAL, "place", place)
+
+    def release_beside_idle(self) -> None:
+        self.add_global("nowhere")
+        self.release()
+        self.write("set", GLOBAL, "release", self.count())
+        self.write("set", self.choose_name(), "image", self.rng.choice(("crash:1", "crash:1", "app:3")))
+        self.write("deploy", "rollback-on-failure")
+
+    def take_nodes_away(self) -> None:
+        self.add_global(self.rng.choice(("", "worker")))
+        self.deploy()
+        self.change_node()
+        self.add_global("worker")
+        self.deploy()
+
+    def interrupt(self) -> None:
+        name = self.choose_name()
+        self.write("set", name, "release", self.count())
+        self.write("interrupt", name)
+        if self.happens(0.4):
+            self.write("start", name)
+
+    def plan_step(self) -> None:
+        self.write("plan-step", self.choose_name())
+
+
 def write_story(seed: int) -> Story:
+    if seed >= FIRST_EXTENDED_SEED:
+        return ExtendedAuthor(seed).write_story(seed)
     return (FullAuthor if seed >= FIRST_FULL_SEED else Author)(seed).write_story(seed)

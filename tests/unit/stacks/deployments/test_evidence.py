@@ -6,8 +6,10 @@ import pytest
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.records import NodeStatus
+from swarm_agent.core.store import Delete, Group
+from swarm_agent.diagnostics.findings import doctor
 from swarm_agent.stacks.deployments import history
-from tests.unit.stacks.deployments.shop import GLOBAL, JOB, NOWHERE, SECOND, spec
+from tests.unit.stacks.deployments.shop import GLOBAL, JOB, NODE_ID, NOWHERE, SECOND, spec
 
 CONTINUES = {"UpdateConfig": {"FailureAction": "continue"}, "labels": {"update.progress-deadline": "20s"}}
 ZONE = {"zone": "b"}
@@ -178,11 +180,110 @@ def test_global_release_without_a_node_is_otherwise_only_unproven(shop, case):
 
 
 @pytest.mark.parametrize(("count", "target"), [(6, 1), (7, 7)])
-def test_service_that_never_runs_takes_the_others_back_by_at_most_five(shop, count, target):
-    shop.release(web="web:0")
+def test_service_that_no_longer_runs_takes_the_others_back_by_at_most_five(shop, count, target):
+    shop.release(web="web:0", gpu=spec("web:0", Mode=GLOBAL))
     for number in range(1, count + 1):
         shop.release(web=f"web:{number}", gpu=spec(f"web:{number}", Mode=GLOBAL, where=NOWHERE))
     assert shop.preview()["To"] == target
+
+
+@pytest.mark.parametrize("first", ["absent", "removed", "unproven"])
+def test_service_that_never_ran_takes_no_other_one_back(shop, first):
+    def gpu(image):
+        return spec(image, Mode=GLOBAL, where=NOWHERE)
+
+    if first == "removed":
+        shop.release(web="web:0", gpu=spec("gpu:0", Mode=GLOBAL))
+    shop.release(web="web:1", **({"gpu": gpu("gpu:0")} if first == "unproven" else {}))
+    shop.release(web="web:2", gpu=gpu("gpu:1"))
+    shop.release(web="web:3", gpu=gpu("gpu:1"))
+    assert shop.release(web="crashes:1", gpu=gpu("gpu:2"), guarded=True) == "rolled back"
+    assert (shop.list_running(), shop.get_result("gpu").state) == (["web:3"], "unproven")
+    shop.release(web="web:4", gpu=gpu("gpu:3"))
+    plan, previous = shop.preview(), shop.list_history("Number")[-2]
+    assert plan["To"] == previous
+    warning = f"deployment {previous} has an unproven shop_gpu, but no earlier release of it has worked"
+    assert warning in plan["Warnings"]
+
+
+@pytest.mark.parametrize("level", [12, 13])
+@pytest.mark.parametrize(("image", "later"), [("web:1", "succeeded"), ("crashes:1", "failed")])
+def test_stopped_release_is_unproven_until_it_is_started(shop, level, image, later):
+    shop.set_level(level)
+    shop.release(web="web:1")
+    change = shop.deploy(web="slow:999", guarded=True)
+    shop.sleep(2)
+    shop.control("stop")
+    outcome = shop.wait(change)
+    assert (outcome["State"], outcome["Results"][0]["State"]) == ("succeeded", "unproven")
+    assert shop.list_warnings() == [
+        (
+            "the release of service shop_web is unproven, because it was stopped before its result was "
+            "known: to find out whether it works, run swarmctl start shop_web"
+        )
+    ]
+    shop.behaves_as["slow:999"] = image
+    shop.control("start")
+    shop.sleep(70)
+    assert (shop.get_result().state, shop.list_warnings()) == (later, [])
+
+
+def test_client_waits_again_for_a_release_that_was_stopped_and_started(shop):
+    change = shop.deploy(web="slow:30")
+    shop.sleep(2)
+    shop.control("stop")
+    shop.sleep(5)
+    assert shop.get_result().state == "unproven"
+    shop.control("start")
+    outcome = shop.wait(change)
+    assert (outcome["State"], shop.list_running()) == ("succeeded", ["slow:30"])
+
+
+def test_stop_casts_no_doubt_on_a_proven_release_or_a_service_without_a_stack(shop):
+    shop.release(web="web:1")
+    shop.call("POST", "/services/create", spec("web:1") | {"Name": "shop_api"})
+    shop.sleep(10)
+    shop.control("stop")
+    shop.sleep(70)
+    assert (shop.get_result().state, shop.list_warnings()) == ("succeeded", [])
+
+
+def list_findings(shop):
+    return [one.code for one in doctor.find_in_service(shop.store, shop.get_service("web"), shop.now())]
+
+
+@pytest.mark.parametrize("has_history", [True, False])
+@pytest.mark.parametrize(
+    "away", [{"spec": NodeSpec(availability="drain")}, {"status": NodeStatus(state=NodeState.DOWN)}]
+)
+def test_global_service_that_loses_its_last_node_has_a_finding(shop, away, has_history):
+    shop.release(web=spec("web:1", Mode=GLOBAL))
+    node = shop.store.nodes.get(NODE_ID)
+    shop.set_node(**away)
+    shop.sleep(5)
+    if not has_history:
+        writes = tuple(Delete("task", task.id, task.version) for task in shop.store.tasks.all())
+        shop.loop.run_until_complete(shop.propose((Group("tasks", writes),)))
+    assert list_findings(shop) == ["SERVICE_NO_NODE"]
+    shop.set_node(spec=node.spec, status=node.status)
+    shop.sleep(5)
+    assert (list_findings(shop), shop.list_running()) == ([], ["web:1"])
+
+
+@pytest.mark.parametrize("case", ["moved", "switched off", "stopped", "new", "completed"])
+def test_global_service_without_a_task_has_a_finding_only_if_it_lacks_its_nodes(shop, case):
+    if case != "new":
+        shop.release(web=worker("exits:1" if case == "completed" else "web:1", Mode=GLOBAL))
+    if case != "switched off":
+        shop.set_node("other", spec=NodeSpec(labels=ZONE, availability="drain"))
+    if case == "completed":
+        shop.set_node(spec=NodeSpec(availability="drain"))
+        shop.sleep(5)
+    else:
+        assert shop.release(web=worker("web:2", Mode=GLOBAL, where=NOWHERE)) == "succeeded"
+    if case == "stopped":
+        shop.control("stop")
+    assert list_findings(shop) == ["SERVICE_NO_NODE"] * (case == "moved")
 
 
 @pytest.mark.parametrize(("image", "state"), [("web:1", "succeeded"), ("crashes:1", "failed")])

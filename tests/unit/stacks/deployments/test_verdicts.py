@@ -221,7 +221,7 @@ def test_stop_ends_the_wait_but_causes_no_rollback(shop, level):
     shop.put(replace(shop.get_service("web"), stopped_at=shop.now()))
     shop.sleep(5)
     assert shop.list_history("State")[-1] == "succeeded"
-    assert level == 11 or shop.list_history() == ["succeeded", "failed", "unproven"]
+    assert level == 11 or shop.list_history() == ["succeeded", "unproven", "unproven"]
 
 
 @pytest.mark.parametrize("guarded", [False, True])

@@ -21,11 +21,12 @@ repository: "" # the project has no public URL; set yours before you build for G
 # An operator's clone may hold secrets, so this is an allow-list written as exclusions ("manifest" would need
 # distlib on the controller). Each row excludes the names that resemble an allowed one.
 build_ignore: [
-  "[!CLRcmprs]*", "?", "??", "???",
+  "[!CLRcdmprs]*", "?", "??", "???",
   "C[!H]*", "CH[!A]*", "CHANGELOG.md?*",
   "L[!I]*", "LI[!C]*", "LICENSE?*",
   "R[!E]*", "RE[!A]*", "README.md?*",
   "c[!o]*", "co[!l]*", "col[!l]*", "coll[!e]*", "collect[!i]*", "collections[!/]*",
+  "d[!o]*", "do[!c]*", "doc[!s]*", "docs[!/]*",
   "m[!e]*", "me[!t]*", "met[!a]*", "meta[!/]*",
   "p[!ly]*", "pl[!au]*", "pla[!y]*", "play", "play[!b]*", "playbook[!s]*", "playbooks[!/]*",
   "plu[!g]*", "plugin[!s]*", "plugins[!/]*",
@@ -38,5 +39,6 @@ build_ignore: [
   # Inside the allowed directories.
   "*/.*", "*.backup", "*.key", "*.pem", "*/group_vars", "*/host_vars",
   "[!s]*/backups", "swarm_agent/*/backups", # swarm_agent/backups is source code
+  "docs/design", "docs/images", "docs/*.json", "docs/*.yml", # swarm_agent/docs links to the other pages
   "*/cluster/galaxy.yml", "*/cluster/tests", "*/cluster/tools",
 ]

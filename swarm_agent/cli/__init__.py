@@ -8,6 +8,7 @@ import contextlib
 import importlib
 import io
 import os
+import re
 import signal
 import sys
 from typing import Any
@@ -51,6 +52,7 @@ _MODULES = {
 # Importing all modules takes longer than several round trips, so a command imports only its own.
 _MODULE_OF = {command: module for module, commands in _MODULES.items() for command in commands.split()}
 _DAILY_MODULES = ("stacks", "tasks", "one_off", "copying.command")  # their usage omits --version
+_MANUAL_TOPIC = re.compile(r"[A-Z]+|\w+_\w+|.+\.md(#.*)?")  # a finding's code or a page, but no command
 
 
 def status(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
@@ -79,6 +81,11 @@ def print_completion(path: str, arguments: argparse.Namespace) -> None:  # noqa:
 
 
 def print_help(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
+    if arguments.topic and _MANUAL_TOPIC.fullmatch(arguments.topic[0]):
+        from swarm_agent.cli.manual import print_topic  # noqa: PLC0415
+
+        print_topic(arguments.topic)
+        return
     parser = arguments_parser()
     if arguments.topic:
         parser.parse_args([*arguments.topic, "--help"])
@@ -153,9 +160,9 @@ def _add_others(commands: Any) -> None:
     command = add_command(commands, "completion", "print a shell completion script", print_completion)
     command.add_argument("shell", choices=("bash", "zsh", "fish"), help="the shell")
     command = add_command(
-        commands, "help", "list all commands and options, or explain one command", print_help
+        commands, "help", "list all commands and options, or explain a command or a finding", print_help
     )
-    command.add_argument("topic", metavar="COMMAND", nargs="*", help="the command to explain")
+    command.add_argument("topic", metavar="COMMAND", nargs="*", help="a command, a finding's code, or a page of the manual and a section")
 
 
 def _print_pointer(command: str) -> None:

@@ -38,7 +38,7 @@ EXAMPLES = {
     "stop": ("worker", "--stack shop"),
     "start": ("worker", "seed"),
     "scale": ("web=3 worker=2",),
-    "help": ("stack rm",),
+    "help": ("stack rm", "NODE_DOWN", "recovery.md a-host-is-lost"),
     "stack stop": ("shop", "shop web"),
     "stack rm": ("shop", "--volumes shop"),
     "init": ("--letsencrypt root@server.example.com", "admin@192.0.2.11:2222", "--workers 1 root@a root@b"),

@@ -13,6 +13,7 @@ import yaml
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import (
     build_wheel,
+    digest_installation,
     digest_sources,
     read_wheel,
 )
@@ -24,6 +25,7 @@ from devtools.source_files import list_files
 from tests.lib.distribution import COLLECTION, INSTALL_COMMANDS, ROOT, UserShell, snapshot_repository
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+MANUAL = [f"swarm_agent/{name}" for name in list_files(ROOT, "docs/*.md", ":!docs/design")]
 
 
 @pytest.fixture(scope="module")
@@ -59,6 +61,8 @@ def test_installed_collection_carries_the_agent(shell, repository, method):
     shell.run(INSTALL_COMMANDS[method])
     assert Source(repository).name in preview_install(shell)
     assert shell.run("find .ansible/collections -xtype l") == ""
+    build_wheel(shell.home / ".ansible" / COLLECTION, shell.home)
+    assert set(MANUAL) <= read_wheel(next(shell.home.glob("*.whl"))).keys()
     assert "swarm.cluster.swarm_service " in shell.run("ansible-doc -l swarm.cluster")
     check_builder_loads(shell)
 
@@ -74,10 +78,11 @@ def test_tarball_holds_only_the_collection_and_the_agent(shell):
     shell.run('git clone "$REPO" clone')
     expected = shell.run(f"""cd clone; git ls-files CHANGELOG.md LICENSE README.md pyproject.toml \
         requirements.lock meta playbooks plugins roles swarm_agent collections \
+        'docs/*.md' :!docs/design \
         :!{COLLECTION}/galaxy.yml :!{COLLECTION}/tests :!{COLLECTION}/tools""")
     private = """vault_pass.txt id_ed25519 hosts.ini secrets/db.txt production/group_vars/all.yml
         backups/swarm.key inventories/mine/hosts .cache/key devtools/x.py compose.yml playbook.yml swarm.yml
-        swarm/hosts pw root_password requirements.yml registry/auth metadata.json swarm_agent.toml
+        swarm/hosts docker-compose.yml data/db docs.txt pw root_password requirements.yml registry/auth metadata.json swarm_agent.toml
         examples/.env playbooks/backups/notes swarm_agent/core/backups/notes
         playbooks/group_vars/all.yml roles/.env collections/ansible_collections/community/docker/x.py"""
     for name in private.split():
@@ -123,7 +128,13 @@ def test_python_package_carries_the_collection(shell, repository):
 
 def test_wheel_lacks_no_file(tmp_path):
     build_wheel(ROOT, tmp_path)
-    assert set(list_files(ROOT, "swarm_agent")) - read_wheel(next(tmp_path.glob("*.whl"))).keys() == set()
+    expected = {*list_files(ROOT, "swarm_agent", ":!swarm_agent/docs"), *MANUAL}
+    assert expected - read_wheel(next(tmp_path.glob("*.whl"))).keys() == set()
+
+
+def test_change_of_the_manual_installs_no_new_program():
+    first, second = ({"swarm_agent/docs/hosts.md": text} for text in (b"1", b"2"))
+    assert digest_installation(first, b"") == digest_installation(second, b"")
 
 
 def test_setuptools_is_given_every_data_file():
@@ -131,7 +142,8 @@ def test_setuptools_is_given_every_data_file():
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]
     patterns = settings["package-data"]["swarm_agent"]
     declared = {path for pattern in patterns for path in (ROOT / "swarm_agent").glob(pattern)}
-    assert {ROOT / name for name in list_files(ROOT, "swarm_agent", ":!*.py")} - declared == set()
+    names = (*list_files(ROOT, "swarm_agent", ":!*.py", ":!swarm_agent/docs"), *MANUAL)
+    assert {ROOT / name for name in names} - declared == set()
 
 
 def test_exclusions_of_private_files_match_no_source():

@@ -98,7 +98,7 @@ ROUTES = (
     route(MANAGER, VIEWER, "GET /swarm-agent/services/{id}/plot", pages.plot_of_update,
           "Plot a service's last update by slot", "image/svg+xml"),
     route(NODE, VIEWER, "GET /swarm-agent/dashboard/", pages.overview,
-          "Dashboard: overview", "text/html"),
+          "Dashboard: overview, or a section of the manual", "text/html", query=("help",)),
     route(NODE, VIEWER, "GET /swarm-agent/dashboard/nodes", pages.nodes,
           "Dashboard: nodes", "text/html", query=("q", "node")),
     route(NODE, VIEWER, "GET /swarm-agent/dashboard/routes", route_page.routes,

@@ -9,7 +9,6 @@ from urllib.parse import quote
 
 import jinja2
 
-from swarm_agent.core.objects.causes.manual_sections import get_section
 from swarm_agent.core.objects.images import shorten_digest
 from swarm_agent.core.objects.labels.handover import DOCKER_NODE_ID
 from swarm_agent.core.objects.spec.compose_words import describe_change
@@ -64,6 +63,10 @@ def build_url(page: str, name: str = "") -> str:
     return f"{PATH}/{page}{separator}{quote(name, safe='')}" if name else f"{PATH}/{page}"
 
 
+def build_manual_url(topic: str) -> str:
+    return f"{PATH}/?help={quote(topic, safe='')}"
+
+
 def slot(name: str, number: int) -> str:
     return f"{name}.{number}" if number else name
 
@@ -95,6 +98,7 @@ _ENVIRONMENT: Final = jinja2.Environment(
 )
 _ENVIRONMENT.globals.update(
     url=build_url,
+    manual_url=build_manual_url,
     hidden_labels=(DOCKER_NODE_ID,),
     slot=slot,
     build_chart=charts.build_chart,
@@ -105,7 +109,6 @@ _ENVIRONMENT.filters.update(
     bytes=format_bytes,
     cores=format_cores,
     describe_change=describe_change,
-    manual_section=get_section,
     moment=moment,
     node_state=status.get_node_state,
     plural=count,

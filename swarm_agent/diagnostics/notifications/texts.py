@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects.causes.manual_sections import get_section
 from swarm_agent.core.objects.findings import CRITICAL, Finding
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.notification_records import OutgoingMessage, ReportedProblem
@@ -117,7 +116,7 @@ def _describe_problem(report: ProblemReport) -> str:
         lines += [_describe_consequence(other) for other in consequences[:MAX_CONSEQUENCES]]
         if len(consequences) > MAX_CONSEQUENCES:
             lines.append(f"- and {len(consequences) - MAX_CONSEQUENCES} more")
-    lines += [f"Fix: {format_line(one.do)}", f"Manual: {get_section(one.code)}"]
+    lines += [f"Fix: {format_line(one.do)}", f"Manual: swarmctl help {one.code}"]
     if minutes := report.flapping_clearing // (60 * SECOND):
         lines.append(
             f"This problem is flapping. The next message comes once it is gone for {minutes} minutes."

@@ -22,7 +22,7 @@ def list_targets(text):
     for form in re.findall(rf'<form action="{PAGES}/plan".*?</form>', text, re.DOTALL):
         fields = dict(re.findall(r'name="(\w+)" value="([^"]*)"', form))
         targets.append(f"plan?{urlencode(fields)}")
-    return [one for one in targets if not one.startswith("time?")]
+    return [one for one in targets if not re.match(r"time\?|\?help=.*\.md", one)]  # these have no end
 
 
 @pytest.mark.parametrize(

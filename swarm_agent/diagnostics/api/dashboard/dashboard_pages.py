@@ -20,6 +20,7 @@ from swarm_agent.core.objects.samples import ALL_TASKS
 from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.diagnostics.api import what_if
 from swarm_agent.diagnostics.api.dashboard.log_pages import fetch_first_failure, fetch_recent_logs
+from swarm_agent.diagnostics.api.dashboard.manual_page import show_topic
 from swarm_agent.diagnostics.api.dashboard.serving import (
     answered_with_a_page,
     fetch_resources,
@@ -38,7 +39,9 @@ RECENT_CHANGES = 1000  # summarized as the overview's events
 
 
 @answered_with_a_page
-async def overview(backend: Reader, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
+async def overview(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
+    if topic := request.query.get("help"):
+        return await show_topic(topic, facts)
     changes = scoped_parts.read_past(backend).until(backend.now(), RECENT_CHANGES)
     hosts = {node.id: node.name for node in facts.nodes}
     events = summarize_events(changes, backend.audited(), hosts, pages.OVERVIEW_ROWS)

@@ -102,7 +102,7 @@ async def a_firewall(home: House) -> None:
 
 
 TROUBLES: dict[str, tuple[Plant, str, tuple[str, ...]]] = {
-    "a host is down": (down, "", ("host3", "the node is down", "heartbeat failure", "docs/troubleshooting.md#heartbeat-failure")),
+    "a host is down": (down, "", ("host3", "the node is down", "heartbeat failure", "NODE_DOWN in the manual")),
     "a service needs more memory than there is": (no_memory, "", ("db", "insufficient resources on 3 nodes")),
     "a constraint has a typing error": (a_typing_error, "", ("db", "scheduling constraints not satisfied", "node.labels.disk is not set on host1, requires sdd")),
     "an update has an image that does not exist": (a_bad_image, "", ("web", "paused", "No such image: web:2")),

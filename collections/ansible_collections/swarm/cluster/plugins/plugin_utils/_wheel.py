@@ -17,20 +17,30 @@ import zipfile
 from pathlib import Path
 
 _VERSIONED = re.compile(r"swarm_agent/(.*/)?([^./][^/]*\.(py|lua)|dashboard/assets/[^./][^/]*)")
+_MANUAL = "swarm_agent/docs"  # in a checkout, a link
 
 
 def read_sources(checkout: Path) -> dict[str, bytes]:
-    """The package's files by their path in the checkout, sorted. pathlib would be too slow for it.
+    """The package's files without the manual, by their path, sorted. pathlib would be too slow for it.
 
     Hidden files, such as an editor's, are left out, as by pip and ansible-galaxy.
     """
     files, root = {}, f"{checkout}/"
     for folder, folders, names in os.walk(root + "swarm_agent"):
         folders[:] = [name for name in folders if name != "__pycache__" and name[0] != "."]
+        if folder == root + "swarm_agent" and "docs" in folders:
+            folders.remove("docs")
         for path in (f"{folder}/{name}" for name in names if name[0] != "."):
             with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
                 files[path.removeprefix(root)] = file.read()
     return dict(sorted(files.items()))
+
+
+def read_manual(checkout: Path) -> dict[str, bytes]:
+    """The pages that ``swarmctl help`` and the dashboard show, by their path in the wheel."""
+    folder = checkout / _MANUAL
+    pages = sorted((*folder.glob("[!.]*.md"), *folder.glob("reference/[!.]*.md")))
+    return {page.relative_to(checkout).as_posix(): page.read_bytes() for page in pages}
 
 
 def read_wheel(path: Path) -> dict[str, bytes]:
@@ -47,10 +57,14 @@ def digest_sources(files: dict[str, bytes]) -> str:
 
 
 def digest_installation(files: dict[str, bytes], lock: bytes) -> str:
-    """The digest of what a host runs. It omits a wheel's metadata, which depends on the build tool."""
+    """The digest of what a host runs. It omits a wheel's metadata, which depends on the build tool.
+
+    It also omits the manual, so that a corrected sentence restarts no agent.
+    """
     digest = hashlib.sha256(lock)
     for name in sorted(name for name in files if name.startswith("swarm_agent/")):
-        digest.update(name.encode() + b"\0" + hashlib.sha256(files[name]).digest())
+        if not name.startswith(f"{_MANUAL}/"):
+            digest.update(name.encode() + b"\0" + hashlib.sha256(files[name]).digest())
     return digest.hexdigest()[:8]
 
 
@@ -59,7 +73,7 @@ def build_wheel(checkout: Path, directory: Path) -> None:
     project = tomllib.loads((checkout / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     stem = f"swarm_agent-{project['version']}"
     info = f"{stem}.dist-info"
-    files = read_sources(checkout)
+    files = read_sources(checkout) | read_manual(checkout)
     if (checkout / "LICENSE").is_file():
         files[f"{info}/licenses/LICENSE"] = (checkout / "LICENSE").read_bytes()
     files[f"{info}/METADATA"] = _join_lines(

@@ -1,0 +1,100 @@
+"""``swarmctl help`` prints sections of the installed manual."""
+
+import re
+
+import pytest
+
+from swarm_agent.cli import main
+from swarm_agent.core.objects.causes.manual_sections import SECTIONS
+from swarm_agent.diagnostics import manual
+
+PAGE = """\
+# Hosts
+
+## A host's `disk`
+
+First *line*,
+with [a link](../recovery.md#the-disk-is-full) and [an example](../../examples/shop).
+
+```sh
+# no heading
+df
+```
+
+| Cause | Fix |
+|---|---|
+| Logs | **Run `a \\| b`** or [read on](#other) |
+
+### Details
+
+1. One
+2. Two
+
+## Other
+"""
+PRINTED = """\
+A host's `disk`
+---------------
+
+First line, with a link [1] and an example (examples/shop in the repository).
+
+    # no heading
+    df
+
+Cause:
+  Logs
+    Fix: Run `a | b` or read on [2]
+
+Details
+-------
+
+1. One
+
+2. Two
+
+[1] swarmctl help recovery.md the-disk-is-full
+[2] swarmctl help reference/hosts.md other
+"""
+
+
+def test_section_ends_at_the_next_heading_of_its_level(tmp_path, monkeypatch, capsys):
+    (tmp_path / "reference").mkdir()
+    (tmp_path / "reference/hosts.md").write_text(PAGE)
+    monkeypatch.setattr(manual, "FOLDER", tmp_path)
+    main(["help", "reference/hosts.md", "a-hosts-disk"])
+    assert capsys.readouterr().out == PRINTED
+
+
+def test_every_code_has_a_text_without_markup():
+    for code in {section: code for code, section in SECTIONS.items()}.values():
+        blocks = manual.read_topic(code)
+        spans = [s for one in blocks if one.kind != "code" for row in one.rows for cell in row for s in cell]
+        assert len(blocks) > 1, code
+        assert [s.text for s in spans if s.kind != "code" and re.search(r"\]\(|\*\*|`", s.text)] == [], code
+
+
+def test_code_needs_no_swarm_and_its_links_can_be_followed(capsys):
+    main(["--socket", "/nowhere", "help", "NO_LEADER"])
+    text = capsys.readouterr().out
+    main(["help", "no_leader"])
+    assert capsys.readouterr().out == text
+    commands = re.findall(r"(?m)^\[\d+\] swarmctl (.+)", text)
+    assert commands
+    for command in commands:
+        main(command.split())
+        assert "\n---" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("words", "cause"),
+    [
+        ("FROM_A_NEWER_VERSION", "has no finding 'FROM_A_NEWER_VERSION'"),
+        ("../README.md", "has no finding"),
+        ("absent.md", "has no page absent.md"),
+        ("recovery.md absent", "has no section absent"),
+    ],
+)
+def test_unknown_topic_is_an_error(capsys, words, cause):
+    with pytest.raises(SystemExit, match="2"):
+        main(["help", *words.split()])
+    assert cause in capsys.readouterr().err

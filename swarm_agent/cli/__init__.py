@@ -17,7 +17,7 @@ from swarm_agent.cli.client import AGENT_SOCKET, SSH, Failed, add_command, call,
 from swarm_agent.cli.help import DEPRECATED, POINTERS, CommandParser, build_completion, skip_endpoint_options
 from swarm_agent.cli.projects.short_names import complete_services, complete_stack
 from swarm_agent.cli.projects.swarm_choice import choose_swarm
-from swarm_agent.cli.terminal import wrap_messages
+from swarm_agent.cli.terminal import guard_terminal
 
 # The modules whose ``register`` adds these commands, in the order of the reference.
 _MODULES = {
@@ -190,7 +190,7 @@ def _configure_output() -> None:
 
 def main(argv: list[str] | None = None) -> None:
     _configure_output()
-    with wrap_messages():
+    with guard_terminal():
         _run(sys.argv[1:] if argv is None else argv)
 
 

@@ -7,11 +7,14 @@ import contextlib
 import os
 import re
 import sys
-from collections.abc import Iterable, Sequence
+import threading
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from typing import NamedTuple, TextIO, cast
+from weakref import WeakSet
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+_LAYOUT = re.compile(r"(\t|\r?\n)")  # the control characters that printed text may use
 _BAR_WIDTH = 18
 _PROSE_WIDTH = 24  # a narrower column of sentences would take too many lines
 _QUOTED = re.compile(r" +\| |.*  # ")
@@ -19,6 +22,7 @@ _QUOTED = re.compile(r" +\| |.*  # ")
 _PROGRAM = r"\(?(?:swarmctl|docker|ansible-playbook|systemctl|journalctl|ssh|sudo)(?= )"
 _PROSE = r"a|an|and|as|for|has|if|in|is|on|or|that|the|to|which|with|would|asked|says|shows|names|uses"
 _WORD = re.compile(rf"\s*(?:{_PROGRAM}(?:(?<![,;:.)]) (?!(?:{_PROSE}) |\()\S+)+|\S+)")
+_live_rows: WeakSet[LiveRows] = WeakSet()
 
 
 class ProgressRow(NamedTuple):
@@ -42,6 +46,13 @@ def confirm(question: str) -> bool:
         return input("").strip().lower() in ("y", "yes")
     except (EOFError, KeyboardInterrupt):
         return False
+
+
+def print_warning(text: str) -> None:
+    """Print one line on standard error, in place of any rows that are being redrawn."""
+    for rows in list(_live_rows):
+        rows.draw([])
+    print(f"warning: {plain(text)}", file=sys.stderr, flush=True)
 
 
 def plain(text: str) -> str:
@@ -84,15 +95,21 @@ def _measure_width(stream: TextIO) -> int:
     return 80
 
 
-class _WrappingStream:
-    """Breaks the messages that are written to a terminal. Redrawn lines and ``buffer`` pass unchanged."""
+class _TerminalStream:
+    """Escapes the control characters of all text for a terminal, and wraps it if ``wraps``.
 
-    def __init__(self, stream: TextIO) -> None:
-        self._stream = stream
+    ``buffer``, rich and ``draw`` bypass it, so their callers must clean users' text themselves.
+    """
+
+    def __init__(self, stream: TextIO, *, wraps: bool) -> None:
+        self._stream = self.rich_proxied_file = stream  # rich writes to the file with that name
+        self._wraps = wraps
 
     def write(self, text: str) -> int:
-        is_message = "\r" not in text and "\x1b" not in text
-        self._stream.write(break_lines(text, _measure_width(self._stream), "  ") if is_message else text)
+        parts = _LAYOUT.split(text)
+        parts[::2] = map(escape_controls, parts[::2])
+        shown = "".join(parts)
+        self._stream.write(break_lines(shown, _measure_width(self._stream), "  ") if self._wraps else shown)
         return len(text)
 
     def writelines(self, lines: Iterable[str]) -> None:
@@ -103,11 +120,22 @@ class _WrappingStream:
         return getattr(self._stream, name)
 
 
-def wrap_messages() -> contextlib.AbstractContextManager[object]:
-    """Within the block, errors, warnings and notes wrap between words if standard error is a terminal."""
-    if sys.stderr is None or not sys.stderr.isatty():
-        return contextlib.nullcontext()
-    return contextlib.redirect_stderr(cast("TextIO", _WrappingStream(sys.stderr)))
+@contextlib.contextmanager
+def guard_terminal() -> Iterator[None]:
+    """Within the block, printed text cannot control a terminal, and messages wrap. Pipes get it as it is."""
+    with contextlib.ExitStack() as stack:
+        if sys.stdout is not None and sys.stdout.isatty():
+            output = cast("TextIO", _TerminalStream(sys.stdout, wraps=False))
+            stack.enter_context(contextlib.redirect_stdout(output))
+        if sys.stderr is not None and sys.stderr.isatty():
+            errors = cast("TextIO", _TerminalStream(sys.stderr, wraps=True))
+            stack.enter_context(contextlib.redirect_stderr(errors))
+        yield
+
+
+def draw(stream: TextIO, text: str) -> None:
+    """Write text with swarmctl's own control sequences."""
+    print(text, end="", file=getattr(stream, "rich_proxied_file", stream), flush=True)
 
 
 def escape_controls(text: str) -> str:
@@ -183,6 +211,8 @@ class LiveRows:
 
         self._console = Console()
         self._render = LiveRender("")
+        self._lock = threading.Lock()  # a warning may come from any thread
+        _live_rows.add(self)
 
     def draw(self, rows: Sequence[ProgressRow]) -> None:
         from rich.console import Group
@@ -198,7 +228,7 @@ class LiveRows:
                 drawn.set_length(_BAR_WIDTH)
                 line.append("  ").append(drawn).append(f"  {row.note}")
             lines.append(line)
-        with self._console:  # one write, so that nothing flickers
+        with self._lock, self._console:  # one write, so that nothing flickers
             self._console.control(self._render.position_cursor())
             self._render.set_renderable(Group(*lines, ""))
             self._console.print(self._render)

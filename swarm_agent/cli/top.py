@@ -22,7 +22,7 @@ from swarm_agent.cli.client import Failed, add_command, call, exchange
 from swarm_agent.cli.doctor import format_headline
 from swarm_agent.cli.services import explained
 from swarm_agent.cli.stats import draw_sparkline, fetch_history, format_bounds
-from swarm_agent.cli.terminal import plain
+from swarm_agent.cli.terminal import draw, plain
 from swarm_agent.cli.watching import reconnect
 from swarm_agent.core.objects.units import format_bytes, format_cores
 
@@ -229,14 +229,13 @@ def _whole_screen() -> Iterator[None]:
     import tty  # noqa: PLC0415
 
     before = termios.tcgetattr(sys.stdin)
-    sys.stdout.write("\x1b[?1049h\x1b[?25l")
+    draw(sys.stdout, "\x1b[?1049h\x1b[?25l")
     try:
         tty.setcbreak(sys.stdin)
         yield
     finally:
         termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
-        sys.stdout.write("\x1b[?25h\x1b[?1049l")
-        sys.stdout.flush()
+        draw(sys.stdout, "\x1b[?25h\x1b[?1049l")
 
 
 def keys_in(text: str) -> list[str]:
@@ -264,8 +263,7 @@ def top(path: str, arguments: argparse.Namespace) -> None:
             width, height = shutil.get_terminal_size()
             usage.add_to(facts, view)
             lines = screen(facts, view, why, width, height)
-            sys.stdout.write("\x1b[H" + "\r\n".join(f"{line}\x1b[K" for line in lines))
-            sys.stdout.flush()
+            draw(sys.stdout, "\x1b[H" + "\r\n".join(f"{line}\x1b[K" for line in lines))
             if keys := _typed(time.monotonic() + EVERY_S):
                 for key in keys:
                     view = pressed(view, key, facts)

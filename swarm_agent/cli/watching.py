@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from swarm_agent.cli.client import EXIT_TIMED_OUT, NEEDS_LEADER, AgentUnavailable, ConnectionLost, Failed
-from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal, plain, wrap
+from swarm_agent.cli.terminal import LiveRows, ProgressRow, draw, is_terminal, plain, wrap
 
 MOST_ROWS: Final = 20
 EVERY_S: Final = 0.5
@@ -80,8 +80,7 @@ class ProgressDisplay:
     def interrupted(self) -> None:
         """Wipe out the ^C that a terminal has written."""
         if self._live is not None:
-            sys.stdout.write("\r\x1b[K")
-            sys.stdout.flush()
+            draw(sys.stdout, "\r\x1b[K")
 
 
 def report_loss(err: Failed) -> None:

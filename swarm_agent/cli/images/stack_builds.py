@@ -15,7 +15,7 @@ from typing import IO, Any
 
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.images.transport import TerminalProgress, find_engine, open_store
-from swarm_agent.cli.terminal import escape_controls, plain
+from swarm_agent.cli.terminal import draw, escape_controls, plain
 from swarm_agent.images.builds.errors import BuildFailed, ImageRequestFailed
 from swarm_agent.images.builds.project import ProjectBuilder, check_deployable
 
@@ -94,7 +94,7 @@ class BuildDisplay(TerminalProgress):
             last = next((line for line in reversed(lines) if line.strip()), "")
             # Without line wrapping, so that wide characters cannot leave rows behind.
             text = plain(last)[: shutil.get_terminal_size().columns - 1]
-            print(f"\r\x1b[K\x1b[?7l{text}\x1b[?7h", end="", file=sys.stderr, flush=True)
+            draw(sys.stderr, f"\r\x1b[K\x1b[?7l{text}\x1b[?7h")
 
     def show_all(self) -> None:
         """Print the output of the build that has not finished."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 
 from swarm_agent.cli.client import AgentUnavailable, Failed, is_remote, send_request
 from swarm_agent.cli.contexts import is_docker_endpoint
-from swarm_agent.cli.terminal import plain
+from swarm_agent.cli.terminal import draw, plain
 from swarm_agent.images.builds.engine import UserEngine, choose_engine
 from swarm_agent.images.builds.errors import ImageError, ImageRequestFailed
 from swarm_agent.images.builds.store_client import ImageStoreClient
@@ -56,13 +56,13 @@ class TerminalProgress:
         if done == total:
             text += ", storing"
         if self.redraws:
-            print(f"\r\x1b[K{plain(text)}", end="", file=sys.stderr, flush=True)
+            draw(sys.stderr, f"\r\x1b[K{plain(text)}")
         elif time.monotonic() - self._shown_at >= _LINE_INTERVAL_S:
             self.note(text)
 
     def clear(self) -> None:
         if self.redraws:
-            print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+            draw(sys.stderr, "\r\x1b[K")
 
 
 @contextlib.contextmanager

@@ -80,3 +80,23 @@ def test_columns_that_do_not_fit_follow_their_row(monkeypatch, capsys, width):
     output = capsys.readouterr().out
     assert set(row) <= set(output.split())
     assert output.splitlines()[-1] == f"  url: {row[-1]}"
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_printed_text_cannot_control_a_terminal(capsys, monkeypatch, is_terminal):
+    text, escaped = "a\x1b]0;title\x07\rb\x9b\tc\r\n", "a\\x1b]0;title\\x07\\rb\\x9b\tc\r\n"
+    for stream in (sys.stdout, sys.stderr):
+        monkeypatch.setattr(stream, "isatty", lambda: is_terminal)
+    with terminal.guard_terminal():
+        for stream in (sys.stdout, sys.stderr):
+            print(text, end="", file=stream)
+    assert set(capsys.readouterr()) == {escaped if is_terminal else text}
+
+
+def test_own_drawing_is_not_escaped(capsys, monkeypatch):
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    with terminal.guard_terminal():
+        terminal.draw(sys.stdout, "\r\x1b[K")
+        terminal.print_table(("NAME",), [("web",)])
+    assert capsys.readouterr().out == "\r\x1b[K\x1b[1mNAME\x1b[0m\nweb\n"

@@ -162,7 +162,12 @@ def _add_others(commands: Any) -> None:
     command = add_command(
         commands, "help", "list all commands and options, or explain a command or a finding", print_help
     )
-    command.add_argument("topic", metavar="COMMAND", nargs="*", help="a command, a finding's code, or a page of the manual and a section")
+    command.add_argument(
+        "topic",
+        metavar="COMMAND",
+        nargs="*",
+        help="a command, a finding's code, or a page of the manual and a section",
+    )
 
 
 def _print_pointer(command: str) -> None:

@@ -11,13 +11,16 @@ import re
 import socket
 import sys
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextvars import ContextVar
-from typing import Any
+from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
 
 from swarm_agent.cli.links.link import AgentLink, ContextLink, LinkChannel, LinkError, LinkLost, LinkRefused
 from swarm_agent.cli.links.ssh_options import parse_destination
+
+if TYPE_CHECKING:
+    from swarm_agent.cli.manager_choice import ManagerChoice
 
 EXIT_FAILED = 2
 EXIT_TIMED_OUT = 4  # the outcome is not known
@@ -32,11 +35,13 @@ UNKNOWN_ROUTE = (
 )
 _WRITE_BYTES = 256 << 10  # the timeout applies to each write, so that a slow link does not exceed it
 _READING_POSTS = re.compile(
-    r"/swarm-agent/(compose|stacks/[^/]+/plan|volumes/[^/]+/restore-plan|services/control/progress)(\?|$)"
+    r"/swarm-agent/(compose|stacks/[^/]+/plan|volumes/[^/]+/restore-plan|services/control/progress|runs/[^/]+/renew)(\?|$)"
 )
 _UNAVAILABLE = (502, 503, 504)
 _links: dict[str, AgentLink] = {}  # by URL
 _links_lock = threading.Lock()
+_closers: list[Callable[[], None]] = []
+_MAX_FAILOVERS = 3  # of one request
 _stale: list[
     str
 ] = []  # how old the last answer was, if it was; said once, because commands that wait ask again and again
@@ -72,11 +77,33 @@ class ConnectionLost(AgentUnavailable):
         super().__init__(message, code)
 
 
+class ManagerPath(str):
+    """The path of the manager that was chosen first. A connection to it reaches the one that is current."""
+
+    __slots__ = ("choice",)
+    choice: ManagerChoice
+
+    def __new__(cls, choice: ManagerChoice) -> Self:
+        path = super().__new__(cls, choice.current())
+        path.choice = choice
+        return path
+
+
+def get_manager(path: str) -> str:
+    """Return the path that a request would use now."""
+    return path.choice.current() if isinstance(path, ManagerPath) else path
+
+
+def fail_over(path: str, failed: str) -> bool:
+    """Return whether another manager of ``path`` has replaced the one that has failed."""
+    return isinstance(path, ManagerPath) and path.choice.replace(failed)
+
+
 class ApiConnection(http.client.HTTPConnection):
     """``path``: the socket's, or ``ssh://[USER@]HOST[:PORT]`` for that of another host's agent.
 
     All connections with a remote agent share one link. One that is closed while ``is_reusable`` serves
-    the next request.
+    the next request. One that ``is_repeatable`` is cut when another manager replaces its ``manager``.
     """
 
     def __init__(self, path: str, patience_s: float = PATIENCE_S, remote_socket: str = "") -> None:
@@ -85,16 +112,26 @@ class ApiConnection(http.client.HTTPConnection):
         self._remote_socket = remote_socket or AGENT_SOCKET  # over SSH
         self.is_reused = False
         self.is_reusable = False
+        self.is_repeatable = False
+        self.manager = get_manager(path)
 
     def connect(self) -> None:
-        if is_remote(self._path):
-            self.sock = channel = _find_link(self._path).open(self._remote_socket)
+        if not isinstance(self._path, ManagerPath):
+            self._connect()
+            return
+        with self._path.choice.connecting() as self.manager:
+            self._connect()
+            self._path.choice.track(self.sock, self.manager, is_repeatable=self.is_repeatable)
+
+    def _connect(self) -> None:
+        if is_remote(self.manager):
+            self.sock = channel = _find_link(self.manager).open(self._remote_socket)
             self.is_reused = channel.has_responded
             self.sock.settimeout(self.timeout)
             return
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(self.timeout)
-        self.sock.connect(self._path)
+        self.sock.connect(self.manager)
 
     def send(self, data: Any) -> None:
         try:
@@ -106,6 +143,8 @@ class ApiConnection(http.client.HTTPConnection):
 
     def close(self) -> None:
         if self.is_reusable and isinstance(self.sock, LinkChannel):
+            if isinstance(self._path, ManagerPath):
+                self._path.choice.forget(self.sock)
             self.sock.link.release(self.sock)
             self.sock = None
         super().close()
@@ -128,9 +167,30 @@ def _find_link(url: str) -> AgentLink:
         return _links[url]
 
 
+def get_link(url: str) -> AgentLink | None:
+    return _links.get(url)
+
+
+def retire_link(url: str, kept: Collection[socket.socket] = ()) -> None:
+    """End a link with its login, or later if ``kept`` still need it. The next request gets a new one."""
+    with _links_lock:
+        link = _links.pop(url, None)
+    if link is not None and kept:
+        link.retire(kept)
+        call_at_close(link.close)
+    elif link is not None:
+        link.close()
+
+
+def call_at_close(close: Callable[[], None]) -> None:
+    _closers.append(close)
+
+
 @atexit.register
 def close_links() -> None:
     """End all programs that were started to reach other hosts."""
+    while _closers:
+        _closers.pop()()
     with _links_lock:
         while _links:
             _links.popitem()[1].close()
@@ -182,15 +242,18 @@ def send_request(
     """Return the response of any status, and its body. ``request``: method and target. Raises Failed.
 
     A repeatable request is sent once more if the link is lost, or if an idle connection had ended.
+    It also goes to a project's other managers, as does any request whose connection could not be opened.
     """
     data = memoryview(body or b"")
     headers = {**headers, "Content-Length": str(len(data))} if body is not None else headers
-    may_repeat = is_repeatable
+    may_repeat, failovers = is_repeatable, _MAX_FAILOVERS
     while True:
-        connection, is_sent = ApiConnection(path, timeout_s), False
+        connection, is_connected, is_sent = ApiConnection(path, timeout_s), False, False
+        connection.is_repeatable = is_repeatable and len(data) <= _WRITE_BYTES  # an upload is left to finish
         writes = [data[start : start + _WRITE_BYTES] for start in range(0, len(data), _WRITE_BYTES)]
         try:
             connection.connect()
+            is_connected = True
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # a refusal may precede the body
                 connection.request(*request, writes or None, headers)
                 is_sent = True
@@ -198,10 +261,14 @@ def send_request(
             content = response.read()
             connection.is_reusable = is_sent
         except (OSError, http.client.HTTPException) as err:
+            connection.close()
+            if (is_repeatable or not is_connected) and failovers and fail_over(path, connection.manager):
+                failovers -= 1
+                continue
             has_ended = connection.is_reused or (is_sent and isinstance(err, LinkLost))
             if not (may_repeat and has_ended) or isinstance(err, TimeoutError):
                 doubt = f"\n{OUTCOME_UNKNOWN}" if is_sent and not is_repeatable else ""
-                raise explain_failure(path, err, doubt) from err
+                raise explain_failure(connection.manager, err, doubt) from err
             may_repeat = False
         else:
             return response, content
@@ -211,16 +278,25 @@ def send_request(
 
 def open_response(connection: ApiConnection, path: str, target: str) -> http.client.HTTPResponse:
     """Return a response whose body may be silent for any time. Raises Failed."""
-    try:
-        connection.request("GET", target)
-        sock = connection.sock
-        response = connection.getresponse()
-        if response.status >= 400:
-            raise make_failure(response.status, response.read())
-    except (OSError, http.client.HTTPException) as err:
-        raise explain_failure(path, err) from err
-    sock.settimeout(None)
-    return response
+    failovers = _MAX_FAILOVERS
+    while True:
+        try:
+            connection.request("GET", target)
+            sock = connection.sock
+            response = connection.getresponse()
+            if response.status >= 400:
+                raise make_failure(response.status, response.read())
+        except (OSError, http.client.HTTPException, AgentUnavailable) as err:
+            connection.close()
+            if failovers and fail_over(path, connection.manager):
+                failovers -= 1
+            elif isinstance(err, AgentUnavailable):
+                raise
+            else:
+                raise explain_failure(connection.manager, err) from err
+        else:
+            sock.settimeout(None)
+            return response
 
 
 def exchange(path: str, method: str, target: str, body: Any = None, patience_s: float = PATIENCE_S) -> bytes:
@@ -228,7 +304,10 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
     content = None if body is None else json.dumps(body).encode()
     headers = {} if body is None else {"Content-Type": "application/json"}
     is_read = method == "GET" or _READING_POSTS.match(target) is not None
+    manager = get_manager(path)
     answer, data = send_request(path, (method, target), content, headers, patience_s, is_repeatable=is_read)
+    if is_read and _replace_unfit_manager(path, manager, answer, data):
+        answer, data = send_request(path, (method, target), content, headers, patience_s, is_repeatable=True)
     stale = answer.getheader("Swarm-Stale")
     if stale and NEEDS_LEADER.get():
         raise AgentUnavailable("the swarm has no leader; docker info names the missing managers")
@@ -243,6 +322,17 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
     if answer.status >= 400:
         raise make_failure(answer.status, data)
     return data
+
+
+def _replace_unfit_manager(path: str, manager: str, response: http.client.HTTPResponse, body: bytes) -> bool:
+    """Return whether a read should be repeated. Without a leader, the other managers are rarely better."""
+    if not isinstance(path, ManagerPath):
+        return False
+    failure = make_failure(response.status, body) if response.status >= 500 else None
+    if response.getheader("Swarm-Stale") or isinstance(failure, LeaderMissing):
+        path.choice.look_for_leader()
+        return False
+    return isinstance(failure, AgentUnavailable) and path.choice.replace(manager)
 
 
 def make_failure(status: int, body: bytes) -> Failed:

@@ -20,7 +20,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Final
 
-from swarm_agent.cli.client import ApiConnection, Failed, add_command
+from swarm_agent.cli.client import ApiConnection, Failed, ManagerPath, add_command
 from swarm_agent.cli.manager_choice import ManagerChoice
 
 PAGES: Final = "/swarm-agent/dashboard"
@@ -41,9 +41,10 @@ _PASSED_ON: Final = ("content-type", "content-length", "content-security-policy"
 
 def dashboard(path: str, arguments: argparse.Namespace) -> None:
     """Serve the dashboard to a browser on this machine until interrupted."""
-    managers = ManagerChoice(path, *arguments.fallback)
+    managers = path.choice if isinstance(path, ManagerPath) else ManagerChoice(path)
+    managers.add(arguments.fallback)
     if (found := managers.find()) != path:
-        print(f"{path} does not answer: showing the swarm through {found}", file=sys.stderr)
+        print(f"showing the swarm through {found}", file=sys.stderr)
     try:
         door = Door(managers, arguments.port, only_reads=arguments.read_only)
     except OSError as err:
@@ -245,9 +246,15 @@ class Visit(BaseHTTPRequestHandler):
             except _FAILS:  # the agent has restarted since
                 pass
         self._hang_up()  # an action is sent once, so over a connection that is new
-        self._manager = self.server.managers.connect(path, for_good=form is not None)
-        self._asked = path
-        return self._exchange(self._manager, form)
+        self._manager = manager = ApiConnection(ManagerPath(self.server.managers))
+        manager.is_repeatable, manager.auto_open = form is None, 0
+        manager.connect()
+        self._asked = manager.manager
+        answer = self._exchange(manager, form)
+        if form is not None and manager.sock is not None:  # the action has its result
+            with contextlib.suppress(OSError):
+                self.server.managers.track(manager.sock, self._asked, is_repeatable=True)
+        return answer
 
     def _exchange(self, manager: ApiConnection, form: bytes | None) -> http.client.HTTPResponse:
         headers = {"Swarm-Read-Only": "1"} if self.server.only_reads else {}
@@ -256,6 +263,8 @@ class Visit(BaseHTTPRequestHandler):
         answer = manager.getresponse()
         if answer.getheader("Content-Type") == STREAM:
             sock.settimeout(SILENCE_S)
+        if answer.getheader("Swarm-Stale"):
+            self.server.managers.look_for_leader()
         return answer
 
     def _hang_up(self) -> None:

@@ -31,6 +31,8 @@ from swarm_agent.cli.client import (
     call,
     describe_refusal,
     explain_failure,
+    fail_over,
+    get_manager,
     is_remote,
     open_response,
 )
@@ -383,20 +385,24 @@ def read_log(
         def request() -> http.client.HTTPResponse:
             stack.close()
             connection = stack.enter_context(contextlib.closing(ApiConnection(path)))
+            connection.is_repeatable = "follow" in options
             return stack.enter_context(
                 open_response(connection, path, f"{target}?{urlencode(cursor.options)}")
             )
 
         response = request()
         while True:
+            manager = get_manager(path)
             try:
                 yield from read(response, cursor)
             except LinkLost as err:
                 if "follow" not in options:
-                    raise explain_failure(path, err, "\nThe log is incomplete.") from err
-                report_loss(explain_failure(path, err))
+                    raise explain_failure(manager, err, "\nThe log is incomplete.") from err
+                if manager == get_manager(path):  # a change of the manager has been reported
+                    report_loss(explain_failure(manager, err))
             except (OSError, http.client.HTTPException) as err:
-                raise Failed(f"the logs ended early: {err}") from err
+                if "follow" not in options or not fail_over(path, manager):
+                    raise Failed(f"the logs ended early: {err}") from err
             else:
                 return
             cursor.resume()

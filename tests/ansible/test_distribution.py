@@ -82,7 +82,8 @@ def test_tarball_holds_only_the_collection_and_the_agent(shell):
         :!{COLLECTION}/galaxy.yml :!{COLLECTION}/tests :!{COLLECTION}/tools""")
     private = """vault_pass.txt id_ed25519 hosts.ini secrets/db.txt production/group_vars/all.yml
         backups/swarm.key inventories/mine/hosts .cache/key devtools/x.py compose.yml playbook.yml swarm.yml
-        swarm/hosts docker-compose.yml data/db docs.txt pw root_password requirements.yml registry/auth metadata.json swarm_agent.toml
+        swarm/hosts docker-compose.yml data/db docs.txt
+        pw root_password requirements.yml registry/auth metadata.json swarm_agent.toml
         examples/.env playbooks/backups/notes swarm_agent/core/backups/notes
         playbooks/group_vars/all.yml roles/.env collections/ansible_collections/community/docker/x.py"""
     for name in private.split():

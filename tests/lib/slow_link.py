@@ -31,6 +31,7 @@ class SlowLink:
 
     ``logins``: the number of connections, with those that were refused.
     ``is_offline``: while set, new connections are closed at once.
+    ``is_dead``: while set, new connections stay silent.
     ``is_limited``: while set, the sixth connection within 30 s is refused, and counted in ``limited``.
     ``refused``: the number of connections that the target has refused.
     """
@@ -40,7 +41,7 @@ class SlowLink:
     ) -> None:
         self.rtt_s = rtt_s
         self.up, self.down = LinkDirection(up_mbit * 1e6), LinkDirection(down_mbit * 1e6)
-        self.is_offline = self.is_limited = False
+        self.is_offline = self.is_dead = self.is_limited = False
         self.limited = self.refused = 0
         self._target = target
         self._lock = threading.Lock()
@@ -58,6 +59,11 @@ class SlowLink:
     def silence(self) -> None:
         """Drop all further data of the open connections, as after a change of Wi-Fi. New ones work."""
         self._silent |= set(self._sockets)
+
+    def cut_power(self) -> None:
+        """Drop all further data, also of new connections."""
+        self.is_dead = True
+        self.silence()
 
     def cut(self) -> None:
         """End the open connections."""
@@ -82,6 +88,8 @@ class SlowLink:
                 self.limited += is_refused
                 if is_refused or self.is_offline:
                     client.close()
+                elif self.is_dead:
+                    self._sockets.append(client)
                 else:
                     self._sockets.append(client)
                     threading.Thread(target=self._connect, args=(client,), daemon=True).start()

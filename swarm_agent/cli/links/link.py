@@ -10,13 +10,13 @@ import socket
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any
 from weakref import WeakSet
 
 from swarm_agent.cli.links.processes import LinkProcesses, Stream
 
-HEARTBEAT_S = 5.0
+HEARTBEAT_S = 2.0
 SILENCE_S = 20.0  # a heartbeat's timeout
 _MAX_IDLE = 2  # each is a session, of which sshd allows ten by default
 _EXIT_WAIT_S = 1.0
@@ -45,7 +45,7 @@ class LinkChannel(socket.socket):
     remote_socket = ""
     log = ""  # the file with the program's errors, if they are not shown
     has_responded = False
-    is_cut = False
+    cut_reason = ""
     _is_abandoned = False
 
     def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
@@ -72,8 +72,8 @@ class LinkChannel(socket.socket):
 
     def check_end(self) -> None:
         """Raise LinkError unless it was the agent that ended the connection."""
-        if self.is_cut:
-            raise LinkLost(f"no response for {SILENCE_S:g} s")
+        if self.cut_reason:
+            raise LinkLost(self.cut_reason)
         if not self._is_abandoned:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self.process.wait(_EXIT_WAIT_S)
@@ -105,6 +105,8 @@ class AgentLink:
         self.has_worked = False
         self.is_down = False  # from a missed heartbeat to the next response
         self.received_at = 0.0  # when any channel last received data
+        self.logged_in_at = 0.0
+        self._is_retired = False
         self._lock = threading.Lock()
         self._idle: list[LinkChannel] = []
         self._channels: WeakSet[LinkChannel] = WeakSet()
@@ -125,13 +127,29 @@ class AgentLink:
         """Keep a channel whose last response has been read."""
         with self._lock:
             self._idle.append(channel)
-            while len(self._idle) > (0 if self._closed.is_set() else _MAX_IDLE):
+            while len(self._idle) > (0 if self._is_retired else _MAX_IDLE):
                 self._idle.pop(0).close()
 
     def close(self) -> None:
         self._closed.set()
-        self._cut()
+        self.retire(())
         self._processes.close()
+
+    def retire(self, kept: Collection[socket.socket]) -> None:
+        """Cut all channels but ``kept``, and open no further one."""
+        self._is_retired = True
+        self._cut("swarmctl has stopped using this host", kept)
+
+    def is_logging_in(self) -> bool:
+        return False
+
+    def may_prompt(self) -> bool:
+        """Return whether a login may be waiting for the user, as opposed to the network."""
+        return False
+
+    def is_silent(self, timeout_s: float) -> bool:  # noqa: ARG002 - for the subclasses
+        """Return whether the host fails to respond within this time. False if the link cannot test that."""
+        return False
 
     def check_stray_output(self, output: bytes) -> None:
         """Raise LinkError if the link explains output that is no response."""
@@ -145,7 +163,12 @@ class AgentLink:
     def _make_folder(self) -> str:
         return ""
 
+    def _check_in_use(self) -> None:
+        if self._is_retired:
+            raise LinkLost("swarmctl has stopped using this host")
+
     def _connect(self, remote_socket: str) -> LinkChannel:
+        self._check_in_use()
         return self._dial(remote_socket)
 
     def _dial(self, remote_socket: str) -> LinkChannel:
@@ -162,10 +185,10 @@ class AgentLink:
             self._channels.add(channel)
         return channel
 
-    def _cut(self) -> None:
+    def _cut(self, reason: str = "", kept: Collection[socket.socket] = ()) -> None:
         with self._lock:
-            for channel in list(self._channels):
-                channel.is_cut = True
+            for channel in [one for one in self._channels if one not in kept]:
+                channel.cut_reason = channel.cut_reason or reason or f"no response for {SILENCE_S:g} s"
                 with contextlib.suppress(OSError):  # it is closed already
                     channel.shutdown(socket.SHUT_RDWR)
             while self._idle:

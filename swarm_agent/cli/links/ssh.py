@@ -61,6 +61,9 @@ _SHARING = (
     "    ControlMaster auto\n    ControlPath ~/.ssh/control-%C\n    ControlPersist 10m"
 )
 _MAY_WAIT = ContextVar("may_wait", default=True)
+# Makes ssh log its evaluation of the host's greeting, which precedes every prompt of a direct connection.
+_LOG_GREETING = ("-o", "LogVerbose=compat.c:*")
+_GREETING = re.compile(r"debug\d: compat\.c:")
 _SHORT_FOLDER = re.compile(r"[\w/.-]{1,56}", re.ASCII)  # ssh expands other characters
 
 
@@ -97,6 +100,34 @@ class SshLink(AgentLink):
         self._next_login_at = 0.0
         self._has_waited = False  # for a firewall
         self._failure: LinkError | None = None  # of the last login
+        self._login_log = ""  # of the login in progress
+
+    def is_logging_in(self) -> bool:
+        return bool(self._login_log)
+
+    def may_prompt(self) -> bool:
+        settings, log = self._settings, self._login_log
+        if not settings:  # with another program than OpenSSH, each channel is a login
+            return settings is not None and not self.has_worked
+        if not log or "logverbose" not in settings or ssh_options.has_proxy(settings):
+            return bool(log)
+        with contextlib.suppress(OSError):
+            return bool(_GREETING.search(Path(log).read_text(errors="replace")))
+        return False
+
+    def is_silent(self, timeout_s: float) -> bool:
+        if not self._settings or self.may_prompt():
+            return False
+        began = time.monotonic()
+        if self._logging_in.locked():  # a new login has not reached the host yet
+            self._closed.wait(timeout_s)
+            return self._logging_in.locked() and not self.may_prompt()
+        path = self._settings.get("controlpath", "") if self._may_share else self._control_path
+        options = [*ssh_options.list_options(self._settings), *_SESSION_OPTIONS, "-S", path]
+        if self._is_silent(options, timeout_s):
+            return self.received_at < began
+        self.received_at = time.monotonic()
+        return False
 
     def check_stray_output(self, output: bytes) -> None:
         raise LinkRefused(
@@ -131,6 +162,7 @@ class SshLink(AgentLink):
         """Check each session but a new master's first: sshd may refuse it, or the link may be dead."""
         is_retry = False
         while True:
+            self._check_in_use()
             channel = self._dial(remote_socket)
             with self._logging_in:
                 is_first, self._is_unused = self._is_unused, False
@@ -205,7 +237,7 @@ class SshLink(AgentLink):
             return self._find_master(settings)
         except ConnectionRejected:
             # Behind a proxy, the same error follows when the jump host has refused the key.
-            if self._has_waited or not _MAY_WAIT.get() or settings.keys() & {"proxyjump", "proxycommand"}:
+            if self._has_waited or not _MAY_WAIT.get() or ssh_options.has_proxy(settings):
                 raise
             self._has_waited = True
             notice = f"{self._destination[-1]} has rejected the SSH connection. {_LIMIT}"
@@ -260,11 +292,14 @@ class SshLink(AgentLink):
         with open(self._name_file(), "ab") as log:
             # Prompts and banners need the terminal. A pipe must not be held by a master that persists.
             is_shown = os.isatty(2) or (bool(control_path) and not self.has_worked)
-            words = ["-E", log.name, *options, *self._destination]
+            greeting = _LOG_GREETING if "logverbose" in (self._settings or ()) else ()
+            words = ["-E", log.name, *greeting, *options, *self._destination]
             command = ["ssh", "-N", *words] if control_path else ["ssh", *words, "true"]
             master = self._processes.start(command, subprocess.DEVNULL, None if is_shown else log)
+        self._login_log = log.name
         while master.poll() is None and not Path(control_path).is_socket():
             time.sleep(_POLL_S)
+        self.logged_in_at, self._login_log = time.monotonic(), ""
         self._processes.forget_ended()
         if master.returncode == _SSH_FAILED or (control_path and master.returncode is not None):
             failure = self._explain(_read_log(log.name))
@@ -347,5 +382,6 @@ class SshLink(AgentLink):
 
 def _read_log(path: str) -> str:
     with contextlib.suppress(OSError):
-        return "\n".join(Path(path).read_bytes()[-4096:].decode(errors="replace").splitlines()).strip()
+        lines = Path(path).read_bytes()[-4096:].decode(errors="replace").splitlines()
+        return "\n".join(line for line in lines if not _GREETING.match(line)).strip()
     return ""

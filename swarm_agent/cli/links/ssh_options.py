@@ -54,6 +54,10 @@ def has_keep_alive(settings: SshSettings) -> bool:
     return bool(interval and count) and interval * (count + 1) <= _SILENCE_S
 
 
+def has_proxy(settings: SshSettings) -> bool:
+    return "proxyjump" in settings or "proxycommand" in settings
+
+
 def compute_login_timeout(settings: SshSettings) -> int:
     """Return the seconds for which ssh waits for the host during a login."""
     is_kept = has_keep_alive(settings)

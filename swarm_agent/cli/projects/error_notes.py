@@ -12,7 +12,7 @@ from http import HTTPStatus
 from pathlib import Path
 
 from swarm_agent.cli import contexts
-from swarm_agent.cli.client import AgentUnavailable, Failed, call, is_remote
+from swarm_agent.cli.client import AgentUnavailable, Failed, call, get_manager, is_remote
 from swarm_agent.cli.links.link import LinkError
 from swarm_agent.cli.projects.project_file import FILE, has_project
 from swarm_agent.cli.projects.short_names import find_stack, list_given_names
@@ -48,7 +48,7 @@ def _is_from_swarm(error: BaseException | None) -> bool:
 
 
 def _describe_choice(arguments: argparse.Namespace, path: str) -> str:
-    asked = f"swarmctl asked {format_endpoint(path)}"
+    asked = f"swarmctl asked {format_endpoint(get_manager(path))}"
     if path != contexts.choose_endpoint(arguments):
         return f"{asked} (from {FILE})"
     urls: tuple[str, ...] = ()

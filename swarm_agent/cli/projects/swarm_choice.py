@@ -52,7 +52,7 @@ def choose_swarm(arguments: argparse.Namespace) -> str:
         if source := find_precedence(arguments, path):
             remark = f" (from {source}, not from {FILE})"
         elif urls := list_urls():
-            from swarm_agent.cli.projects.failover import choose_manager  # noqa: PLC0415 - slow
+            from swarm_agent.cli.manager_choice import choose_manager  # noqa: PLC0415 - slow
 
             path, remark = choose_manager(urls), f" (from {FILE})"
     if _is_announced(arguments, is_local=not (remark or is_remote(path))):

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from swarm_agent.cli import arguments_parser, client, contexts, main
-from swarm_agent.cli.client import AgentUnavailable, Failed
+from swarm_agent.cli.client import Failed
 from swarm_agent.cli.help import walk_commands
-from swarm_agent.cli.projects import failover, short_names, swarm_choice
+from swarm_agent.cli.projects import short_names, swarm_choice
 from swarm_agent.cli.projects.ini_managers import list_managers
 from swarm_agent.cli.projects.project_file import FILE, ProjectFile, parse_project, read_project
 from swarm_agent.cli.projects.short_names import expand_name
@@ -202,27 +202,6 @@ def test_changing_commands_exist():
     names = {parser.prog for parser in walk_commands(PARSER)} | {"swarmctl recover"}
     listed = swarm_choice.CHANGING.items()
     assert {f"swarmctl {name} {verb}".strip() for name, verbs in listed for verb in verbs} <= names
-
-
-def test_manager_with_a_leader_is_chosen_and_tried_first_afterwards(monkeypatch, capsys):
-    asked = []
-
-    def respond(url, *_, **__):
-        asked.append(url)
-        if url.startswith("down"):
-            raise AgentUnavailable(f"cannot reach {url}")
-        stale = "1 9" if url == "stale" else None
-        response = SimpleNamespace(status=503 if url == "worker" else 200, getheader=lambda name: stale)
-        return response, b'{"message": "not a manager"}'
-
-    monkeypatch.setattr(failover, "send_request", respond)
-    urls = ["down", "worker", "stale", "good"]
-    assert [failover.choose_manager(urls), failover.choose_manager(urls)] == ["good", "good"]
-    assert asked == [*urls, "good"]
-    assert "warning: cannot reach down" in capsys.readouterr().err
-    assert failover.choose_manager(["down", "stale"]) == "stale"
-    with pytest.raises(Failed, match="none of the project's 2 managers"):
-        failover.choose_manager(["down", "down too"])
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ import pytest
 from swarm_agent import cli
 from swarm_agent.cli import client, contexts, tasks
 from swarm_agent.cli.links import link, ssh, ssh_options
-from swarm_agent.cli.projects.failover import choose_manager
+from swarm_agent.cli.manager_choice import choose_manager
 from swarm_agent.core.config import AgentConfig
 from tests.unit.core.api.backend_double import House, play
 

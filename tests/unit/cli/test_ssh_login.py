@@ -2,76 +2,21 @@
 
 import contextlib
 import shutil
-import socket
-import threading
 
-import paramiko
 import pytest
 
 from swarm_agent.cli import client
 from swarm_agent.cli.links import link, ssh_options
-from swarm_agent.cli.projects.failover import choose_manager
-from tests.lib.loopback_sshd import write_script
-from tests.lib.slow_link import SlowLink
+from swarm_agent.cli.manager_choice import choose_manager
+from tests.lib.ssh_managers import SshManager, install_ssh
 
 pytestmark = pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh")
 
 
-class ApprovingServer(paramiko.ServerInterface):
-    """Never approves the user ``held``. Each command responds to HTTP requests, except for /silent."""
-
-    def __init__(self):
-        self.key, self.closed = paramiko.ECDSAKey.generate(), threading.Event()
-        self.listener, self.transports = socket.create_server(("127.0.0.1", 0)), []
-        self.link = SlowLink(self.listener.getsockname(), rtt_s=0)
-        self.approval_s = 0
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                self.transports.append(transport := paramiko.Transport(self.listener.accept()[0]))
-                transport.add_server_key(self.key)
-                transport.start_server(threading.Event(), self)
-
-    def check_auth_none(self, username):
-        self.closed.wait(None if username == "held" else self.approval_s)
-        return paramiko.AUTH_SUCCESSFUL
-
-    def check_channel_request(self, *_):
-        return paramiko.OPEN_SUCCEEDED
-
-    def check_channel_exec_request(self, channel, _command):
-        threading.Thread(target=self.respond, args=(channel,), daemon=True).start()
-        return True
-
-    def respond(self, channel):
-        with contextlib.suppress(OSError, EOFError):
-            while request := channel.recv(65536):
-                if b"/silent" in request:
-                    self.link.silence()
-                channel.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
-
-    def close(self):
-        self.closed.set()
-        self.link.close()
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
-        for transport in self.transports:
-            transport.close()
-
-
 @pytest.fixture
 def server(tmp_path, monkeypatch):
-    with contextlib.closing(ApprovingServer()) as server:
-        (tmp_path / "known").write_text(f"server {server.key.get_name()} {server.key.get_base64()}\n")
-        (tmp_path / "config").write_text(
-            f"HostName 127.0.0.1\nPort {server.link.port}\nHostKeyAlias server\n"
-            f"UserKnownHostsFile {tmp_path}/known\nIdentityFile none\nIdentityAgent none\n"
-        )
-        write_script(tmp_path / "ssh", f'exec {shutil.which("ssh")} -F {tmp_path}/config "$@"')
-        monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-        monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    with contextlib.closing(SshManager()) as server:
+        install_ssh(tmp_path, monkeypatch, {"server": server})
         yield server
         client.close_links()
 

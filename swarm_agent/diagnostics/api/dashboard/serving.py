@@ -16,7 +16,7 @@ from importlib import resources
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from msgspec.structs import astuple
+from msgspec.structs import astuple, replace
 
 from swarm_agent.access.api import scoped_parts
 from swarm_agent.access.api.route_classes import is_allowed
@@ -215,7 +215,8 @@ def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[
             await must_be_manager(backend)
             stale = await current(backend)
             facts = CallerFacts(*astuple(await of_swarm(backend)), access=_find_access(request))
-            return await write(backend, request, facts, **wanted)
+            page = await write(backend, request, facts, **wanted)
+            return replace(page, headers=(*page.headers, *stale))  # swarmctl then tries other managers
         except SwarmError as err:
             said = without_leader(err) if stale else err
             return await respond_with_error(request, str(said), said.http_status)

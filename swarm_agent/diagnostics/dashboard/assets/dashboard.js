@@ -4,12 +4,14 @@
 const PAUSE_MS = 500; // between two fetches, at least
 const AGAIN_MS = 1000; // after a failure
 const USAGE_MS = 10000; // usage and logs change without an event
+const OVERDUE_MS = 15000; // after which a fetch counts as a lost connection, although it continues
 let stream = null;
 let due = false;
 let fetching = false;
 
 function lost(isLost) {
   document.getElementById("lost").hidden = !isLost;
+  document.getElementById("lost-since").textContent = `${document.getElementById("at").textContent}.`;
 }
 
 function refresh() {
@@ -22,7 +24,9 @@ function refresh() {
   const request = new XMLHttpRequest(); // it makes documents without a sink that Trusted Types forbid
   request.open("GET", location.href);
   request.responseType = "document";
+  const overdue = setTimeout(lost, OVERDUE_MS, true);
   request.onloadend = () => {
+    clearTimeout(overdue);
     const page = request.response;
     const failed = ![200, 404].includes(request.status); // 404: the page's subject was removed
     if (!failed && page && page.getElementById("main")) {

@@ -94,8 +94,8 @@ def test_nobody_waits_for_a_manager_that_is_silent(tmp_path: Path, monkeypatch: 
 
 
 def test_a_manager_that_answers_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It has only restarted, and nobody waits for the one that does not answer."""
-    monkeypatch.setattr(manager_choice, "ANSWER_S", 60.0)
+    """It has only restarted, so no other one is asked."""
+    monkeypatch.setattr(manager_choice, "NEXT_S", 60.0)
 
     async def story(home: House) -> None:
         asked = asyncio.Event()
@@ -112,7 +112,7 @@ def test_a_manager_that_answers_is_kept(tmp_path: Path, monkeypatch: pytest.Monk
         assert await asyncio.to_thread(managers.find) == home.path
         async with asyncio.timeout(30):
             assert not await asyncio.to_thread(managers.replace, home.path)
-            await asked.wait()
+        assert not asked.is_set()
         await server.stop()
 
     play(tmp_path, story)
@@ -147,7 +147,12 @@ def test_only_managers_of_the_same_swarm_are_asked(tmp_path: Path) -> None:
         managers = ManagerChoice(home.path, stranger)
         assert await asyncio.to_thread(managers.find) == home.path
         assert not await asyncio.to_thread(managers.replace, home.path)
-        assert managers.current() == home.path
+        own = str(tmp_path / "own.sock")
+        async with manager_at(home, own):
+            managers = ManagerChoice(own, stranger)
+            assert await asyncio.to_thread(managers.find) == own
+        assert not await asyncio.to_thread(managers.replace, own)
+        assert managers.current() == own
         missing = ManagerChoice(str(tmp_path / "none.sock"), home.path)
         assert await asyncio.to_thread(missing.find) == home.path
         with pytest.raises(Failed, match=r"none\.sock"):

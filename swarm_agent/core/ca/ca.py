@@ -160,7 +160,11 @@ def names_of(subject: Subject) -> tuple[str, ...]:
 
 def is_of_ca(cert_pem: bytes) -> bool:
     """Whether the certificate may sign others. Raises ValueError."""
-    constraints = extension_of(certificate_in(cert_pem), x509.BasicConstraints)
+    return _may_sign(certificate_in(cert_pem))
+
+
+def _may_sign(certificate: x509.Certificate) -> bool:
+    constraints = extension_of(certificate, x509.BasicConstraints)
     return constraints is not None and constraints.ca
 
 
@@ -342,8 +346,9 @@ def issuer_of(cert_pem: bytes, root_pem: bytes) -> Issuer | None:
 
 
 def issued_by(cert_pem: bytes, root_pem: bytes) -> bool:
-    """Whether this root vouches for the certificate, directly or through those that follow it in the same PEM."""
-    certificate, *others = certificates_in(cert_pem)
+    """Whether this root vouches for the certificate, directly or through the CAs that follow it in the same PEM."""
+    certificate, *following = certificates_in(cert_pem)
+    others = list(filter(_may_sign, following))
     root = certificate_in(root_pem)
     while not _signed_by(certificate, root):
         above = next((other for other in others if _signed_by(certificate, other)), None)

@@ -107,6 +107,13 @@ class FakeDisk:
             other.replace(name, data)
         return other
 
+    def copy_synced(self) -> FakeDisk:
+        """Another disk with only what is certain to survive a power cut."""
+        other = FakeDisk(random.Random(0))
+        for name, file in self._durable.items():
+            other.replace(name, bytes(file.data[: file.synced]))
+        return other
+
     def replace(self, name: str, data: bytes) -> None:
         """Damage: durable from now on."""
         self._files[name] = self._durable[name] = _File(data, len(data))

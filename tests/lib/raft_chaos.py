@@ -13,15 +13,18 @@ from __future__ import annotations
 
 import asyncio
 import random
+from unittest import mock
 
 import msgspec
 
+from swarm_agent.core.raft import driver
 from tests.lib.key_value import KeyValue
 from tests.lib.process_loop import ProcessLoop
 from tests.lib.raft_checks import RaftChecks, Violation
 from tests.lib.raft_clients import Clients
 from tests.lib.raft_cluster import RaftCluster, RaftHost, until
 from tests.lib.raft_nemesis import DEEDS, Nemesis
+from tests.lib.raft_rules import CheckedCore
 
 SIZES = (3, 5, 3, 7)  # three is what most people run
 
@@ -190,6 +193,10 @@ class _Story:
                 host.node.abandon()
 
     async def run(self) -> ChaosResult:
+        with mock.patch.object(driver, "Core", CheckedCore if self.plan.invariants else driver.Core):
+            return await self._play()
+
+    async def _play(self) -> ChaosResult:
         plan, cluster, clients, nemesis = self.plan, self.cluster, self.clients, self.nemesis
         async with asyncio.timeout(plan.heal_s):
             await self._found()

@@ -3,6 +3,8 @@
 ``RaftChecks`` looks at the members of a ``RaftCluster`` from outside, as nobody in a real cluster could, and raises ``Violation`` with the
 first thing that is wrong. Names in brackets are the properties of the Raft paper, figure 3. The cost follows what changed: a member whose
 outline is as it was costs one comparison, every entry is looked at once per log it enters.
+
+Each member also checks its own rules (``raft_rules``), and each promise that it sends is compared with what a power cut would leave on its disk.
 """
 
 from __future__ import annotations
@@ -10,23 +12,22 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.raft import RaftNode, wire
-from swarm_agent.core.raft.core import AppendReply, Core, Entry, EntryKind, Role, VoteReply
+from swarm_agent.core.raft.core import AppendReply, Entry, EntryKind, Role, VoteReply, VoteRequest
+from swarm_agent.core.raft.errors import LogError
+from swarm_agent.core.raft.log import Log, Owner
 from tests.lib.key_value import chain
 from tests.lib.raft_cluster import RaftCluster, RaftHost
+from tests.lib.raft_rules import CheckedCore, State, Violation, check_promise
 
 Outline = tuple[int, Role, int, int, int, Entry | None]
 """Term, role, commit index, base index, length and last entry: what no change of a log leaves as it was."""
-
-
-class Violation(AssertionError):
-    """Raft is broken."""
 
 
 class _Seen(msgspec.Struct):
     """How far a member was looked at."""
 
     node: RaftNode
-    core: Core
+    core: CheckedCore
     outline: Outline | None
     term: int
     commit: int
@@ -46,6 +47,10 @@ class RaftChecks:
         self._chained = 0
         self._seen: dict[int, _Seen] = {}
         self._steps = 0
+        self._disks: dict[
+            int, tuple[int, State]
+        ] = {}  # by member: its number of syncs, and what they made durable
+        self._broken_promise: Violation | None = None
         self._thorough_every = thorough_every
         self.highest_acknowledged = 0
         self.truncations = 0
@@ -61,6 +66,8 @@ class RaftChecks:
     def __call__(self) -> None:
         """After every step; the expensive part now and then."""
         self._steps += 1
+        if self._broken_promise:
+            raise self._broken_promise
         for host in self._cluster.hosts:
             node = host.node
             if node is None:
@@ -72,6 +79,8 @@ class RaftChecks:
                     node, node.core, None, 0, base, base, node.core.log.base_term
                 )
             core = seen.core
+            if core.violation:
+                raise core.violation
             log = core.log
             entries = log._entries  # this runs after every step: no properties
             last = entries[-1] if entries else None
@@ -228,11 +237,38 @@ class RaftChecks:
             raise Violation(f"member {host.raft_id} applied another entry {index} than was committed")
 
     def _frame(self, source: str, _target: str, frame: bytes) -> bool:
-        """Nobody whose disk has failed promises anything any more."""
-        for host in self._cluster.hosts:
-            if host.addr == source and host.disk_failed:
-                for item in wire.decode(frame).items:
-                    accepted = isinstance(item, AppendReply) and not item.rejected
-                    if accepted or (isinstance(item, VoteReply) and item.granted and not item.pre):
-                        raise Violation(f"member {host.raft_id} promised {item} after its disk failed")
+        host = next((host for host in self._cluster.hosts if host.addr == source), None)
+        if host is not None and host.node is not None:
+            try:
+                for item in filter(_is_promise, wire.decode(frame).items):
+                    self._check_promise(host, item)
+            except Violation as error:  # the driver would catch it
+                error.add_note(f"member {host.raft_id} sent {item}")
+                self._broken_promise = self._broken_promise or error
         return True
+
+    def _check_promise(self, host: RaftHost, message: wire.FrameItem) -> None:
+        if host.disk_failed:
+            raise Violation("a member promises nothing after its disk has failed")
+        syncs, disk = self._disks.get(host.raft_id, (None, None))
+        if syncs != host.disk.syncs:
+            disk = _recover_after_power_cut(host)
+            self._disks[host.raft_id] = host.disk.syncs, disk
+        check_promise(host.node.core, disk, message)
+
+
+def _is_promise(item: wire.FrameItem) -> bool:
+    match item:
+        case VoteRequest(pre=False) | VoteReply(granted=True, pre=False) | AppendReply(rejected=False):
+            return True
+    return False
+
+
+def _recover_after_power_cut(host: RaftHost) -> State:
+    config = host.config
+    owner = Owner(config.cluster_id, config.node_id, config.raft_id)
+    try:
+        _, recovered = Log.open(host.disk.copy_synced().open(), owner, codec=host.keys.copy_codec())
+    except LogError as error:
+        raise Violation(f"a power cut would leave no usable log: {error}") from error
+    return State.recover(recovered.hard_state, recovered.snapshot, recovered.entries)

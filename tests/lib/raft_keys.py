@@ -46,6 +46,10 @@ class HostKeys:
         self._rng = rng
         self.codec = SealedCodec(load_keys(disk, rng), rng.randbytes)
 
+    def copy_codec(self) -> SealedCodec:
+        """A codec with the same keys that draws none of the host's random numbers."""
+        return SealedCodec(self.codec.keys)
+
     async def _save(self, keys: DataKeys) -> None:
         await self._disk.run(lambda: save_keys(self._disk, keys))
 

@@ -26,11 +26,15 @@ from swarm_agent.core.raft.core import (
     quorum,
 )
 from swarm_agent.core.raft.core.leading import LeaderState
+from swarm_agent.core.raft.driver import Driver
 from swarm_agent.core.raft.log import Log, Owner
 from swarm_agent.core.raft.pending import Reads
 from tests.lib.fake_disk import FakeDisk, FakeProcessDisk
+from tests.lib.raft_chaos import ChaosPlan, chaos
 from tests.lib.raft_cluster import RaftCluster
 from tests.lib.raft_cores import drain, elect, make, members, of
+from tests.lib.raft_rules import Violation
+from tests.lib.raft_world import World
 from tests.lib.virtual_loop import run
 
 Patch = Callable[[pytest.MonkeyPatch], None]
@@ -291,3 +295,49 @@ def test_the_schedule_catches_the_bug(
     bug(monkeypatch)
     with pytest.raises((AssertionError, TimeoutError, SwarmError)):
         schedule()
+
+
+@pytest.mark.parametrize(
+    ("bug", "rule"),
+    [
+        (leader_counts_its_unsynced_self, "on a majority of disks"),
+        (older_terms_are_committed_by_counting, "an entry of this term"),
+        (commit_passes_the_matched_prefix, "must fit the log|only what the leader vouches for"),
+        (no_check_of_the_previous_term, "must fit the log"),
+        (two_votes_in_a_term, "votes once in a term"),
+        (votes_for_incomplete_logs, "a log that is up to date"),
+        (every_append_truncates, "only where it differs"),
+        (reads_without_a_majority, "a majority confirms the leader"),
+        (promises_before_the_sync, "is on disk before"),
+        (own_vote_counts_before_it_is_durable, "own vote is on disk|or for an election"),
+    ],
+    ids=lambda value: getattr(value, "__name__", ""),
+)
+def test_random_faults_find_the_bug_at_the_rule_that_it_breaks(bug, rule, monkeypatch):
+    def run_worlds():
+        for seed in range(40):
+            World(1 + seed % 5, seed).run(2500)
+
+    bug(monkeypatch)
+    with pytest.raises(Violation, match=rule):
+        run_worlds()
+
+
+def driver_sends_before_the_sync(patch: pytest.MonkeyPatch) -> None:
+    original = Driver._make_durable
+
+    def make_durable(self, ready):
+        self._send(ready.messages)
+        original(self, ready)
+
+    patch.setattr(Driver, "_make_durable", make_durable)
+
+
+@pytest.mark.parametrize(
+    "bug",
+    [driver_sends_before_the_sync, hard_state_is_not_synced, entries_are_not_synced, directory_is_not_synced],
+)
+def test_promise_that_is_not_on_disk_is_found_without_a_crash(bug, monkeypatch):
+    bug(monkeypatch)
+    with pytest.raises(Violation, match=r"is on disk before|no usable log"):
+        chaos(1, ChaosPlan(seconds=3, operations=0, faults=0, deeds=("hand_over",)))

@@ -48,11 +48,31 @@ def config(**changes: object) -> RaftConfig:
         {"heartbeat_ticks": 12},
         {"election_ticks_max": 12},
         {"chunk_bytes": 0},
+        {"node_id": ""},
+        {"raft_id": -1},
+        {"tick_s": 10.1},
+        {"heartbeat_ticks": 0},
+        {"heartbeat_ticks": 13},
+        {"election_ticks_max": 11},
+        {"segment_bytes": -1},
     ],
 )
 def test_nonsense_is_refused_at_start(wrong: dict[str, object]) -> None:
     with pytest.raises(InvalidSpec):
         config(**wrong)
+
+
+@pytest.mark.parametrize("tick_s", [0.001, 10])
+def test_smallest_settings_are_accepted(tick_s):
+    ticks = {"heartbeat_ticks": 1, "election_ticks": 2, "election_ticks_max": 3}
+    assert config(tick_s=tick_s, chunk_bytes=1, **ticks).core().election_ticks_max == 3
+
+
+@pytest.mark.parametrize(("preset", "seconds"), [("lan", (0.2, 0.6, 1, 1)), ("wan", (0.5, 2.5, 4.5, 5))])
+def test_presets_have_the_documented_times(preset, seconds):
+    timed = config().timed(preset)
+    ticks = (timed.heartbeat_ticks, timed.election_ticks, timed.election_ticks_max)
+    assert (*(count * timed.tick_s for count in ticks), timed.chunk_timeout_s) == pytest.approx(seconds)
 
 
 def test_a_single_member_leads_at_once_and_remembers() -> None:

@@ -4,7 +4,7 @@ small cluster, or random losses and orders. ``test_paper`` has the single rules 
 from __future__ import annotations
 
 import itertools
-import random
+from collections import Counter
 from collections.abc import Iterable, Mapping
 
 import pytest
@@ -13,132 +13,44 @@ from swarm_agent.core.raft.core import (
     Append,
     AppendReply,
     ConfChange,
-    Core,
     Entry,
     EntryKind,
     HardState,
     Member,
-    Message,
     Role,
     VoteReply,
     VoteRequest,
 )
 from swarm_agent.core.raft.core.conf import encode_change
 from tests.lib.raft_cores import CoreGroup, drain, elect, make, members, of
+from tests.lib.raft_world import World
 
 FIVE = (1, 2, 3, 4, 5)
 
 
-class World:
-    """Cores and their mail, delivered in any order, lost and repeated at will. Remembers every leader there was."""
-
-    def __init__(self, count: int, seed: int) -> None:
-        self.rng = random.Random(seed)
-        conf = members(*range(1, count + 1))
-        self.cores = {i: make(i, conf, seed=seed * 10 + i) for i in range(1, count + 1)}
-        self.mail: list[Message] = []
-        self.leaders: dict[int, set[int]] = {}  # term -> who led
-        self.applied: dict[int, list[Entry]] = {i: [] for i in self.cores}
-        self.committed: dict[int, Entry] = {}
-        self._serial = 0
-
-    def step(self) -> None:
-        rng = self.rng
-        what = rng.random()
-        if rng.random() < 0.002:
-            for core in self.cores.values():
-                core.peer_lost(core.leader)  # everybody runs for election, more or less at once
-        elif self.mail and what < 0.8:
-            m = self.mail[rng.randrange(len(self.mail))]
-            if rng.random() < 0.9:
-                self.mail.remove(m)
-            if rng.random() < 0.85:
-                self.cores[m.to].step(m)
-        elif what < 0.96:
-            rng.choice(list(self.cores.values())).tick()
-        else:
-            self._serial += 1
-            for core in self.cores.values():
-                core.propose_batch([b"%d" % self._serial])
-        self._settle()
-
-    def _settle(self) -> None:
-        for raft_id, core in self.cores.items():
-            effects = core.flush()
-            self.applied[raft_id] += effects.committed
-            self.mail += effects.messages
-            if core.has_ready():
-                ready = core.ready()
-                core.advance()
-                self.mail += ready.messages
-            if core.role is Role.LEADER:
-                self.leaders.setdefault(core.term, set()).add(raft_id)
-            core.validate()
-        del self.mail[:-60]  # the oldest are lost
+@pytest.mark.parametrize("seed", range(16))
+def test_random_faults_break_no_rule_and_no_property(seed: int) -> None:
+    world = World(3 + seed % 3, seed)
+    world.run(2500)
+    world.heal()
 
 
-def entries_of(core: Core) -> list[Entry]:
-    return core.log.slice(core.log.first_index, core.log.last_index)
-
-
-@pytest.fixture(scope="module")
-def worlds() -> list[World]:
-    found = []
-    for seed in range(12):
-        world = World(3 + 2 * (seed % 2), seed)
-        for _ in range(2500):
-            world.step()
-        found.append(world)
-    return found
-
-
-def test_5_2_election_safety_at_most_one_leader_in_a_term(worlds: list[World]) -> None:
-    assert sum(len(world.leaders) for world in worlds) > len(worlds), "there must have been elections"
-    for world in worlds:
-        assert all(len(who) == 1 for who in world.leaders.values())
-
-
-def test_5_3_leader_append_only() -> None:
-    """A leader never overwrites or deletes entries of its own log, whatever it is told."""
-    for seed in range(6):
+def test_worlds_have_every_kind_of_event() -> None:
+    events = Counter()
+    for seed in range(4):
         world = World(3, seed)
-        before: dict[int, tuple[int, list[Entry]]] = {}
-        for _ in range(1500):
-            world.step()
-            for raft_id, core in world.cores.items():
-                if core.role is not Role.LEADER:
-                    before.pop(raft_id, None)
-                    continue
-                term, old = before.get(raft_id, (core.term, []))
-                now = entries_of(core)
-                if term == core.term:
-                    assert now[: len(old)] == old
-                before[raft_id] = (core.term, now)
-
-
-def test_5_3_log_matching(worlds: list[World]) -> None:
-    """Two logs that hold an entry of one index and term are equal up to it."""
-    compared = 0
-    for world in worlds:
-        for a, b in itertools.combinations(world.cores.values(), 2):
-            mine, theirs = entries_of(a), entries_of(b)
-            same = [i for i, (x, y) in enumerate(zip(mine, theirs, strict=False)) if x.term == y.term]
-            if same:
-                compared += same[-1]
-                assert mine[: same[-1] + 1] == theirs[: same[-1] + 1]
-    assert compared > 100
-
-
-def test_5_4_3_state_machine_safety(worlds: list[World]) -> None:
-    """No two members apply different entries at an index, and each applies in order without gaps."""
-    applied = 0
-    for world in worlds:
-        for mine in world.applied.values():
-            assert [e.index for e in mine] == list(range(1, len(mine) + 1))
-            applied += len(mine)
-        for a, b in itertools.combinations(world.applied.values(), 2):
-            assert all(x == y for x, y in zip(a, b, strict=False))
-    assert applied > 100
+        world.run(2500)
+        events += world.events
+    kinds = {
+        "election",
+        "read",
+        "snapshot",
+        "truncation",
+        "transfer",
+        "crash during a write",
+        "change of voters",
+    }
+    assert set(events) == kinds
 
 
 def winners(logs: Mapping[int, Iterable[int]], term: int) -> Iterable[int]:

@@ -25,7 +25,6 @@ PLACES = {
     "tests/properties/test_convergence.py": "unit-long",
     "tests/properties/test_decoders.py": "unit-long",
     "tests/properties/test_documents.py": "unit-long",
-    "tests/properties/test_network_view.py": "unit-long",
     "tests/properties/test_stories.py": "unit-long",
     "tests/properties/test_surveys.py": "unit-long",
     "tests/unit/core/api/test_fuzz.py": "unit-long",

@@ -6,8 +6,8 @@ import random
 from collections.abc import Callable
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from msgspec import Struct
+from msgspec.structs import replace
 
 from swarm_agent.core.dispatcher.assignments import NODE_DOWN
 from swarm_agent.core.dispatcher.network_feed import NetworkFeeds
@@ -43,6 +43,7 @@ from swarm_agent.core.objects.stored.records import (
     AttachedNetwork,
     Attachment,
     Cluster,
+    ContainerStatus,
     HostSubnet,
     JoinTokens,
     Network,
@@ -58,6 +59,7 @@ from swarm_agent.core.objects.stored.records import (
     TaskStatus,
     VirtualAddress,
 )
+from swarm_agent.core.objects.underlay import MTU_OPTION
 from swarm_agent.core.store import Change, Delete, Group, Put, Store, StoreEntry, Write, encode_entry
 from swarm_agent.wiring.dispatcher import DISPATCHER
 from tests.lib.subnets import a_subnet
@@ -67,6 +69,8 @@ from tests.lib.whole_view import WholeView
 NODES, SERVICES, NETWORKS = ("n1", "n2", "n3"), ("s1", "s2"), ("net1", "net2", "net3")
 REVISIONS = tuple(f"{s}.{n}" for s in SERVICES for n in (1, 2))
 TASKS = tuple(f"t{n}" for n in range(8))
+STAMPS = ("version", "spec_version", "created_at", "updated_at")
+LONG = pytest.mark.part("unit-long")
 ATTACHMENTS = ("a1", "a2")
 LABELS: tuple[dict[str, str], ...] = (
     {},
@@ -96,6 +100,8 @@ def a_node(rng: random.Random, id_: str) -> Node:
         manager_addr=rng.choice(("", "192.0.2.1:2377", "192.0.2.9:2390")),
         rpc_addr=rng.choice(("", "192.0.2.1:2378")),
         description=NodeDescription(
+            hostname=rng.choice(("alpha", "beta")),
+            ipv6=rng.random() < 0.8,
             addresses=rng.choice(((), ("203.0.113.1",))),
             subnets=rng.choice(((), (HostSubnet(subnet="10.0.1.0/24"), HostSubnet(subnet="fd00::/64")))),
             mtu=rng.choice((0, 1400, 1500, 1500, 9000)),
@@ -154,10 +160,11 @@ def a_revision(rng: random.Random, id_: str) -> Revision:
         for n in NETWORKS
     )
     dns = DNSConfig(nameservers=rng.choice(((), ("192.0.2.53",))))
+    container = ContainerSpec(image="a", dns_config=dns, hostname=rng.choice((None, "on-{{.Node.Hostname}}")))
     return Revision(
         id=id_,
         service_id=id_.partition(".")[0],
-        template=TaskTemplate(container_spec=ContainerSpec(image="a", dns_config=dns), networks=networks),
+        template=TaskTemplate(container_spec=container, networks=networks),
         singleton=rng.random() < 0.2,
         http_port=rng.choice((0, 80, 8000)),
     )
@@ -201,9 +208,11 @@ def a_task(rng: random.Random, id_: str) -> Task:
             )
         ),
         cause=rng.choice(("", NODE_DOWN, NODE_DOWN)),
+        displaced=rng.random() < 0.3,
         status=TaskStatus(
             state=state,
             ports=picked,
+            container=rng.choice((None, ContainerStatus(container_id=rng.choice("ab") * 64))),
             addresses=tuple(
                 NetworkAddress(network_id=n, address=f"192.168.1.{number + 2}/24")
                 for n in NETWORKS
@@ -243,7 +252,10 @@ def a_network(rng: random.Random, id_: str) -> Network:
         return Network(id=id_, spec=of_hosts)
     subnets = tuple(a_subnet(f"10.{n}.{NETWORKS.index(id_)}.0/24") for n in range(rng.randrange(3)))
     spec = NetworkCreate(
-        name=id_, ingress=rng.random() < 0.2, options=rng.choice(({}, {}, {"encrypted": ""}))
+        name=id_,
+        ingress=rng.random() < 0.2,
+        internal=rng.random() < 0.2,
+        options=rng.choice(({}, {MTU_OPTION: "1300"}, {"encrypted": ""})),
     )
     return Network(id=id_, spec=spec, subnets=subnets, vni=4097)
 
@@ -256,7 +268,7 @@ def a_cluster(rng: random.Random, id_: str) -> Cluster:
         spec=ClusterSpec(labels=labels),
         root_ca=root,
         join_tokens=JoinTokens(worker="", manager=""),
-        feature_level=rng.choice((1, 8, 10, 10)),
+        feature_level=rng.choice((1, 4, 8, 9, 10, 10, 11, 14)),
     )
 
 
@@ -285,6 +297,18 @@ KINDS: tuple[tuple[type[Record], tuple[str, ...], Callable[[random.Random, str],
 )
 
 
+def change_one_field(rng, old, new):
+    """Return ``old`` with one value of ``new``. Changing many would hide a field that is not watched."""
+    if type(old) is not type(new) or not isinstance(old, Struct) or isinstance(old, ServiceMode):
+        return new
+    fields = [field for field in old.__struct_fields__ if field not in STAMPS]
+    differing = [field for field in fields if getattr(old, field) != getattr(new, field)]
+    if not differing:
+        return old
+    field = rng.choice(differing)
+    return replace(old, **{field: change_one_field(rng, getattr(old, field), getattr(new, field))})
+
+
 class Changing:
     """A store in which anything happens."""
 
@@ -301,6 +325,8 @@ class Changing:
             stored = self.store.tables[kind].get(id_)
             if stored is not None and self.rng.random() < 0.15:
                 writes[id_] = Delete(kind.__name__.lower(), id_, stored.version)
+            elif stored is not None and self.rng.random() < 0.6:
+                writes[id_] = Put(change_one_field(self.rng, stored, make(self.rng, id_)), stored.version)
             else:
                 writes[id_] = Put(make(self.rng, id_), 0 if stored is None else stored.version)
         entry = StoreEntry(1, tuple(Group(id_, (write,)) for id_, write in writes.items()))
@@ -309,13 +335,11 @@ class Changing:
         )  # a name or port that another has is refused
 
 
-@settings(max_examples=150, deadline=None)
-@given(st.randoms(use_true_random=False), st.integers(0, 40), st.integers(1, 40))
-def test_what_is_told_change_by_change_is_what_the_whole_store_says(
-    rng: random.Random, before: int, after: int
-) -> None:
+@pytest.mark.parametrize("seed", [*range(20), *(pytest.param(n, marks=LONG) for n in range(20, 300))])
+def test_what_is_told_change_by_change_is_what_the_whole_store_says(seed: int) -> None:
+    rng = random.Random(seed)
     cluster = Changing(rng)
-    for _ in range(before):
+    for _ in range(rng.randrange(60)):
         cluster.happens()
     feeds = NetworkFeeds(cluster.store, DISPATCHER.view_additions)
 
@@ -324,7 +348,7 @@ def test_what_is_told_change_by_change_is_what_the_whole_store_says(
 
     cluster.store.watch(apply)  # type: ignore[arg-type]
     told: dict[str, ToldNode] = {}
-    for _ in range(after):
+    for _ in range(120):
         cluster.happens()
         if not feeds.state.complete:
             feeds.state.book(1)

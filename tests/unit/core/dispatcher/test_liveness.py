@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from swarm_agent.core.dispatcher.liveness import AGAIN, ASKING, SILENCE, Liveness
 
 PERIOD = 5.0
@@ -130,3 +132,47 @@ def test_stretching_uses_the_period_of_the_session():
     it.heard("a", 100.0, 30.0)
     it.stretch(1.0, 4)
     assert (it.lost(183.9), it.lost(184.1)) == ([], ["a"])
+
+
+def test_deadline_only_moves_later():
+    liveness = Liveness()
+    liveness.heard("a", 100, period=10)
+    liveness.extend("a", 101)
+    liveness.excuse("a", 102)
+    liveness.wait_for("a", 1)
+    liveness.extend("stranger", 1)
+    assert (liveness.lost(107), liveness.is_lost("a", 107)) == ([], False)
+    assert (liveness.lost(107.01), liveness.is_lost("a", 107.01)) == (["a"], True)
+    liveness.ask(200, period=10)
+    assert (liveness.lost(208), liveness.lost(208.01)) == ([], ["a"])
+    liveness.forget("a")
+    assert (liveness.is_lost("a", 999), liveness.get_last_heartbeat("a")) == (False, None)
+
+
+def test_each_rise_of_the_slowness_is_applied_once():
+    liveness = Liveness()
+    liveness.wait_for("a", 100, factor=2)
+    for factor in (1, 4, 4, 2):
+        liveness.stretch(10, factor)
+    assert (liveness.lost(114), liveness.lost(114.01)) == ([], ["a"])
+
+
+def test_next_look_is_at_the_first_silence_or_deadline():
+    liveness = Liveness()
+    assert liveness.next_look(1, after=2) == 1
+    liveness.heard("a", 100, period=10)
+    assert [liveness.next_look(101, after) for after in (3, 20)] == [103, 107]
+    assert [liveness.silent(now, after=3) for now in (103, 103.01)] == [set(), {"a"}]
+    liveness.wait_for("b", 999)
+    assert (liveness.next_look(101, after=3), liveness.silent(101, after=3)) == (101, {"b"})
+
+
+@pytest.mark.parametrize(
+    ("silent", "total", "is_in_doubt"), [(1, 1, False), (2, 3, True), (2, 4, False), (3, 5, True)]
+)
+def test_doubt_needs_a_silent_majority(silent, total, is_in_doubt):
+    liveness = Liveness()
+    for number in range(total):
+        liveness.heard(str(number), 100 if number < silent else 107, period=10, factor=2)
+    assert not liveness.in_doubt([], 106.9, period=10)
+    assert liveness.in_doubt([], 107.1, period=10) is is_in_doubt

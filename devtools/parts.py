@@ -163,10 +163,18 @@ _WITHOUT_HOSTS = (
         "optional",
         20,
         command="devtools.mutation",
-        covers="devtools/mutation. tests/unit/data/ tests/unit/backups/test_ tests/unit/stacks/deployments/ "
+        covers="devtools/mutation tests/unit/data/ tests/unit/backups/test_ tests/unit/stacks/deployments/ "
         + _DATA_DECISIONS
         + _DEPLOYMENTS
-        + _core("control/node_removal.py store/rehearsal.py"),
+        + _RAFT
+        + _core("ca/ control/ dispatcher/ network/model/"),
+    ),
+    Part(
+        "raft-conditions",
+        "optional",
+        5,
+        command="devtools.mutation --conditions",
+        covers="devtools/mutation tests/lib/raft_ tests/unit/core/raft/ " + _core("raft/core/"),
     ),
     Part("browser-long", "long", 4, BROWSER, covers=_DASHBOARD),
     Part(

@@ -6,7 +6,7 @@ import signal
 import sysconfig
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, Phase, settings
 
 pytest_plugins = ["tests.tiers"]
 
@@ -21,6 +21,7 @@ settings.register_profile(
     "random", deadline=None, derandomize=False, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.register_profile("ours", settings.get_profile("random"), derandomize=True, database=None)
+settings.register_profile("mutation", settings.get_profile("ours"), phases=[Phase.explicit, Phase.generate])
 settings.load_profile("ours")
 
 

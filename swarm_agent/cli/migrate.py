@@ -50,7 +50,10 @@ def migrate(path: str, arguments: argparse.Namespace) -> None:
         if not result["Changed"]:
             _log("nothing to do")
         elif arguments.step == "finish" and not arguments.check:
-            _log("Docker Swarm is gone. Run site.yml to end guest mode, then log in to the hosts again.")
+            _log(
+                "Docker Swarm is gone. Run the playbook swarm.cluster.site to end guest mode, then log in "
+                "to the hosts again."
+            )
     elif arguments.inventory:
         _write_inventory(Path(arguments.inventory), result["Inventory"], check=arguments.check)
 

@@ -202,7 +202,7 @@ def outcome(services: list[Json], what: str) -> tuple[str, int]:
         ), EXIT_FAILED
     names = ", ".join(service["Name"] for service in ended)
     code = EXIT_ROLLED_BACK if all(service["State"] == "rolled back" for service in ended) else EXIT_FAILED
-    return f"the {what} of {names} failed: swarmctl why {ended[0]['Name']} says more", code
+    return f"the {what} of {names} failed: see swarmctl why {ended[0]['Name']}", code
 
 
 def describe_delay(waiting: list[Json]) -> str:
@@ -214,7 +214,7 @@ def describe_delay(waiting: list[Json]) -> str:
 
     first, *others = (service["Name"] for service in sorted(waiting, key=rank))
     also = f" (also waiting for {', '.join(others)})" if others else ""
-    return f"swarmctl why {first} says more{also}"
+    return f"see swarmctl why {first}{also}"
 
 
 def summarize(service: Json) -> tuple[str, int, int]:
@@ -341,4 +341,4 @@ def emptying(answer: Json, most: int, elapsed: float) -> Sight:
         return Sight(rows, steps, "its volumes are still moving: see swarmctl volume ls")
     if not left:
         return Sight(rows, steps, ended=f"{name} is empty")
-    return Sight(rows, steps, f"swarmctl why {left[0]['Service']} says what keeps the first of its tasks")
+    return Sight(rows, steps, f"swarmctl why {left[0]['Service']} shows why its first task has not moved")

@@ -162,7 +162,7 @@ def explained(answer: Json) -> list[str]:
 def _drop_advice_to_run_why(finding: Json, service: str) -> Json:
     command = f"swarmctl why {service}"
     steps = (step for step in finding["Do"].split("; ") if step.partition(" shows ")[0] != command)
-    return finding | {"Do": "; ".join(steps).removeprefix("then ") or "fix the cause"}
+    return finding | {"Do": "; ".join(steps).removeprefix("then ") or "see the state of its tasks below"}
 
 
 def _concerns_backups(finding: Json) -> bool:
@@ -173,8 +173,7 @@ def _concerns_backups(finding: Json) -> bool:
 
 def _reasons(task: Json) -> list[str]:
     return [
-        f"    {reason['Code']}: {reason['Text']}"
-        + (f" (nearest: {reason['Best']})" if reason.get("Best") else "")
+        f"    {reason['Code']}: {reason['Text']}" + (f" ({reason['Best']})" if reason.get("Best") else "")
         for reason in task.get("Reasons") or ()
     ]
 

@@ -27,7 +27,7 @@ def find_problems(view: View) -> Iterator[Finding]:
         yield finding("IMAGE_COPIES_LOW", "", "images", what, degree=len(few))
     for node in managers:
         if node.id in up and (failed := [image for image in images if node.id in image.errors]):
-            what = f"it cannot store {_describe(failed)}: {failed[0].errors[node.id]}"
+            what = f"the manager cannot store {_describe(failed)}: {failed[0].errors[node.id]}"
             yield finding("IMAGE_STORE_FULL", node.description.hostname or node.id, "images", what)
 
 

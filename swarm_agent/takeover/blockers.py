@@ -27,7 +27,7 @@ from swarm_agent.takeover.snapshot import (
 
 _LEAVE = "or accept to leave the service in Docker Swarm"
 REMEDIES = {
-    "registry-credentials": "run swarmctl registry login, or accept that hosts cannot pull the image",
+    "registry-credentials": "run swarmctl registry login -u USER REGISTRY, or accept failing pulls",
     "templated-secret": f"create the secret in swarm-agent from its template and import again, {_LEAVE}",
     "secret-driver": f"create an ordinary secret of that name in swarm-agent and import again, {_LEAVE}",
     "cluster-volume": f"use a named volume, {_LEAVE}",
@@ -200,7 +200,7 @@ def list_notices(spec: Json, facts: TakeoverFacts) -> Iterator[str]:
     access, _, reason = facts.images.get(specs.get_container(spec).get("Image", ""), "").partition(":")
     if access == "unknown":
         failure = f"the image lookup failed ({reason})" if reason else "the image lookup failed"
-        yield f"{name}: {failure}; if its registry needs a login, run swarmctl registry login"
+        yield f"{name}: {failure}; if it needs a login, run swarmctl registry login -u USER REGISTRY"
 
 
 def list_subnets(network: Json) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:

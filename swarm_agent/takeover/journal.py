@@ -58,7 +58,7 @@ class TakeoverJournal:
 
     def check_owner(self) -> None:
         if dig(self._api.find(PATH), "Spec", "Labels", "owner") != self.run:
-            raise TakeoverError("another swarmctl migrate command has taken over")
+            raise TakeoverError("another run of swarmctl migrate has taken over")
 
     def save(self) -> None:
         state = {key: getattr(self, key) for key in ("cluster", "accepted", "images", "copied", "leaving")}

@@ -41,11 +41,15 @@ def _require_agent(session: TakeoverSession) -> None:
     try:
         swarm = session.agent.send("GET", "/info")["Swarm"]
     except SwarmApiError as err:
-        raise TakeoverError(f"{err}. Start it, or run migrate.yml with cluster_step=install") from err
+        raise TakeoverError(
+            f"{err}. Start it, or run the playbook swarm.cluster.migrate with cluster_step=install"
+        ) from err
     if not swarm.get("ControlAvailable"):
         raise TakeoverError("this host is not a manager of swarm-agent: use a manager of both swarms")
     if swarm.get("FeatureLevel", 0) < _FEATURE_LEVEL:
-        raise TakeoverError(f"migrating needs feature level {_FEATURE_LEVEL}: run upgrade.yml")
+        raise TakeoverError(
+            f"migrating needs feature level {_FEATURE_LEVEL}: run the playbook swarm.cluster.upgrade"
+        )
 
 
 def _begin(session: TakeoverSession, *, imported: bool = True) -> None:

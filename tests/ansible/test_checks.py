@@ -219,9 +219,9 @@ OPTIONS = swarm_inventory.load_playbook_options()
         (
             "site",
             {"cluster_remove": "a"},
-            "site.yml has no option cluster_remove: that is an option of scale.yml",
+            "swarm.cluster.site has no option cluster_remove: that is an option of swarm.cluster.scale",
         ),
-        ("prune", {"cluster_all": True}, "prune.yml has no option cluster_all: it has none"),
+        ("prune", {"cluster_all": True}, "swarm.cluster.prune has no option cluster_all: it has none"),
         ("restore", {"cluster_backup": "/x"}, ""),  # the key may stand in the inventory
         ("drain", {"cluster_timeout": "{{ 60 * 5 }}"}, ""),
         ("scale", {"cluster_remove": ["a", "b"]}, ""),
@@ -385,6 +385,6 @@ def test_advice_that_costs_something_names_the_cost() -> None:
         assert "end" in after
         assert "los" in after
     for path in sorted(COLLECTION.rglob("*.yml")):
-        for advice in ("reset.yml --limit", "force-new-cluster", "node rm --force"):
+        for advice in ("swarm.cluster.reset --limit", "force-new-cluster", "node rm --force"):
             if advice in path.read_text():
                 assert "ends all its tasks" in path.read_text(), path

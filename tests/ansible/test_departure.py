@@ -146,7 +146,7 @@ def test_rescue_that_keeps_failing_leaves_a_reset_to_its_own_checks(site, depart
 
 def test_older_swarm_is_refused_with_the_advice_to_upgrade(depart, monkeypatch):
     monkeypatch.setattr(_client, "require_manager", lambda _client: {"Swarm": {"FeatureLevel": 11}})
-    assert "run upgrade.yml" in depart("inspect")["msg"]
+    assert "run the playbook swarm.cluster.upgrade" in depart("inspect")["msg"]
     assert depart("rescue")["removed"] == []
 
 

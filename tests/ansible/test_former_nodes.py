@@ -94,7 +94,7 @@ def test_uncertain_record_stays_with_a_warning_about_the_quorum(run, former, hos
         assert (result["changed"], swarm.get_former().spec.role) == (False, "manager")
         (warning,) = result["warnings"]
         assert AT_RISK in warning
-        assert warning.endswith(f"scale.yml with --extra-vars cluster_remove={OLD}")
+        assert warning.endswith(f"swarm.cluster.scale with --extra-vars cluster_remove={OLD}")
 
     run(scenario)
 

@@ -81,7 +81,7 @@ def test_each_import_has_its_own_swarm(tmp_path):
         ({"staging": MANAGERS}, ["-l", "staging"], "other group names apply to pw"),
         ({}, ["-e", json.dumps(MANAGERS)], "the group workers may not belong to the swarm of s_managers"),
         ({}, ["-e", "swarm_manager_group=s_managers"], "write swarm_managers_group"),
-        ({}, ["-l", "mail"], "reset.yml does nothing"),
+        ({}, ["-l", "mail"], "swarm.cluster.reset does nothing"),
     ],
 )
 def test_doubtful_run_contacts_no_host(tmp_path, group_vars, words, cause):

@@ -31,7 +31,7 @@ def test_removal_without_a_manager_stops_before_any_host_is_changed(tmp_path):
     groups = {"managers": ["m1"], "workers": ["w1"]}
     code, output = run(tmp_path, "scale", groups, "--limit=w1", "--extra-vars=cluster_remove=w2")
     assert (code, output.count("TASK [")) == (2, 1), output
-    assert "scale.yml needs a manager in the run: add m1 to --limit" in output
+    assert "swarm.cluster.scale needs a manager in the run: add m1 to --limit" in output
 
 
 def test_accepted_run_has_no_warning_and_no_localhost(tmp_path):

@@ -197,7 +197,7 @@ def test_unreachable_member_causes_only_warnings():
         "problems": {},
         "warnings": [
             "the ports of m1 were not fully probed: no route",
-            "no ports were opened on m1: run site.yml again when it is reachable",
+            "no ports were opened on m1: run the playbook swarm.cluster.site again when it is reachable",
         ],
     }
 

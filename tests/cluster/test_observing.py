@@ -208,7 +208,7 @@ def test_what_a_registry_says(lab: Lab) -> None:
 def test_how_often_a_task_has_failed(lab: Lab) -> None:
     lab[1].swarm(*CREATE, "--name=loops", SHELL, "sh", "-c", "sleep 0.5; exit 3")
     found = until(
-        lambda: re.search(r"has failed (\d+) times in a row, last \S+ ago on (\S+): (.*)", lab[1].ctl("why", "loops")),
+        lambda: re.search(r'has failed (\d+) times in a row, last \S+ ago on (\S+), with "(.*)"', lab[1].ctl("why", "loops")),
         "how often it failed", 60,
     )  # fmt: skip
     assert found[3] == "task: non-zero exit (3)"

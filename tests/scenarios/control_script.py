@@ -202,7 +202,7 @@ class Script:
             if task.status.state == TaskState.PENDING:
                 self._said.append(f"  {task.status.err}")
             for reason in task.reasons:
-                nearest = f" (nearest: {reason.best})" if reason.best else ""
+                nearest = f" ({reason.best})" if reason.best else ""
                 self._said.append(f"  {reason.code}: {reason.text}{nearest}")
         if not tasks:
             self._said.append("none")

@@ -12,7 +12,8 @@ LOSSY = re.compile(
     r"--(?:force-new-cluster|force|partial|prune|allow-empty|accept-size|accept-loss|new-repository)(?![\w-])"
     r"|\b(?:volume (?:use|rm|restore|prune|failover)|stack (?:rm|restore)|node rm|service rm|swarm leave)\b"
     r"|\b(?:force|replace|partial|prune|cluster_force|cluster_skip_missing)(?:=|: )true\b"
-    r"|\breset\.yml|\bsubvolume delete|\bblkdiscard|\brm -r?f|\bsystem prune|affinity: prefer"
+    r"|\b(?:reset\.yml|cluster\.reset)"
+    r"|\bsubvolume delete|\bblkdiscard|\brm -r?f|\bsystem prune|affinity: prefer"
 )
 
 

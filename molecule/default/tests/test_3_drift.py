@@ -120,7 +120,7 @@ def test_managers_that_stop_between_two_tasks(
     for number in stopped:
         swarm.hosts.ssh(number, "systemctl start swarm-agent")
     words = " ".join(ended.said.split())
-    assert "reset.yml" not in words
+    assert "swarm.cluster.reset" not in words
     if len(stopped) == 1:
         assert (ended.code, ended.changed) == (0, set()), ended.said
     else:

@@ -32,7 +32,8 @@ def test_an_image_that_is_not_there(swarm: Swarm, inventory: Path, tmp_path: Pat
     swarm.docker(1, "service", "rm", "lost")
     assert done.code == 2, done.said
     message = words(done).partition("msg: ")[2]
-    assert "a task failed 3 times in a row: No such image" in message, done.said
+    assert "a task failed 3 times in a row, last on " in message, done.said
+    assert "No such image" in message, done.said
     assert message.count("a task failed") == 1, done.said
     assert "(wait_timeout)" not in words(done), done.said
 
@@ -43,7 +44,8 @@ def test_a_task_that_none_follows(swarm: Swarm, inventory: Path, tmp_path: Path)
     )  # fmt: skip
     swarm.docker(1, "service", "rm", "once")
     assert done.code == 2, done.said
-    assert "service once: a task failed: task: non-zero exit" in words(done), done.said
+    assert "service once: a task failed on " in words(done), done.said
+    assert "task: non-zero exit" in words(done), done.said
     assert "(wait_timeout)" not in words(done), done.said
 
 

@@ -34,7 +34,7 @@ def test_a_swarm_is_restored(swarm: Swarm, inventory: Path, tmp_path: Path) -> N
     )  # another swarm, which is not taken for the one of the backup
     assert begun.code == 0, begun.said
     refused = play(inventory, "--extra-vars", files, playbook="playbooks/restore.yml")
-    assert "another swarm than that of the backup" in " ".join(refused.said.split())
+    assert "a different swarm than the backup" in " ".join(refused.said.split())
     run("reset")
     run("restore", files)
     assert swarm.nodes(1)[name]["Spec"]["Labels"]["by"] == "hand"

@@ -73,7 +73,7 @@ def _choose_tasks(path: str, wanted: str, *, needs_all: bool) -> list[CopyTask]:
     )
     if needs_all and not slot and status.get("Total", 0) > max(1, len(running)):
         advice = (
-            f"name one, such as {name}.1" if "Replicated" in service["Spec"]["Mode"] else "try again later"
+            f"name one, such as {name}.1" if "Replicated" in service["Spec"]["Mode"] else "Try again later"
         )
         raise Failed(
             f"a copy goes to all {status['Total']} tasks of {name}, but {len(running)} run: {advice}"

@@ -67,7 +67,7 @@ def _point_to_project(*, is_lost: bool) -> list[str]:
             up = "/".join([".."] * depth)
             return [f"{up}/{FILE} applies only in its own directory: run cd {up} first"]
     if is_lost and not contexts.has_local_agent():
-        return [f"there is no {FILE} here: change to the project's directory, or run swarmctl init or use"]
+        return [f"there is no {FILE} here: change to the project's directory, or run swarmctl use USER@HOST"]
     return []
 
 

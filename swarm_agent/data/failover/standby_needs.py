@@ -144,8 +144,10 @@ def check_services(view: View, specs: Iterable[ServiceSpec]) -> None:
         steps.append(f"list {MANAGERS} hosts in the inventory's group managers")
     if causes:
         raise FailedPrecondition(
-            f"{_name_subject(gaining[0][0])} cannot have standbys yet, so nothing was changed: "
-            f"{'; '.join(causes)}. Make these changes, and run site.yml:"
+            (
+                f"{_name_subject(gaining[0][0])} cannot have standbys yet, so nothing was changed: "
+                f"{'; '.join(causes)}. Make these changes, and run the playbook swarm.cluster.site:"
+            )
             + "".join(f"\n  {step}" for step in dict.fromkeys(steps))
         ).with_conflicts(MISSING_HOSTS)
 
@@ -186,7 +188,7 @@ def _list_pool_steps(nodes: Sequence[Node], wanted: int) -> Iterator[str]:
     if len(nodes) < wanted:
         yield f"give the swarm at least {wanted} active hosts"
     if old := [node for node in nodes if node.feature_level < features.LEVEL_12]:
-        yield f"upgrade the agent of {join_hosts(old)} with upgrade.yml"
+        yield f"upgrade the agent of {join_hosts(old)} with the playbook swarm.cluster.upgrade"
     if off := [node for node in nodes if not node.description.volume_tools]:
         yield f"swarm_agent_volumes: true  # in group_vars/all.yml; missing on {join_hosts(off)}"
     if bare := [node for node in nodes if "btrfs" not in node.description.volume_tools]:

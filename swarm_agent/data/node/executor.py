@@ -61,7 +61,10 @@ class VolumeExecutor:
         if step.action == "survey":
             return await self._survey(step)
         if not self._enabled and step.action not in ("seal", "prune"):
-            raise VolumeError("managed volumes are off: set swarm_agent_volumes to true and run site.yml")
+            raise VolumeError(
+                "managed volumes are off: set swarm_agent_volumes to true and run the playbook "
+                "swarm.cluster.site"
+            )
         if step.action in ("activate", "adopt"):
             await self._install(step)
             return None

@@ -40,7 +40,10 @@ class ProgramFailed(VolumeError):
 
 def require(program: str) -> None:
     if shutil.which(program) is None:
-        raise VolumeError(f"{program} is not installed: set swarm_agent_volumes to true and run site.yml")
+        raise VolumeError(
+            f"{program} is not installed: set swarm_agent_volumes to true and run the playbook "
+            "swarm.cluster.site"
+        )
 
 
 @contextlib.asynccontextmanager

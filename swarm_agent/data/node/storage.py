@@ -74,10 +74,12 @@ class VolumeStorage:
         if not self._pool:
             raise VolumeError(
                 "this node has no pool for replicated volumes: set swarm_agent_volume_pool_device or "
-                "swarm_agent_volume_pool_size and run site.yml"
+                "swarm_agent_volume_pool_size and run the playbook swarm.cluster.site"
             )
         if not is_pool_mounted(self._pool):
-            raise VolumeError(f"no btrfs pool is mounted at {self._pool}: run site.yml")
+            raise VolumeError(
+                f"no btrfs pool is mounted at {self._pool}: run the playbook swarm.cluster.site"
+            )
         require("btrfs")
         return PoolVolume(Path(self._pool, "volumes", check_name(name))).prepare()
 

@@ -34,7 +34,7 @@ from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import arrival, operations
 from swarm_agent.data.placement import fit
 
-ENABLE = "set swarm_agent_volumes to true and run site.yml"
+ENABLE = "set swarm_agent_volumes to true and run the playbook swarm.cluster.site"
 FAILURE_MEMORY = 6 * 3600 * defaults.SECOND  # an older failure does not lengthen the delay of a retry
 
 
@@ -184,7 +184,8 @@ class VolumePlanner:
         unit = managed.list_unit(view, volume)
         if rules.find_outage(view, volume) is None:
             raise FailedPrecondition(
-                f"volume {volume.id} is available on {volume.hostname}: swarmctl volume move loses no data"
+                f"volume {volume.id} needs no failover, because it is available on {volume.hostname}. To "
+                "move it without losing data, use swarmctl volume move"
             )
         volume = max(unit, key=lambda member: member.lost_at)
         standbys = [s for s in managed.rank_standbys(view, volume) if node_id in ("", s.node_id)]

@@ -31,7 +31,8 @@ async def mute(backend: Leader, command: MuteFinding) -> Response:
     new = mutes.mutes_for(found, chosen, until, command.because)
     if not new:
         raise NotFound(
-            f"there is nothing to mute: the doctor does not find {chosen}. swarmctl doctor --all shows what it finds, with codes and names"
+            f"there is nothing to mute, because no finding matches {chosen}. swarmctl doctor --all lists "
+            "the findings with their codes"
         )
     await _write(backend, lambda old: {**old, **new})
     return json_response([views.mute(one) for one in new.values()])
@@ -43,7 +44,7 @@ async def unmute(backend: Leader, command: UnmuteFinding) -> Response:
     def without(old: Mutes) -> Mutes:
         left = {key: one for key, one in old.items() if not chosen.has(one)}
         if len(left) == len(old):
-            raise NotFound(f"{chosen} is not muted. swarmctl doctor muted shows what is")
+            raise NotFound(f"{chosen} is not muted. swarmctl doctor muted lists the muted findings")
         return left
 
     await _write(backend, without)

@@ -36,11 +36,13 @@ async def parse_mute(backend: Reader, request: Request) -> MuteFinding:  # noqa:
     given = normalise(parse_json(await request.body()), MuteRequest)
     length, because = given.length or 0, given.because or ""
     if not given.code:
-        raise HttpError(400, "Code is missing: it names the kind of finding to mute")
+        raise HttpError(400, "the field Code is required: name the code of the findings to mute")
     if not SECOND <= length <= LONGEST_DAYS * 24 * 3600 * SECOND:
-        raise HttpError(400, f"findings can be muted for a second to {LONGEST_DAYS} days")
+        raise HttpError(400, f"findings can be muted for between one second and {LONGEST_DAYS} days")
     if len(because) > MOST_WORDS:
-        raise HttpError(400, f"Because has {len(because)} characters, and may have {MOST_WORDS}")
+        raise HttpError(
+            400, f"the field Because has {len(because)} characters, but the limit is {MOST_WORDS}"
+        )
     return MuteFinding(given.code, given.node or "", given.service or "", length, because)
 
 

@@ -75,9 +75,11 @@ async def parse_test(backend: Reader, request: Request) -> SendTestNotification:
 async def parse_silence(backend: Reader, request: Request) -> SilenceNotifications:
     given = await _read(backend, request, SilenceRequest)
     if not 0 <= given.length <= MAX_SILENCE_DAYS * 24 * 3600 * SECOND:
-        raise HttpError(400, f"a silence lasts between 0 and {MAX_SILENCE_DAYS} days")
+        raise HttpError(400, f"a silence must last between 0 and {MAX_SILENCE_DAYS} days")
     if len(given.reason) > MAX_REASON:
-        raise HttpError(400, f"Reason has {len(given.reason)} characters, and may have {MAX_REASON}")
+        raise HttpError(
+            400, f"the field Reason has {len(given.reason)} characters, but the limit is {MAX_REASON}"
+        )
     return SilenceNotifications(given.length, given.nodes, given.reason)
 
 

@@ -54,6 +54,7 @@ async def get_history(backend: Reader, request: Request) -> Response:
     ids = tuple((request.query.get("ids") or ALL_TASKS).split(","))
     if len(ids) > USAGE_HISTORIES or max(map(len, ids)) > 64:
         raise HttpError(
-            400, f"ids takes up to {USAGE_HISTORIES} node, service or task ids, separated by commas"
+            400,
+            f"the parameter ids takes up to {USAGE_HISTORIES} node, service or task ids, separated by commas",
         )
     return json_response((await backend.query_usage(UsageQuery(history=ids))).history)

@@ -65,10 +65,12 @@ async def outcomes(
 def _questions(store: Store, query: dict[str, str], *, pairs: bool = False) -> tuple[Supposition, ...]:
     given = query.keys() & PARAMETERS
     if len(given) > 1:
-        raise HttpError(400, f"ask with one of the parameters {', '.join(sorted(PARAMETERS))}, or with none")
+        raise HttpError(400, f"pass at most one of the parameters {', '.join(sorted(PARAMETERS))}")
     if pairs and given - {"each"}:
         raise HttpError(
-            400, f"pairs are made of all hosts, or of the values of a label (each): leave out {min(given)}"
+            400,
+            f"pairs cannot be combined with {min(given)}: they are formed from all hosts, or from the "
+            "values of a label (each)",
         )
     if "lose" in query:
         return (
@@ -96,8 +98,8 @@ def _questions(store: Store, query: dict[str, str], *, pairs: bool = False) -> t
     if number > WHAT_IF_PAIRS:
         raise HttpError(
             400,
-            f"{len(lost)} hosts are {number} pairs, and at most {WHAT_IF_PAIRS} are answered at once: ask for pairs of a label's values, such as racks (--each rack), "
-            "or name two hosts",
+            f"{len(lost)} hosts make {number} pairs, but at most {WHAT_IF_PAIRS} can be simulated at once. "
+            "Use the pairs of a label's values, such as racks (--each rack), or name two hosts",
         )
     return tuple(Supposition(lose=tuple(chain(*pair))) for pair in combinations(lost, 2))
 

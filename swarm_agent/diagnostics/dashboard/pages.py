@@ -183,7 +183,10 @@ def _count_healthy(facts: SwarmFacts) -> str:
 
 def summarize_health(facts: SwarmFacts) -> str:
     if facts.leaderless:
-        return f"No leader for {facts.leaderless:.0f} s: tasks keep running, but changes are blocked"
+        return (
+            f"No leader for {facts.leaderless:.0f} s: changes are blocked, and only tasks without automatic "
+            "failover keep running"
+        )
     if problems := sum(one.severity != INFO for one in facts.troubles):
         return f"{count(problems, 'problem')} {'needs' if problems == 1 else 'need'} attention"
     return _count_healthy(facts)

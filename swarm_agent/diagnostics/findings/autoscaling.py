@@ -38,7 +38,9 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
         each, node = fit
         hosts = math.ceil(len(waiting) / each)
         count = defaults.replicas(service.spec)
-        what = f"service {name} was scaled to {count} tasks, but no node has capacity for {len(waiting)}"
+        what = (
+            f"service {name} was scaled to {count} tasks, but no node has capacity for {len(waiting)} of them"
+        )
         add = f"{hosts} host{'s' * (hosts > 1)} like {node.description.hostname}"
         since = min(task.created_at for task in waiting)
         yield finding(

@@ -33,11 +33,11 @@ _TEXTS: dict[str, tuple[str, str]] = {
     ),
     ConsumerKind.CONTAINER_LOGS: (
         "the logs of container {name}",
-        "on {node}: recreate container {name} with --log-opt max-size=10m",
+        "on {node}, recreate container {name} with --log-opt max-size=10m",
     ),
     ConsumerKind.CONTAINER_FILES: (
         "files in container {name}",
-        "on {node}: docker diff {name} lists the container's files",
+        "on {node}, docker diff {name} lists the container's files",
     ),
     ConsumerKind.VOLUME: (
         "volume {name}",
@@ -45,14 +45,17 @@ _TEXTS: dict[str, tuple[str, str]] = {
     ),
     ConsumerKind.ENGINE: (
         "the engine's images and build cache",
-        "on {node}: docker image ls; docker image rm and docker builder prune free what you no longer need",
+        "on {node}, free space with docker image rm and docker builder prune",
     ),
     ConsumerKind.IMAGE_STORE: (
         "the swarm's image store",
         "swarmctl image ls shows the stored images, and swarmctl image rm deletes one",
     ),
     ConsumerKind.STATE: ("the agent's state in {name}", ""),
-    ConsumerKind.PATH: ("files in {name}", "on {node}: du -xah {name} | sort -h | tail"),
+    ConsumerKind.PATH: (
+        "files in {name}",
+        "on {node}, find the largest files with du -xah {name} | sort -h | tail",
+    ),
 }
 
 

@@ -29,6 +29,7 @@ from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.records import Network, Node, Service
 from swarm_agent.core.objects.underlay import VXLAN_PORT, WIREGUARD_PORT
 from swarm_agent.core.objects.units import format_bytes
+from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.uniqueness import all_subnets_of
 from swarm_agent.data.map import managed
@@ -59,6 +60,7 @@ ROOT_NOTICE_DAYS = (90, 30, 7)  # before the root CA expires; each is a higher d
 DISK_LOW = 0.1  # free share of the engine's disk, ...
 DISK_LOW_BYTES = 20 << 30  # ... unless so much is free
 DISK_RECOVERY = 1.2  # times both, so that a disk at the limit does not flap
+_ADD_MANAGER = "add a third host to the inventory's group managers, and run the playbook swarm.cluster.site"
 
 
 def findings(
@@ -205,7 +207,7 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
     host, reference = name(node), _refer_to(view, node)
     yield from _certificate(view, node, now)
     if node.departure is not None and node.departure.problem:
-        yield finding("DEPARTURE_STUCK", host, "departure", node.departure.problem, reference=reference)
+        yield finding("DEPARTURE_STUCK", host, "departure", node.departure.problem)
     if node.status.state == NodeState.DOWN:
         due = managed_volumes.describe_due_failovers(view, node.id, now)
         wait, removal = f"wait: {due}. Meanwhile, " if due else "", _format_removal(view, node, reference)
@@ -220,7 +222,7 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
             yield finding("NODE_DUPLICATED", host, "identity", copy.message, since=copy.since)
         if node.role == "manager" and view.cluster is not None and view.cluster.next_root is not None:
             what = "the root CA rotation needs all managers, and this one is down"
-            yield finding("ROTATION_WAITS", host, "root certificate", what, reference=reference)
+            yield finding("ROTATION_WAITS", host, "root certificate", what)
         return
     for condition in node.conditions:
         if condition.type == conditions.MANAGER_UNREACHABLE and not is_addressable(node):
@@ -251,8 +253,9 @@ def _format_removal(view: View, node: Node, reference: str) -> str:
         if node.departure and node.departure.mode == LOST and not node.departure.has_returned:
             return "and follow its removal with swarmctl node status"
         return (
-            "and set its swarm_node_state to lost and run site.yml, which recovers its volumes from standbys "
-            f"or backups and removes the node. Without Ansible: swarmctl node remove --lost {reference}"
+            "and set its swarm_node_state to lost and run the playbook swarm.cluster.site, which recovers "
+            "its volumes from standbys or backups and removes the node. Without Ansible: swarmctl node "
+            f"remove --lost {reference}"
         )
     demote = f"docker node demote {reference}, then " if node.role == "manager" else ""
     return (
@@ -262,14 +265,12 @@ def _format_removal(view: View, node: Node, reference: str) -> str:
 
 
 def _certificate(view: View, node: Node, now: int) -> Iterator[Finding]:
-    """A manager is never told to leave: it may be the last one, and take the swarm with it."""
-    again = "" if node.role == "manager" else ". If it has expired: docker swarm leave, and join again"
     cluster = view.cluster
     life = defaults.node_cert_expiry(cluster.spec) if cluster is not None else 0
     if node.cert_not_after and node.cert_not_after - now < min(life * LATE_RENEWAL, LATEST_RENEWAL):
         what = "the node's certificate expires soon or has expired, and was not renewed"
         degree = 2 if node.cert_not_after <= now else 1
-        yield finding("CERTIFICATE_LATE", name(node), "certificate", what, degree=degree, again=again)
+        yield finding("CERTIFICATE_LATE", name(node), "certificate", what, degree=degree)
 
 
 def _find_root_expiry(view: View, now: int) -> Iterator[Finding]:
@@ -314,7 +315,7 @@ def _listeners(view: View, examined: Mapping[str, Examination]) -> Iterator[Find
             if tasks[1:]
             else f"a task of service {service} does"
         )
-        what = f"{which} not accept connections on {entry}: on {host}, {detail}"
+        what = f"{which} not accept connections on {entry}. On {host}, {detail}"
         yield finding("PORT_NOT_LISTENING", "", entry, what, degree=len(tasks), service=service)
 
 
@@ -345,16 +346,12 @@ def _managers(nodes: list[Node]) -> Iterator[Finding]:
     managers = [node for node in nodes if node.role == "manager"]
     up = [node for node in managers if node.is_working_manager]
     if len(managers) > 1 and len(up) - 1 < len(managers) // 2 + 1:
-        repair = "repair the others, or " if len(up) < len(managers) else ""
         what = f"{len(up)} of {len(managers)} managers are available"
         degree = 1 + len(managers) - len(up)
         hosts = [name(node) for node in managers if not node.is_working_manager]
-        has_worker = any(node.role == "worker" and node.status.state == NodeState.READY for node in nodes)
-        how = "docker node promote NODE" if has_worker else "join another host as a manager"
-        how += " (with Ansible, put the host into the group managers, and run site.yml)"
-        yield finding(
-            "NO_SPARE_MANAGER", "", "managers", what, degree=degree, hosts=hosts, repair=repair, how=how
-        )
+        # Beside an unavailable manager, a new one would only raise the quorum.
+        fix = f"make {join_names(hosts)} available again" if hosts else _ADD_MANAGER
+        yield finding("NO_SPARE_MANAGER", "", "managers", what, degree=degree, hosts=hosts, fix=fix)
 
 
 def _states(view: View, nodes: list[Node], examined: Mapping[str, Examination]) -> Iterator[Finding]:
@@ -442,7 +439,7 @@ def _network(network: Network, usage: ClusterUsage, hosts: list[subnets.Used]) -
     for subnet in all_subnets_of(network):
         collision = subnets.hidden(ipaddress.ip_network(subnet), hosts)
         if collision is not None:
-            what = f"network {network.spec.name} has {subnet}, but {collision}"
+            what = f"network {network.spec.name} uses the subnet {subnet}, but {collision}"
             yield finding(
                 "SUBNET_IN_USE", collision.node, f"subnet {subnet} of network {network.spec.name}", what
             )

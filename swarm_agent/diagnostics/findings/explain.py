@@ -97,7 +97,7 @@ def standing(
             notes += _separate_rejections(found)
         told.append(TaskReport(task, task.reasons if found is None else found.reasons, tuple(notes)))
     state = classify_service(view, service, now)
-    halted = f"the service is stopped: swarmctl start {service.spec.name}, or the next deployment, starts it"
+    halted = f"the service is stopped until the next deployment, or until you run swarmctl start {service.spec.name}"
     notes = [halted] if service.stopped_at else _service(view, service, state, tasks, now)
     unplaced = service.update_status is not None and any(live(t) and not t.node_id for t in tasks)
     if (unplaced or is_unfinished(service)) and (obstacle := describe_obstacle(view, usage, service)):
@@ -112,8 +112,8 @@ def standing(
         rest = max(0, quarantine.until - now) // defaults.SECOND * defaults.SECOND
         notes.insert(
             0,
-            f"reconciliation is paused for another {duration_text(rest)} after an internal error in the controller,"
-            f" see the leader's log: {quarantine.error}",
+            f"reconciliation is paused for another {duration_text(rest)} after an internal error. "
+            f"The leader's log has the traceback of {quarantine.error}",
         )
     return ServiceReport(tuple(notes), tuple(told), state.reason, find_culprit(view, service, state))
 
@@ -218,7 +218,7 @@ def _service(view: View, service: Service, state: ServiceState, tasks: list[Task
         given_up = sum(slot.reason in (StateReason.GIVEN_UP, StateReason.COMPLETED) for slot in state.slots)
         if given_up:
             out.append(
-                f"{given_up} of {wanted} slots will not be restarted: the restart policy does not allow it"
+                f"{given_up} of {wanted} slots will not be restarted, because the restart policy does not allow it"
             )
             last = last or _newest(failed)
         if not alive and not wanted:
@@ -236,11 +236,11 @@ def _newest(ended: list[Task]) -> Task | None:
 
 
 def _failure(view: View, task: Task, now: int) -> str:
-    """When and where a task ended, and what was said: ``40s ago on host1: task: non-zero exit (3)``."""
+    """Return when, where and how a task ended: ``40s ago on host1, with "task: non-zero exit (3)"``."""
     ago = max(0, now - ended_at(task)) // defaults.SECOND * defaults.SECOND
     node = view.nodes.get(task.node_id)
     where = (node.description.hostname if node is not None else "") or task.node_id
-    return f"{duration_text(ago)} ago on {where}: {task.status.err or task.status.message}"
+    return f'{duration_text(ago)} ago on {where}, with "{task.status.err or task.status.message}"'
 
 
 def _job(service: Service, state: ServiceState, now: int) -> list[str]:
@@ -248,7 +248,7 @@ def _job(service: Service, state: ServiceState, now: int) -> list[str]:
     wanted = options(service.spec.labels).schedule
     job = service.job
     if wanted is not None and wanted.manual:
-        out.append(f"the job is triggered manually: swarmctl run {service.spec.name}")
+        out.append(f"the job runs only on request. To start it, run swarmctl run {service.spec.name}")
     elif wanted is not None and job is not None:
         due = Timetable.parse(wanted.cron, wanted.timezone).after(max(job.due, now))
         rest = max(0, due - now) // defaults.SECOND * defaults.SECOND
@@ -266,7 +266,7 @@ def _job(service: Service, state: ServiceState, now: int) -> list[str]:
         out.append(
             f"{count} will not be restarted: {pronoun} failed and the restart policy allows no further attempt"
         )
-        out.append(f"once the cause is fixed, run the job again: swarmctl run {service.spec.name}")
+        out.append(f"to run the job again, run swarmctl run {service.spec.name}")
     return out
 
 
@@ -300,7 +300,7 @@ def _task(view: View, task: Task, now: int) -> list[str]:
         elif lost_node(node):
             fenced = runs_under_lease(view, other) and node is not None and node.status.fenced
             out.append(
-                f"task {other.id} was on an unreachable node{', and has been fenced' if fenced else ''}"
+                f"task {other.id} was on an unreachable node{', which has stopped it by now' if fenced else ''}"
             )
         else:
             out.append(f"waiting for task {other.id} to stop")
@@ -381,7 +381,7 @@ def _describe_reboot(view: View, service: Service, task: Task, now: int) -> list
 
 def _list_holds(view: View, tasks: list[Task], now: int) -> list[str]:
     return [
-        f"slot {task.slot} waits for the engine of the node that has its data"
+        f"slot {task.slot} waits until the engine works again on the node that has its data"
         for task in tasks
         if live(task)
         and task.status.state.terminal
@@ -393,7 +393,7 @@ def _list_holds(view: View, tasks: list[Task], now: int) -> list[str]:
 def _offer_retry(service: Service, state: ServiceState, tasks: list[Task], now: int) -> list[str]:
     given_up = service.job is None and any(slot.reason == StateReason.GIVEN_UP for slot in state.slots)
     if given_up or any(is_backing_off(task, now) for task in tasks):
-        return [f"once the cause is fixed, retry without waiting: swarmctl retry {service.spec.name}"]
+        return [f"to try again without waiting, run swarmctl retry {service.spec.name}"]
     return []
 
 

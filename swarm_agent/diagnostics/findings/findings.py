@@ -1,4 +1,7 @@
-"""The doctor's findings: what each code means, what follows from it, and the command that mends it. Pure."""
+"""The doctor's findings: each code's meaning, its consequence and one remedy. Pure.
+
+Other remedies belong in the code's section of the manual, which ``swarmctl help CODE`` prints.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,6 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from swarm_agent.backups.methods.methods import LIMIT_REMEDY
 from swarm_agent.core.objects.findings import CRITICAL, INFO, WARNING, Finding, Severity
 from swarm_agent.diagnostics.findings.redaction import redact
 
@@ -26,26 +28,20 @@ class Code(NamedTuple):
     examined: bool = False  # known only from checks on the nodes
 
 
-_MENDED = (
-    "no action needed: the agent repaired it. If it recurs, look for a firewall reload or cleanup script;"
-    " on {node}: journalctl -u swarm-agent -g repaired"
+_REPAIRED = (
+    "nothing, because the agent has repaired it. If it recurs, look for a firewall reload or a cleanup "
+    "script on {node}"
 )
-_FETCH = (
-    "on {node}: systemctl restart swarm-agent, which resyncs the node while containers keep running; "
-    "please report this bug"
-)
-_REPLACE_ROOT = (
-    "docker swarm ca --rotate --ca-cert FILE --ca-key FILE, with a renewed or a new certificate; "
-    "without these options, the swarm generates a root. With Ansible: swarm.cluster.rotate_ca"
-)
+_RESYNC = "to resync the node, run systemctl restart swarm-agent on {node}. Please report this bug"
+_USE_SNAPSHOTS = "give the volume a standby, so that its backups use snapshots and need no pause or copy"
 
 CODES: Final[dict[str, Code]] = {
     # first, because it explains why nodes are down
     "ROOT_CA_EXPIRED": Code(
         CRITICAL,
         "The swarm's root CA has expired",
-        "nodes cannot connect to the managers, and go down; they return by themselves once the root is valid",
-        f"on the leader: {_REPLACE_ROOT}",
+        "nodes cannot connect to the managers and go down, until the root CA is replaced",
+        "run the playbook swarm.cluster.rotate_ca, and do not remove any node",
     ),
     # nodes
     "NODE_DOWN": Code(
@@ -58,10 +54,9 @@ CODES: Final[dict[str, Code]] = {
     ),
     "DEPARTURE_STUCK": Code(
         WARNING,
-        "A leaving node has an obstacle or a failed transfer, or has waited ten minutes for one thing",
-        "the node stays in the swarm, and takes only the tasks whose data it has",
-        "fix the cause, and the removal continues; swarmctl node status shows all of it. To keep the node: "
-        "swarmctl node cancel {reference}",
+        "The removal of a node is blocked, has a failed transfer, or has made no progress for ten minutes",
+        "the node stays in the swarm, and runs only the tasks whose data it stores",
+        "swarmctl node status lists what blocks the removal, which continues by itself afterwards",
     ),
     "NODE_SILENT": Code(
         WARNING,
@@ -73,170 +68,169 @@ CODES: Final[dict[str, Code]] = {
     "FEATURE_FAILED": Code(
         WARNING,
         "A feature of the agent had an internal error, and is retried",
-        "this feature may not work until it recovers; the rest of the agent continues",
-        "on {node}: journalctl -u swarm-agent shows the traceback; please report this bug",
+        "this feature may not work until it recovers, but the rest of the agent continues",
+        "report this bug, with the traceback from journalctl -u swarm-agent on {node}",
         examined=True,
     ),
     "NODE_FULL": Code(
         CRITICAL,
-        "It cannot write its state and accepts no tasks",
-        "the node is unschedulable until this is fixed",
-        "swarmctl doctor names what fills a full disk; on {node}: df -h /var/lib/swarm-agent; dmesg",
+        "The node cannot write its state and accepts no tasks",
+        "the node gets no new tasks",
+        "on {node}, free space in /var/lib/swarm-agent, or look for disk errors with dmesg",
     ),
     "ENGINE_AWAY": Code(
         CRITICAL,
-        "Its engine is stopped or does not respond",
-        "the node gets no new tasks; if this lasts, its tasks without local data move to other nodes",
-        "on {node}: systemctl status docker containerd; on an overloaded host the engine may just be slow",
+        "The node's engine is stopped or does not respond",
+        "the node gets no new tasks. If this lasts, its tasks without local data move to other nodes",
+        "on {node}, run systemctl status docker containerd",
     ),
     "ENGINE_FAILING": Code(
         CRITICAL,
-        "Its engine cannot start containers",
-        "the node gets no new tasks; its running tasks are not affected",
-        "on {node}: journalctl -u docker -u containerd -u swarm-agent-net; dmesg",
+        "The node's engine cannot start containers",
+        "the node gets no new tasks, but its running tasks are not affected",
+        "on {node}, read the error in journalctl -u docker -u containerd -u swarm-agent-net",
     ),
     "ENGINE_DISK_FULL": Code(
         CRITICAL,
-        "A disk of its engine is full or read-only",
+        "A disk of the node's engine is full or read-only",
         "the node gets no new tasks, and its running tasks may be unable to write",
-        "swarmctl doctor names what fills a full disk; on {node}: df -h; df -i; dmesg",
+        "on {node}, free space on that disk, or look for disk errors with dmesg",
     ),
     "DISK_FILLING": Code(
         WARNING,
-        "A disk of its engine has less than 10% and less than 20 GiB free",
-        "once the disk is full, the node gets no new tasks and running ones cannot write",
-        "swarmctl doctor names the largest logs, volumes and directories; on {node}: df -h",
+        "A disk of the node's engine has less than 10% and less than 20 GiB free",
+        "once the disk is full, the node gets no new tasks and its running tasks cannot write",
+        "free space on {node}; swarmctl doctor lists the largest logs, volumes and directories",
     ),
     "VOLUME_POOL_FULL": Code(
         WARNING,
-        "Its pool for replicated volumes is nearly full",
-        "once it is full, its volumes cannot be written or replicated",
-        "delete kept copies with swarmctl volume prune, or enlarge the pool of {node}",
+        "The node's pool for replicated volumes is nearly full",
+        "once the pool is full, its volumes cannot be written or replicated",
+        "raise swarm_agent_volume_pool_size or enlarge the pool's device on {node}, and run the playbook "
+        "swarm.cluster.site",
     ),
     "VOLUME_POOL_UNUSABLE": Code(
         CRITICAL,
-        "Its pool for replicated volumes is full, read-only, unreadable or not mounted",
-        "its volumes cannot be written or replicated",
-        "if it is full, raise swarm_agent_volume_pool_size or enlarge its device, and run site.yml; "
-        "otherwise, on {node}: journalctl -k; mount /var/lib/swarm-volumes",
+        "The node's pool for replicated volumes is full, read-only, unreadable or not mounted",
+        "the volumes in this pool cannot be written or replicated",
+        "if the pool is full, enlarge it as swarmctl help VOLUME_POOL_FULL describes. "
+        "Otherwise, read the error in journalctl -k on {node}",
     ),
     "PROXY_FAILING": Code(
         CRITICAL,
-        "Its reverse proxy does not respond, or rejects a change",
-        "clients that reach this host may get no response, or one from outdated routes",
-        "on {node}: journalctl -u swarm-agent-proxy; systemctl restart swarm-agent-proxy",
+        "The node's reverse proxy does not respond, or rejects a change",
+        "clients that reach this host may get no response, or may be routed by an outdated configuration",
+        "on {node}, read the error in journalctl -u swarm-agent-proxy",
     ),
     "ADDRESS_LOST": Code(
         CRITICAL,
-        "Its host no longer has the node's address",
-        "other nodes cannot reach its tasks, so those without local data move to other nodes",
-        "give the host its address back, or put the new one into the inventory and run the playbook "
-        "readdress.yml",
+        "The host no longer has the node's IP address",
+        "other nodes cannot reach this node's tasks, so the tasks without local data move to other nodes",
+        "put the new address into the inventory, and run the playbook swarm.cluster.readdress",
     ),
     "NODE_SHUTTING_DOWN": Code(
         INFO,
-        "Its host is shutting down",
-        "its tasks are stopped; those that need its data wait for its return or for a failover",
+        "The node's host is shutting down",
+        "its tasks are stopped. Tasks that need its data wait until the host returns or the data fails over",
         "if the host will stay off, check with docker service ls that its tasks have been replaced",
     ),
     "NODE_DUPLICATED": Code(
         WARNING,
-        "A second host uses its identity",
+        "Two hosts use the same node identity",
         "the second host is refused, even while the first one is down",
-        "keep one of the two hosts, and reset the other: see docs/recovery.md",
+        "find out which host has the current data, and remove the other one as swarmctl help NODE_DUPLICATED "
+        "describes",
     ),
     "NODE_CONDITION": Code(
         WARNING,
-        "It reports a condition of a newer release",
-        "the node gets no new tasks, because it reports a condition of a newer release",
-        "upgrade the managers; docker node inspect {reference} shows the condition",
+        "The node reports a condition that only a newer version knows",
+        "the node gets no new tasks while it has this condition, which the managers are too old to know",
+        "docker node inspect {reference} shows the condition",
     ),
     "ENGINE_SHARED": Code(
         INFO,
-        "Its engine is also in a Docker Swarm",
+        "The node's engine is also in a Docker Swarm",
         "restarting the engine stops the containers of both swarms",
-        "after the migration, on {node}: docker --host unix:///var/run/docker.sock swarm leave; then set "
-        "swarm_engine_guest to false and run site.yml",
+        "once all services have switched, run the playbook swarm.cluster.migrate with -e cluster_step=finish",
     ),
     "LIVE_RESTORE_OFF": Code(
         WARNING,
-        "Its engine runs without `live-restore`",
+        "The node's engine runs without `live-restore`",
         "restarting or upgrading the engine stops all containers of this node",
-        'run site.yml, or on {node}: set "live-restore": true in /etc/docker/daemon.json; systemctl reload '
-        "docker. If another Ansible role writes that file, add the setting to its variables",
+        "run the playbook swarm.cluster.site, which turns live-restore on",
         examined=True,
     ),
     "CLOCK_OFF": Code(
         WARNING,
-        "Its clock differs from the leader's by over a minute",
-        "its log timestamps are wrong; with a skew of ten minutes or more it cannot rejoin",
-        "on {node}: timedatectl set-ntp true",
+        "The node's clock differs from the leader's by over a minute",
+        "the node's log timestamps are wrong, and it cannot rejoin if its clock is off by ten minutes or "
+        "more",
+        "on {node}, run timedatectl set-ntp true",
         examined=True,
     ),
     "CERTIFICATE_LATE": Code(
         CRITICAL,
         "Certificate renewal is overdue",
-        "the node cannot connect to the swarm with an expired certificate",
-        "on {node}: journalctl -u swarm-agent | grep -i certificate{again}",
+        "once its certificate has expired, the node needs a new one before it can connect to the swarm",
+        "on {node}, read why the renewal fails in journalctl -u swarm-agent -g certificate",
     ),
     "CERTIFICATE_REFUSED": Code(
         WARNING,
         "Renewal fails, for example at an external CA",
-        "the node uses its current certificate until it expires; a CA rotation cannot finish until every "
-        "node has renewed",
-        "fix the reported error; the node retries automatically",
+        "the node uses its current certificate until it expires, and a CA rotation cannot finish",
+        "if the swarm has an external CA, check that it signs requests. The node retries by itself",
         examined=True,
     ),
     "ROOT_CA_EXPIRING": Code(
         WARNING,
         "The swarm's root CA expires within 90 days",
-        "from then on, nodes cannot connect to the managers",
-        _REPLACE_ROOT,
+        "once the root CA has expired, nodes cannot connect to the managers",
+        "renew its certificate as swarmctl help ROOT_CA_EXPIRING describes",
     ),
     "ROTATION_WAITS": Code(
         WARNING,
         "CA rotation is waiting for a manager that is down",
-        "both root CAs stay trusted until the rotation finishes; services are not affected",
-        "start the host; if it is permanently lost: docker node demote {reference}, then docker node rm "
-        "{reference}",
+        "both root CAs stay trusted until the rotation finishes, and services are not affected",
+        "start the host {node}",
     ),
     "MANAGER_BROKEN": Code(
         WARNING,
         "The manager role has failed; tasks keep running",
-        "this manager is unavailable; the node's tasks keep running",
-        "on {node}: journalctl -u swarm-agent",
+        "this manager is unavailable, but the node's tasks keep running",
+        "on {node}, read the error in journalctl -u swarm-agent",
     ),
     "MANAGER_UNREACHABLE": Code(
         WARNING,
         "The leader cannot reach this manager's Raft port",
-        "this manager does not count towards the quorum; the node's tasks keep running",
+        "this manager does not count towards the quorum, but the node's tasks keep running",
         "allow the Raft port between all managers, in host and cloud firewalls",
     ),
     "NO_SPARE_MANAGER": Code(
         WARNING,
         "One more manager failure would lose the quorum",
-        "one more manager failure loses quorum; running tasks are not affected",
-        "{repair}add a manager: {how}. Use an odd number of managers",
+        "if one more manager fails, the swarm cannot be changed, and tasks with automatic failover or "
+        "swarm-agent.singleton=strict are killed",
+        "{fix}",
     ),
     "MANAGERS_DIFFER": Code(
         CRITICAL,
         "Managers' states diverge: a bug or faulty memory",
-        "it may return wrong data, and make wrong decisions if it becomes the leader",
-        "resync it: docker node demote {reference}, then docker node promote {reference}; please report "
-        "this bug",
+        "this manager may return wrong data, and make wrong decisions if it becomes the leader",
+        "to resync it, run docker node demote {reference}, and then docker node promote {reference}. Please "
+        "report this bug",
         examined=True,
     ),
     "RELEASES_DIFFER": Code(
         INFO,
         "Nodes run different versions",
         "newer features may be unavailable until all nodes are upgraded",
-        "run the playbook site.yml for all hosts",
+        "run the playbook swarm.cluster.upgrade",
     ),
     "STATE_DIFFERS": Code(
         CRITICAL,
         "A node's tasks or network state differ from the leader's",
         "the node is out of sync with the leader",
-        _FETCH,
+        _RESYNC,
         examined=True,
     ),
     # paths
@@ -258,9 +252,8 @@ CODES: Final[dict[str, Code]] = {
     "PATH_NARROW": Code(
         WARNING,
         "Large packets are lost, so connections hang",
-        "path MTU problem: connections open, but large transfers hang",
-        "find what drops large packets or fragments, or lower the MTU of the hosts' interfaces; overlay "
-        "networks adjust automatically",
+        "connections between these nodes open, but large transfers hang",
+        "lower the MTU of the hosts' network interfaces. Overlay networks adjust to it by themselves",
         examined=True,
     ),
     # a node's network
@@ -268,93 +261,93 @@ CODES: Final[dict[str, Code]] = {
         CRITICAL,
         "A network could not be repaired",
         "tasks on this node may be unable to reach other tasks",
-        "on {node}: journalctl -u swarm-agent -u swarm-agent-net",
+        "on {node}, read the error in journalctl -u swarm-agent -u swarm-agent-net",
         examined=True,
     ),
     "NAMES_AWAY": Code(
         CRITICAL,
         "The node's DNS server does not respond",
         "DNS lookups fail for tasks on this node, and new tasks cannot start there",
-        "on {node}: systemctl restart swarm-agent-net",
+        "on {node}, run systemctl restart swarm-agent-net",
         examined=True,
     ),
     "RESOLVER_UNREACHABLE": Code(
         WARNING,
         "None of the host's DNS servers responds",
         "the node cannot pull images, and its tasks cannot resolve names outside the swarm",
-        "on {node}: correct /etc/resolv.conf or its source, or repair the DNS server",
+        "on {node}, put a working DNS server into /etc/resolv.conf",
         examined=True,
     ),
     "FIREWALL_CLOSED": Code(
         CRITICAL,
         "A firewall drops forwarded traffic and cannot be changed",
         "published ports are unreachable through this node, and its tasks have no outbound connectivity",
-        "on {node}: allow forwarding to and from swarm0, ahead of the rule that drops it",
+        "on {node}, allow forwarding to and from the interface swarm0, ahead of the rule that drops it",
         examined=True,
     ),
     "LINK_CHANGED": Code(
         INFO,
         "A bridge, tunnel or port was changed and repaired",
         "tasks on this network lost packets until the repair",
-        _MENDED,
+        _REPAIRED,
         examined=True,
     ),
     "ADDRESS_CHANGED": Code(
         INFO,
         "An IP address was changed and repaired",
         "connections to this address failed until the repair",
-        _MENDED,
+        _REPAIRED,
         examined=True,
     ),
     "ROUTE_CHANGED": Code(
         INFO,
         "A route or routing rule was changed and repaired",
         "tasks, published ports or clients behind this route were unreachable until the repair",
-        _MENDED,
+        _REPAIRED,
         examined=True,
     ),
     "FORWARDING_CHANGED": Code(
         INFO,
         "A forwarding or neighbour entry was changed and repaired",
         "packets to a remote task or host were lost until the repair",
-        _MENDED,
+        _REPAIRED,
         examined=True,
     ),
     "RULES_CHANGED": Code(
         INFO,
         "A firewall rule was changed and repaired",
         "load balancing, published ports or network isolation were wrong until the repair",
-        f"{_MENDED}. If all rules were flushed, plain containers need the engine's own again:"
-        " systemctl restart docker",
+        _REPAIRED,
         examined=True,
     ),
     "SETTING_CHANGED": Code(
         INFO,
         "A sysctl was changed and repaired",
         "the kernel dropped task traffic until the repair",
-        "no action needed: the agent repaired it. If it recurs, on {node}: look for {name}, or a matching "
-        "pattern, in /etc/sysctl.conf and /etc/sysctl.d",
+        "nothing, because the agent has repaired it. If it recurs, look for {name} in /etc/sysctl.conf and "
+        "/etc/sysctl.d on {node}",
         examined=True,
     ),
     "NAMES_CHANGED": Code(
         INFO,
         "A DNS record was changed and repaired",
         "DNS lookups on this node failed or returned wrong addresses until the repair",
-        _MENDED,
+        _REPAIRED,
         examined=True,
     ),
     # containers
     "CONTAINER_CHANGED": Code(
         INFO,
         "A task's container was removed, restarted or disconnected",
-        "its task stopped, and was replaced if the restart policy allows it",
-        "manage task containers through their service: docker service scale, docker service update --force",
+        "the container's task stopped, and was replaced if the restart policy allows it",
+        "stop or restart tasks through their service, with swarmctl stop SERVICE or swarmctl restart SERVICE",
         examined=True,
     ),
     "LEASE_EXPIRED": Code(
         INFO,
         "A container was killed within the last hour, because no leader had renewed its node's lease",
-        "its task ended as in a crash, so that it could not run beside a replacement, and is replaced",
+        "the task was killed so that it could not run beside its replacement. It is replaced as after a "
+        "crash",
         "check the load of {node} and of the managers, and the network between them",
         examined=True,
     ),
@@ -362,39 +355,39 @@ CODES: Final[dict[str, Code]] = {
         INFO,
         "A container has the swarm's labels but no task",
         "the agent removes containers that have swarm labels but no task",
-        "do not use the labels com.docker.swarm.* and swarm-agent.* on standalone containers; if it still "
-        "exists, on {node}: docker --context engine rm -f {name}",
+        "do not put the labels com.docker.swarm.* and swarm-agent.* on standalone containers",
         examined=True,
     ),
     "DATA_SHARED": Code(
         WARNING,
         "A service's former container writes to its data, or will after a reboot",
         "two servers on the same files can lose or damage data",
-        "on {node}: docker stop {name} && docker rm {name}; if both were running, restart the service "
+        "on {node}, run docker stop {name} && docker rm {name}. If both were running, restart the service "
         "and check its data",
         examined=True,
     ),
     "DATABASE_SHARED": Code(
         CRITICAL,
         "Two PostgreSQL servers run on a service's data",
-        "each overwrites the other's files, and stopping them in the wrong order can destroy the database",
-        "on {node}, in this order: docker exec TASK pg_dumpall -U postgres > dump.sql; docker rm -f {name} "
-        "(not docker stop or compose down); at once, docker stop -t 600 TASK. Then check the data, "
-        "and restore the dump if it is damaged",
+        "each server overwrites the other's files, and stopping them in the wrong order can destroy the "
+        "database",
+        "do not use docker stop or docker compose down on {name}. On {node}, first run docker exec TASK "
+        "pg_dumpall -U postgres > dump.sql. Next run docker rm -f {name} && docker stop -t 600 TASK. Then "
+        "check the data, and restore the dump if the data is damaged",
         examined=True,
     ),
     "CONTAINER_STUCK": Code(
         WARNING,
         "The engine cannot stop or remove a container",
         "the container keeps running although its task was shut down",
-        "on {node}: systemctl restart docker; dmesg",
+        "on {node}, run systemctl restart docker",
         examined=True,
     ),
     "CONTAINER_MISSING": Code(
         WARNING,
         "A running task has no running container",
         "the service has one replica fewer than reported",
-        _FETCH,
+        _RESYNC,
         examined=True,
     ),
     # networks and services
@@ -402,20 +395,19 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A network uses 80% of its addresses",
         "new tasks stay pending once the addresses are exhausted",
-        "create a larger network (docker network create --subnet) and move services to it",
+        "create a network with a larger subnet, and move the services to it",
     ),
     "SUBNET_IN_USE": Code(
         WARNING,
         "A network overlaps a host's subnet",
         "tasks on this network cannot reach that subnet or respond to clients in it",
-        "create a network with another subnet and move the services to it",
+        "create a network with another subnet, and move the services to it",
     ),
     "NAME_AMBIGUOUS": Code(
         WARNING,
         "Services of several stacks have the same name on the networks of one service",
         "tasks of these stacks reach their own service, but other clients may reach any of them",
-        "use full service names (STACK_SERVICE); on the shared network, rename the service or alias, "
-        "or set use_service_name_alias: false",
+        "let clients connect to the full service name, STACK_SERVICE",
     ),
     "PORT_HELD": Code(
         WARNING,
@@ -427,59 +419,58 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A task does not listen on the target of a published port or of a route",
         "connections to the published port or the route fail when they reach these tasks",
-        "publish or route to the port that the program uses, or make it listen on 0.0.0.0 at the target port",
+        "make the program listen on 0.0.0.0, at the target port",
         examined=True,
     ),
     "OOM_KILLED": Code(
         WARNING,
         "The current revision had an OOM kill within the last hour",
-        "the kernel kills processes of its tasks when they exceed their limit or the host's memory",
-        "reduce its memory use, or set a limit that fits: docker service update --limit-memory SIZE {service}",
+        "the kernel kills a task's processes when they exceed its memory limit or the host's memory",
+        "set a limit that fits, with docker service update --limit-memory SIZE {service}",
     ),
     "CPU_THROTTLED": Code(
         WARNING,
         "A task was throttled for at least half of the last minute",
-        "its tasks wait for CPU time and respond slowly",
-        "add replicas, or raise the limit: docker service update --limit-cpu CORES {service}",
+        "the service's tasks wait for CPU time and respond slowly",
+        "raise the limit with docker service update --limit-cpu CORES {service}",
     ),
     "UPDATE_PAUSED": Code(
         WARNING,
         "Too many new tasks failed",
-        "the update waits until it is resumed or rolled back; "
-        "only old tasks that it has not stopped keep running",
-        "swarmctl why {service}; then fix the spec and update again, resume with docker service update {service}, "
-        "or docker service rollback {service}",
+        "the update waits until it is resumed or rolled back. Old tasks that it has already stopped stay "
+        "stopped",
+        "{fix}",
     ),
     "UPDATE_STUCK": Code(
         WARNING,
         "The new tasks of an update fail, have no node, or do not become ready",
         "the update does not advance, and the remaining tasks keep their old revision",
-        "fix the cause and update again, or docker service rollback {service}",
+        "swarmctl why {service} shows what the new tasks wait for; to undo the update, run docker service "
+        "rollback {service}",
     ),
     "UPDATE_ROLLED_BACK": Code(
         WARNING,
         "An update failed and was rolled back within the last hour",
         "the service runs its previous revision",
-        "fix the cause and update again",
+        "swarmctl why {service} shows the failed task's log; deploy a corrected version",
     ),
     "DEPLOYMENT_FAILED": Code(
         WARNING,
         "A stack's deployment with `--rollback-on-failure` failed within the last hour",
-        "the stack does not run what was deployed",
-        "fix the cause and deploy again; swarmctl stack history {stack} shows what was rolled back. "
-        "The warning ends after an hour, or with a deployment that changes the stack",
+        "the stack does not run the version that you deployed",
+        "check with swarmctl stack history {stack} which version runs now, and deploy a corrected one",
     ),
     "SERVICE_FAILED": Code(
         WARNING,
         "Tasks have failed, and the restart policy allows no further attempt",
         "these replicas stay down",
-        "fix the cause, then update the service or run swarmctl retry {service}",
+        "swarmctl why {service} shows the failed task's log; to try again, run swarmctl retry {service}",
     ),
     "SERVICE_SHORT": Code(
         WARNING,
         "Replicas fail, have no node, or take over five minutes to start",
         "the affected replicas are pending, failing or being replaced",
-        "fix the cause; swarmctl why {service} shows each task and its log",
+        "swarmctl why {service} shows each task's error and log",
     ),
     "SERVICE_NO_NODE": Code(
         WARNING,
@@ -490,26 +481,28 @@ CODES: Final[dict[str, Code]] = {
     "AUTOSCALE_AT_MAXIMUM": Code(
         WARNING,
         "The load has needed more than the maximum replicas for two minutes",
-        "its tasks have more load than their target, and may respond slowly",
-        "raise the label swarm-agent.autoscale.max of {service} or its stack's quota, or reduce the load",
+        "the service's tasks have more load than their target, and may respond slowly",
+        "raise the limit that stops {service}, which is its label swarm-agent.autoscale.max or its stack's "
+        "quota",
     ),
     "AUTOSCALE_NO_CAPACITY": Code(
         WARNING,
         "No node has capacity for the tasks that autoscaling added",
         "the running tasks carry all the load, and may respond slowly",
-        "add {add} to the inventory and run site.yml, or reserve less for each task",
+        "add {add} to the inventory, and run the playbook swarm.cluster.site",
     ),
     "JOB_FAILED": Code(
         WARNING,
         "The latest run of a job has failed or keeps failing",
-        "its work is not done",
-        "fix the cause, then: swarmctl run {service}",
+        "the job's work is not done",
+        "swarmctl why {service} shows the failed task's log; to run the job again, run swarmctl run "
+        "{service}",
     ),
     "JOB_OVERDUE": Code(
         WARNING,
         "A job cannot start, or still runs when its next run is due",
-        "its work is late, and scheduled runs may be skipped",
-        "fix the cause; swarmctl why {service} and swarmctl logs {service} show the current run",
+        "the job's work is late, and scheduled runs may be skipped",
+        "swarmctl why {service} shows what the current run waits for",
     ),
     # HTTPS routes
     "ROUTE_UNAVAILABLE": Code(
@@ -529,20 +522,20 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A host name with an ACME certificate does not lead to the proxy hosts",
         "clients may reach another server, and the CA may be unable to validate the name",
-        "point all address records of {name} to the proxy hosts, and open port 80 there; "
-        "a CDN in front of them must pass /.well-known/acme-challenge/ on",
+        "point all A and AAAA records of {name} to the proxy hosts, and open port 80 there",
     ),
     "ROUTE_CERTIFICATE_FAILED": Code(
         WARNING,
         "The certificate of a host name could not be obtained",
-        "the previous certificate serves until it expires; without one, clients cannot connect",
-        "fix the cause, then: swarmctl certificate renew {name}",
+        "clients can connect only while this host name has an earlier certificate that is still valid",
+        "check that {name} reaches port 80 of the proxy hosts, then run swarmctl certificate renew {name}",
     ),
     "ROUTE_CERTIFICATE_EXPIRING": Code(
         WARNING,
         "The certificate of a host name expires soon or has expired",
         "clients refuse an expired certificate",
-        "give its secret a new version, or fix the error that swarmctl certificate ls shows",
+        "if the certificate comes from a secret, deploy a new one. Otherwise, swarmctl certificate ls shows "
+        "why it was not renewed",
     ),
     # volumes
     "VOLUME_MOVED": Code(
@@ -561,33 +554,34 @@ CODES: Final[dict[str, Code]] = {
     "VOLUME_OPERATION_STUCK": Code(
         CRITICAL,
         "A node has begun to replace a volume's data, and cannot finish",
-        "its task stays stopped, because it would start on partly replaced data",
-        "fix the engine or the disk of {node}; the step is retried until it succeeds",
+        "the volume's task stays stopped, because it would start on partly replaced data",
+        "repair the engine or the disk of {node}. The step is retried until it succeeds",
     ),
     "VOLUME_READER_MISPLACED": Code(
         WARNING,
         "A read-only user of a managed volume runs on another node's copy",
-        "those tasks see an empty or older copy",
-        "let their services run on {node}, then restart them with docker service update --force",
+        "those tasks see an empty or older copy of the volume",
+        "allow their services to run on {node}, then restart each with swarmctl restart SERVICE",
     ),
     "VOLUME_DRAIN_BLOCKED": Code(
         WARNING,
         "A volume cannot move off a drained node",
-        "its task keeps running on the drained node, and the move is retried",
-        "fix the cause, then retry at once: swarmctl volume move {name} NODE",
+        "the volume's task keeps running on the drained node, and the move is retried",
+        "choose a node that can store the volume, and run swarmctl volume move {name} NODE",
     ),
     "VOLUME_REPLICATION_DEGRADED": Code(
         WARNING,
         "A standby is missing, failing or behind",
-        "losing the owner would lose more data than configured, or all of it",
-        "swarmctl volume inspect {name}; fix the cause, or if none is named, check the pools and their free space",
+        "if the volume's node fails now, more data is lost than you configured, or all of it",
+        "check that each standby is up and has free space in its pool; swarmctl volume inspect {name} shows "
+        "their state",
     ),
     "STANDBY_IMAGE_MISSING": Code(
         WARNING,
         "A standby cannot pull an image of its volumes' services",
         "after a failover to this node, the services with this image would stay down",
-        "fix the reported error, for example the registry's certificate or login; the node retries within "
-        "five minutes",
+        "check that {node} can reach the registry, trusts it and has a login. The node retries within five "
+        "minutes",
         examined=True,
     ),
     "VOLUME_COPY_DIVERGED": Code(
@@ -624,169 +618,170 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A volume started empty while its repository could not be read",
         "the repository may have backups of earlier data",
-        "make the storage available, then: swarmctl volume backup {name}",
+        "make the backup storage available, then run swarmctl volume backup {name}",
     ),
     "VOLUME_BACKUPS_UNMOUNTED": Code(
         CRITICAL,
         "The backup directory of a new, empty volume is not mounted",
-        "its task waits, because the directory may have backups of earlier data",
-        "mount the directory on the node, or go on without the backups as the finding shows",
+        "the volume's task waits, because the directory may have backups of earlier data",
+        "mount the backup directory on the node",
     ),
     "VOLUME_BACKUP_FAILED": Code(
         WARNING,
         "The last backup of a volume failed",
-        "a scheduled backup is retried for a while, a manual one is not",
-        "fix the cause, then: swarmctl volume backup {name}",
+        "the volume's newest data has no backup. Only a scheduled backup is retried, and only for a while",
+        "check the backup storage and the database's login, then run swarmctl volume backup {name}",
     ),
     "VOLUME_BACKUP_DAMAGED": Code(
         CRITICAL,
         "A volume's repository has corrupt or missing data",
-        "some backups may not be restorable, and retention is suspended",
-        "check the storage; the next backup repairs the repository: swarmctl volume backup {name}",
+        "some backups may not be restorable, and old backups are no longer deleted",
+        "check the backup storage, then run swarmctl volume backup {name}, which repairs the repository",
     ),
     "VOLUME_BACKUP_NEAR_LIMIT": Code(
         WARNING,
-        "A volume's copy of one instant approaches the limit of the pause or of the free disk",
-        "its backups will fail if it keeps growing",
-        LIMIT_REMEDY,
+        "A volume's point-in-time copy needs nearly the longest allowed pause, or nearly all free disk space",
+        "the volume's backups will fail if it keeps growing",
+        _USE_SNAPSHOTS,
     ),
     "VOLUME_BACKUP_OVER_LIMIT": Code(
         WARNING,
-        "A volume seems to have a database, but was backed up without a copy of one instant",
-        "that database may be inconsistent in the backup",
-        LIMIT_REMEDY,
+        "A volume seems to have a database, but was backed up without a point-in-time copy",
+        "a database in this volume may be inconsistent in the backup",
+        _USE_SNAPSHOTS,
     ),
     "VOLUME_BACKUP_SHRUNK": Code(
         WARNING,
         "A volume's last backup is suddenly much smaller than the earlier ones",
-        "retention is suspended, and a restore needs the id of a backup",
-        "check the data and the dump command, and back up again. If the size is right: "
-        "swarmctl volume backup {name} --accept-size",
+        "old backups are no longer deleted, and a restore needs the id of a backup",
+        "check the data and the dump command. If the smaller size is right, run swarmctl volume backup "
+        "{name} --accept-size",
     ),
     "VOLUME_BACKUP_UNVERIFIED": Code(
         WARNING,
         "The verification of a volume's newest backup could not finish",
-        "damage would go unnoticed; the verification is retried",
-        "fix the cause, then: swarmctl volume verify {name}",
+        "damage to the backup would go unnoticed until a later verification succeeds",
+        "check the backup storage, then run swarmctl volume verify {name}",
     ),
     "VOLUME_BACKUP_UNLOADABLE": Code(
         CRITICAL,
         "A database's backup is intact, but its dump does not load in the service's image",
-        "a restore would fail or give wrong results, and retention is suspended, so the repository grows",
-        "fix the cause, back up again, then: swarmctl volume verify {name} --load; if no load can run, the "
-        "service's label swarm-agent.volume.backup.load=false resumes retention without that proof",
+        "a restore would fail or give wrong results, and old backups are no longer deleted",
+        "correct what the database rejects, back up again, and run swarmctl volume verify {name} --load",
     ),
     "VOLUME_BACKUP_OLD_PASSWORD": Code(
         WARNING,
         "The newest password could not be added to a volume's repository",
-        "outside the swarm, only an earlier password may open the repository",
-        "keep the earlier password, fix the cause, then: swarmctl volume rekey {name}",
+        "without the swarm, you may need the earlier password to open these backups",
+        "keep the earlier password until swarmctl volume rekey {name} succeeds",
     ),
     "VOLUME_BACKUP_MISSING": Code(
         WARNING,
         "A volume has no backup in its repository, and gets none before its scheduled time",
-        "until then, the volume cannot be restored",
-        "when its task may be stopped: swarmctl volume backup {name}",
+        "the volume cannot be restored until it has a backup",
+        "at a time when its task may be stopped, run swarmctl volume backup {name}",
     ),
     "VOLUME_BACKUP_OVERDUE": Code(
         WARNING,
         "A scheduled backup has not succeeded within its timeout",
         "a restore would lose more data than the schedule allows",
-        "swarmctl volume backup {name}",
+        "run swarmctl volume backup {name}",
     ),
     "STATE_BACKUP_FAILED": Code(
         WARNING,
         "The last backup of the swarm's state to its backup target, or its verification, failed",
         "a restore from the backup target may lack recent services and secrets",
-        "fix the cause, then: swarmctl backup",
+        "check the backup storage and its credentials, then run swarmctl backup",
     ),
     "STATE_BACKUP_DAMAGED": Code(
         CRITICAL,
         "The repository of the swarm's state has corrupt or missing data",
-        "the swarm may not be restorable from its backup target, and retention is suspended",
-        "check the storage; the repository is repaired automatically. Until then, run backup.yml for a copy",
+        "the swarm may not be restorable from its backup target until the repository has been repaired "
+        "automatically",
+        "check the backup storage, and save a separate copy with the playbook swarm.cluster.backup",
     ),
     "STATE_BACKUP_OVERDUE": Code(
         WARNING,
         "The swarm's state in its backup target lacks changes that are more than 5 minutes old",
         "a restore from the backup target would lack recent deployments, secrets and revocations",
-        "swarmctl backup waits for a new backup, and shows why it fails",
+        "run swarmctl backup, which waits for a new backup and shows why it fails",
     ),
     "BACKUP_SECOND_WRITER": Code(
         WARNING,
         "Another swarm, such as a rehearsal of a recovery, stores backups in this swarm's repository",
-        "after the loss of this swarm, a restore needs the id of the right backup",
-        "stop the other swarm, or give it its own repository; the finding ends a day after its last backup",
+        "if this swarm is lost, you must choose the right backup by its id",
+        "stop the other swarm. This warning ends a day after that swarm's last backup",
     ),
     "REHEARSAL": Code(
         INFO,
         "The swarm is a rehearsal of a recovery",
         "nothing that is written here is backed up, and nobody is notified of problems",
-        "destroy its hosts when you are done; for a real recovery, run restore.yml on blank hosts",
+        "destroy these hosts when you are done. A real recovery needs blank hosts and the playbook "
+        "swarm.cluster.restore",
     ),
     "MIGRATION_UNDONE": Code(
         WARNING,
         "A volume was restored from before a migration completed",
         "the services may run on data with an earlier schema",
-        "repeat the migration: {command}",
+        "repeat the migration with {command}",
     ),
     "LABEL_IGNORED": Code(
         WARNING,
-        "One of our labels is on the wrong object, or its prefix is misspelt",
-        "the option that it stands for is not in force",
+        "A `swarm-agent` label is on the wrong object, or its prefix is misspelt",
+        "the label's setting is not applied",
         "set {label} on {place} instead",
     ),
     "VOLUME_SECOND_SERVER": Code(
         CRITICAL,
         "Two tasks run a database server on the same files of a volume",
-        "each can overwrite the other's files, and stopping one can damage the database too",
-        "first make a dump with the database's own tool. Then give one of them its own volume, or scale "
-        "it down, and check the data",
+        "each server can overwrite the other's files, and stopping one can also damage the database",
+        "first make a dump with the database's own tool. Then give one server its own volume, and check the "
+        "data",
     ),
     "VOLUME_OPTIONS_DIFFER": Code(
         WARNING,
         "An existing volume ignores the service's driver or options",
         "Docker applies a volume's driver and options only when it creates the volume",
-        "use a new volume name, or back up the data and run docker volume rm {name} on each of those nodes",
+        "use a new volume name, and copy the data into that volume",
     ),
     # stored images
     "IMAGE_UNAVAILABLE": Code(
         CRITICAL,
         "No available manager has an image that a service uses",
-        "its tasks cannot start on nodes that have not pulled it",
-        "bring back a manager that swarmctl image ls names as a holder, or push the image again. "
-        "swarmctl image restore takes it from a backup target, and restore.yml also from cluster_images_dir",
+        "tasks with this image cannot start on nodes that have not pulled it",
+        "start a manager that has the image; swarmctl image ls lists these managers",
     ),
     "IMAGE_UNAVAILABLE_UNUSED": Code(
         WARNING,
         "No available manager has an image that no service uses now",
-        "a rollback to it would leave the service without tasks",
-        "bring it back as for IMAGE_UNAVAILABLE, or give it up with swarmctl image rm",
+        "a rollback to this image would leave its service without tasks",
+        "start a manager that has the image; swarmctl image ls lists these managers",
     ),
     "IMAGE_COPIES_LOW": Code(
         WARNING,
         "Only one of several managers has a stored image",
-        "the image is lost if that manager is",
-        "the other managers copy it while they are up; if this lasts, on them: journalctl -u swarm-agent -g image",
+        "if that manager is lost, so is the image",
+        "wait for the other managers to copy it. If they do not, read journalctl -u swarm-agent -g image on "
+        "them",
     ),
     "IMAGE_NOT_KEPT": Code(
         WARNING,
-        "Managers are to keep a copy of a deployed image, and have none",
-        "nodes pull it from its registry, and its tasks cannot move while that is unavailable",
-        "fix the cause, and the leader tries again; deploy images with their digests",
+        "The managers should keep a copy of a deployed image, but have none",
+        "while the image's registry is unavailable, its tasks cannot move to other nodes",
+        "check that the leader can reach the registry and has a login. It retries by itself",
     ),
     "IMAGE_STORE_FULL": Code(
         WARNING,
         "A manager has no disk space for a stored image",
         "the image has fewer copies, and uploads to this manager fail",
-        "on {node}: df -h /var/lib/swarm-agent; swarmctl image rm removes images",
+        "on {node}, free space in /var/lib/swarm-agent",
     ),
     # notifications
     "NOTIFICATION_FAILED": Code(
         WARNING,
         "A receiver of notifications cannot be reached",
         "alerts do not reach this receiver",
-        "fix the cause, then: swarmctl notify test",
+        "check the receiver's address and credentials, then run swarmctl notify test",
     ),
 }
 

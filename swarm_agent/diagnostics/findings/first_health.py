@@ -33,8 +33,8 @@ def list_notes(view: View, service: Service) -> list[str]:
     if peers or (networks and len({task.slot_key for task in stuck}) > 1):
         who = ", ".join(peers[:MAX_PEERS]) or "its other replicas"
         notes.append(
-            f"possible deadlock with {who}: none is healthy, and names lead only to healthy tasks. "
-            f"If their checks need each other, give them the label {NAMES}=compose, "
+            f"possible deadlock with {who}: none of them is healthy, and service names resolve only to "
+            f"healthy tasks. If their health checks need each other, give them the label {NAMES}=compose, "
             "or write x-swarm-defaults: recommended"
         )
     return notes

@@ -17,6 +17,6 @@ def list_leftover_period(view: View) -> list[str]:
         return []
     note = (
         "a playbook has raised the heartbeat period to 5 minutes, so a failed host is detected minutes late. "
-        "Unless that playbook is still running, run site.yml, which restores the period"
+        "Unless that playbook is still running, run the playbook swarm.cluster.site to restore the period"
     )
     return [note]

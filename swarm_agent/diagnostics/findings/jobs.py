@@ -58,7 +58,7 @@ def find_service_problems(view: View, service: Service, now: int) -> Iterator[Fi
     tasks = (t for t in view.tasks.by("service", service.id) if t.desired_state != TaskState.REMOVE)
     failed, late = _judge_run(view, service, [t for t in tasks if t.revision_id == service.revision_id], now)
     if failed:
-        advice = f"fix the cause, then deploy again, or repeat this run with swarmctl retry {name}"
+        advice = f"swarmctl why {name} shows the failed task's log; to try again, run swarmctl retry {name}"
         yield replace(summarize("JOB_FAILED", name, f"job {name} has failed", failed), do=advice)
     else:
         late = late or [SlotFault(service.updated_at, faults[0].what)]
@@ -81,7 +81,7 @@ def _check_schedule(service: Service, current: list[Task], now: int) -> list[Slo
     table = Timetable.parse(schedule.cron, schedule.timezone)
     if job.iteration and job.due > job.last_execution and not jobs.finished(service, current):
         fault = SlotFault(
-            table.after(job.last_execution), "a run was skipped, because the previous one still runs"
+            table.after(job.last_execution), "its previous run has not ended, so a run was skipped"
         )
     else:
         fault = SlotFault(table.after(job.due or service.created_at), "its scheduled run has not begun")

@@ -138,7 +138,10 @@ def list_group_gaps(
     if policy.group and policy.failover == "auto" and managers < standby_needs.MANAGERS:
         text = f"a failover needs {standby_needs.MANAGERS} managers, and the swarm has {managers}"
         gaps.append(
-            ReplicationGap(text, remedy="add hosts to the inventory's group managers, and run site.yml")
+            ReplicationGap(
+                text,
+                remedy="add hosts to the inventory's group managers, and run the playbook swarm.cluster.site",
+            )
         )
     return list(dict.fromkeys(gaps))
 

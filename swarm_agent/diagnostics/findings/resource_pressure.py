@@ -78,8 +78,8 @@ def check_service(
     if throttled:
         percent, worst = max(throttled, key=lambda pair: pair[0])
         what = (
-            f"service {name} is throttled by its CPU limit of {(limits.nano_cpus or 0) / 1e9:g}: "
-            f"{percent}% of the last minute ({_describe(view, worst)})"
+            f"service {name} is throttled by its CPU limit of {(limits.nano_cpus or 0) / 1000000000.0:g} "
+            f"for {percent}% of the last minute ({_describe(view, worst)})"
         )
         yield finding("CPU_THROTTLED", "", f"service {name}", what, service=name)
 

@@ -27,7 +27,8 @@ from swarm_agent.https.control.route_secrets import list_password_errors
 CHECK_GRACE = MINUTE  # proxy hosts get a new route within seconds
 EXPIRY_SHARE = 6  # the last sixth of a lifetime, in which a renewal is overdue, ...
 EXPIRY_NOTICE = 21 * DAY  # ... and at most
-LISTEN_FIX = "make the program listen on 0.0.0.0 at the route's port, or correct swarm-agent.http.port"
+_ADD_PROXY = "add a host to the inventory's group swarm_proxies, and run the playbook swarm.cluster.site"
+LISTEN_FIX = "make the program listen on 0.0.0.0, at the port in the label swarm-agent.http.port"
 PROTOCOL_FIX = "if the program does not serve plain HTTP/1.1, set swarm-agent.http.protocol to h2c or https"
 
 
@@ -53,12 +54,15 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding], no
     hosts: Iterable[str] = ()
     down = bool(short)
     if not proxies:
-        cause, fix = "no node is a proxy host", "add hosts to the group swarm_proxies, and run site.yml"
+        cause, fix = "no node is a proxy host", _ADD_PROXY
     elif all(map(lost_node, proxies)):
         cause, fix = "all proxy hosts are down", "start a proxy host"
         hosts = [node.description.hostname for node in proxies]
     elif hosts := list_outdated_proxies(view, service):
-        cause, fix = f"its labels need a newer release on {', '.join(hosts)}", "upgrade these proxy hosts"
+        cause, fix = (
+            f"its labels need a newer agent on {', '.join(hosts)}",
+            "run the playbook swarm.cluster.upgrade",
+        )
     elif errors := dict(list_password_errors(view, service)):
         route = next(one for one in options(service.spec.labels).routes if one.format_label("auth") in errors)
         subject, cause = route.url, errors[route.format_label("auth")]
@@ -70,7 +74,7 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding], no
     elif short:
         cause, fix, hosts = "the service has no ready task", f"swarmctl why {name}", short[0].hosts
     elif not any(map(live, tasks)):
-        cause, fix = "the service has no task", "scale the service up, or remove its route"
+        cause, fix = "the service has no task", "scale the service up"
     else:
         return
     yield finding(
@@ -96,7 +100,7 @@ def find_in_reports(view: View, examined: Mapping[str, Examination]) -> Iterator
             if trouble.code == "ROUTE_FAILING" and http_routes.is_proxy(node.spec.labels):
                 failing[trouble.entry].append((trouble.what, node.description.hostname))
             elif (task := view.tasks.get(trouble.task_id)) is not None and task.node_id == node_id:
-                closed[task.id, trouble.entry] = f"{trouble.entry}: {trouble.what}"
+                closed[task.id, trouble.entry] = f"{trouble.entry} ({trouble.what})"
     affected = {task.service_id for task_id, _ in closed if (task := view.tasks.get(task_id))}
     affected.update(map(http_routes.get_service_id, failing))
     for service in filter(None, map(view.services.get, sorted(affected))):
@@ -133,7 +137,8 @@ def _report_failing(url: str, name: str, reports: list[tuple[str, str]]) -> Find
         f"nearly all requests to {url} through {hosts} fail: {PROXY_ERRORS if by_proxy else TASK_ERRORS}",
         severity=CRITICAL if by_proxy else WARNING,
         service=name,
-        fix=f"docker service logs {name}" + (f"; {PROTOCOL_FIX}" if by_proxy else ""),
+        fix=f"docker service logs {name} shows the program's errors"
+        + (f"; {PROTOCOL_FIX}" if by_proxy else ""),
     )
 
 
@@ -174,7 +179,7 @@ def find_in_certificates(view: View, now: int) -> Iterator[Finding]:
                 found[service.spec.name or "", problem.code].append((record.id, problem))
     for (name, code), problems in found.items():
         host, worst = min(problems, key=lambda pair: (not pair[1].critical, pair[0]))
-        more = f"{len(problems)} host names, such as: " if problems[1:] else ""
+        more = f"{len(problems)} host names are affected. For example, " if problems[1:] else ""
         yield finding(
             code,
             "",

@@ -14,7 +14,7 @@ from swarm_agent.core.control.orchestrator.upgrades import is_upgrade
 from swarm_agent.core.control.tasks import live, lost_node
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.findings import CRITICAL, INFO
+from swarm_agent.core.objects.findings import CRITICAL, INFO, Severity
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.defaults import MINUTE
@@ -33,6 +33,8 @@ from swarm_agent.stacks.deployments.history import find_deployed
 from swarm_agent.stacks.deployments.update_outage import find_outage
 
 ROLLBACK_REMEMBERED = 60 * MINUTE
+_RESUME = "to resume the update, run docker service update {0}"
+_UNDO = "swarmctl why {0} shows the error and the log; to undo the update, run docker service rollback {0}"
 _MAX_NAMES = 3
 
 
@@ -56,7 +58,7 @@ def _find_missing(view: View, service: Service, state: ServiceState, now: int) -
     faults = list_due((slot for slot in missing if slot.reason != StateReason.GIVEN_UP), now)
     working, desired, taken = len(state.slots) - len(missing), state.desired, len(state.slots)
     if taken < desired and now - service.updated_at >= GRACE:
-        faults += [SlotFault(service.updated_at, "no task was created for a slot")] * (desired - taken)
+        faults += [SlotFault(service.updated_at, "no task was created for a replica")] * (desired - taken)
     if working >= desired:
         return
     name = service.spec.name or ""
@@ -64,8 +66,8 @@ def _find_missing(view: View, service: Service, state: ServiceState, now: int) -
     if looping := state.running - working:
         count += f", {looping} of them in a crash loop"
     if given_up:
-        last = max(given_up, key=ended_at)
-        what = f"{count}, and its restart policy allows no further attempt: {slots.describe_exit(view, last)}"
+        cause = slots.describe_exit(view, max(given_up, key=ended_at))
+        what = f"{count}, because {cause}. Its restart policy allows no further attempt"
         yield finding(
             "SERVICE_FAILED",
             "",
@@ -118,7 +120,7 @@ def summarize(code: str, name: str, what: str, faults: list[SlotFault], *, criti
         code,
         "",
         f"service {name}",
-        f"{what}: {first.cause}",
+        f"{what}, because {first.cause}",
         degree=len(faults),
         since=min(fault.since for fault in faults),
         hosts=[fault.host for fault in faults] if first.host else (),
@@ -141,7 +143,7 @@ def _find_stuck(view: View, service: Service, state: ServiceState, now: int) -> 
     name, outage = service.spec.name or "", find_outage(view, service, now)
     delays = [slot.fault for slot in waiting if slot.fault is not None]
     if outage and is_upgrade(outage.task) and delays:
-        yield replace(summarize("UPDATE_STUCK", name, outage.what, delays), do=outage.do)
+        yield replace(summarize("UPDATE_STUCK", name, "", delays), what=outage.what, do=outage.do)
     elif (faults := list_due(waiting, now)) and now - progress >= GRACE:
         yield summarize("UPDATE_STUCK", name, f"the update of service {name} is stuck", faults)
 
@@ -154,13 +156,13 @@ def _find_stopped_update(view: View, service: Service, state: ServiceState, now:
         requested = state.update == StateReason.PAUSED
         cause = _describe_last_failure(view, service) if status.cause.code == Cause.TASK_ENDED else ""
         what = f"the update of service {name} is paused: {status.message}{cause and '; '}{cause}"
-        yield finding(
-            "UPDATE_PAUSED", "", f"service {name}", what, severity=INFO if requested else None, service=name
-        )
+        fix = (_RESUME if requested else _UNDO).format(name)
+        severity: Severity | None = INFO if requested else None
+        yield finding("UPDATE_PAUSED", "", f"service {name}", what, severity=severity, service=name, fix=fix)
     elif has_rolled_itself_back(service) and now - status.started_at < ROLLBACK_REMEMBERED:
         cause = get_rollback_reason(status)
         cause = cause or _describe_last_failure(view, service, besides=service.revision_id)
-        what = f"the update of service {name} was rolled back{cause and ': '}{cause}"
+        what = f"the update of service {name} was rolled back{cause and ', because '}{cause}"
         yield finding(
             "UPDATE_ROLLED_BACK", "", f"service {name}", what, since=status.started_at, service=name
         )

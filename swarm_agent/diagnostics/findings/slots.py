@@ -166,10 +166,8 @@ def _find_fault(
     if not task.node_id and task.reasons and not _is_stopping(view, slot):
         # Messages are cut, so what excludes the nodes that the task could use comes first.
         ordered = sorted(task.reasons, key=lambda one: (one.code == "constraints", one.code == "ready"))
-        reasons = (f"{one.text} (nearest: {one.best})" if one.best else one.text for one in ordered)
-        return StateReason.NO_NODE, SlotFault(
-            task.created_at, f"no suitable node: {'; '.join(reasons)}", host
-        )
+        reasons = "; ".join(f"{one.text} ({one.best})" if one.best else one.text for one in ordered)
+        return StateReason.NO_NODE, SlotFault(task.created_at, f"there is no suitable node: {reasons}", host)
     if exits:
         since = ended_at(exits[0]) if exits[0].status.started_at else exits[0].created_at
         reason = StateReason.CRASH_LOOP if failures >= CRASH_LOOP else StateReason.TASK_FAILED
@@ -207,12 +205,13 @@ def _find_delay(
 
 
 def describe_exit(view: View, task: Task, failures: int = 0) -> str:
-    """Return such as ``a task failed 3 times in a row: task: non-zero exit (1) (on host1)``."""
+    """Return such as ``a task failed 3 times in a row, last on host1, with "task: non-zero exit (1)"``."""
     verb = "ended" if task.status.state == TaskState.COMPLETE else "failed"
-    often = f" {failures} times in a row" if failures > 1 else ""
-    error = task.status.err or ("exited with code 0" if verb == "ended" else task.status.message)
-    advice = suggest_longer_start(task)
-    return f"a task {verb}{often}{advice and f' ({advice})'}: {redact(error)} (on {get_host(view, task)})"
+    host, advice = get_host(view, task), suggest_longer_start(task)
+    place = f"{failures} times in a row, last on {host}," if failures > 1 else f"on {host}"
+    error = f'"{redact(task.status.err or task.status.message)}"'
+    result = "exit code 0" if verb == "ended" and not task.status.err else error
+    return f"a task {verb} {place} with {result}{advice and f' ({advice})'}"
 
 
 def get_host(view: View, task: Task) -> str:

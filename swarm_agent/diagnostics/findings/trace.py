@@ -110,7 +110,10 @@ def _client(
     for network in filter(None, map(view.networks.get, sorted(network_ids))):
         for subnet in all_subnets_of(network):
             if client in ipaddress.ip_network(subnet):
-                what = f"the tasks are on network {network.spec.name}, which has {subnet}: responses to {client} are routed into it. Move the service to a network with another subnet"
+                what = (
+                    f"responses to {client} are misrouted, because the tasks' network {network.spec.name} "
+                    f"uses the subnet {subnet}. Move the service to a network with another subnet"
+                )
                 yield Hop("", what, ends=True)
 
 
@@ -168,7 +171,10 @@ def _answers(
     behind = {address for report in reports.values() for address in report.backends} & found.tasks.keys()
     if port[0] != "tcp":
         if behind:
-            yield Hop("", f"the tasks were not probed: only tcp ports can be, and this one is {port[0]}")
+            yield Hop(
+                "",
+                f"the tasks were not probed, because only tcp ports can be probed and this port is {port[0]}",
+            )
         return
     good = 0
     for address in sorted(behind, key=lambda address: found.tasks[address].name):

@@ -485,7 +485,7 @@ def _said(child: int, reader: int) -> bytes:
         said = pipe.read()
     _, status = os.waitpid(child, 0)
     if status:
-        raise ChildProcessError(f"a question was not answered: status {status}")
+        raise ChildProcessError(f"a request of the simulation failed with status {status}")
     return said
 
 

@@ -202,7 +202,7 @@ VOLUME_BACKUP_SIZE = _gauge(
 # One manager: not the leader, as long as there is another.
 HOSTS_THAT_MAY_BE_LOST = _gauge(
     "swarm_hosts_that_may_be_lost",
-    "Hosts whose failure alone leaves quorum, every service, and capacity for every task",
+    "Hosts that can fail alone without losing the quorum, a service, or the capacity for any task",
 )
 HOSTS_UP = _gauge("swarm_hosts_up", "Hosts that were up when swarm_hosts_that_may_be_lost was computed")
 

@@ -19,7 +19,10 @@ def build_findings(hostname: str, explanation: str, *, has_leader: bool) -> Find
     if not explanation:
         return FindingSet(complete=has_leader)
     what = f"manager {hostname} has no leader"
-    means = "unless the other managers have one, nothing can be changed and failed tasks are not replaced"
+    means = (
+        "unless the other managers have a leader, nothing can be changed, failed tasks are not replaced, "
+        "and tasks with automatic failover are killed"
+    )
     loss = Finding(NO_LEADER, hostname, "leader", what, means, explanation, severity=CRITICAL, key=NO_LEADER)
     return FindingSet((loss,), complete=True)
 

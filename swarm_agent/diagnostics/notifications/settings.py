@@ -56,7 +56,7 @@ def check_request(command: ConfigureNotifications) -> None:
 
 def _check_url(url: str, subject: str) -> None:
     if len(url) > MAX_URL:
-        raise UserError(f"{subject} has {len(url)} characters, and may have {MAX_URL}")
+        raise UserError(f"{subject} has {len(url)} characters, but the limit is {MAX_URL}")
     if not get_scheme(url):
         raise UserError(f"{subject} must begin with a scheme, such as https:// or ntfys://")
     if " " in url or not url.isprintable():
@@ -65,7 +65,7 @@ def _check_url(url: str, subject: str) -> None:
 
 def _check_count(count: int) -> None:
     if count > MAX_RECEIVERS:
-        raise UserError(f"a swarm may have {MAX_RECEIVERS} receivers, not {count}")
+        raise UserError(f"a swarm may have at most {MAX_RECEIVERS} receivers, not {count}")
 
 
 def configure(stored: Notifications | None, command: ConfigureNotifications) -> Notifications:
@@ -104,5 +104,5 @@ def silence(stored: Notifications, command: SilenceNotifications, now: int) -> N
     if command.length:
         silences += [Silence(node=node, reason=command.reason, until=now + command.length) for node in nodes]
     if len(silences) > MAX_SILENCES:
-        raise UserError(f"a swarm may have {MAX_SILENCES} silences: silence the whole swarm instead")
+        raise UserError(f"a swarm may have at most {MAX_SILENCES} silences: silence the whole swarm instead")
     return replace(stored, silences=tuple(silences))

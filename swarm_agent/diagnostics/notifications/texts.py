@@ -94,7 +94,10 @@ def describe_open(problems: Sequence[ReportedProblem], receiver: str) -> list[Ou
 
 
 def describe_test(receiver: str) -> OutgoingMessage:
-    body = f"The receiver {receiver} works. It gets a message when a problem has lasted, and when it ends."
+    body = (
+        f"The receiver {receiver} works. It gets one message when a problem persists, and another when the "
+        "problem ends."
+    )
     return OutgoingMessage(kind="info", title="Test message from swarm-agent", body=body)
 
 

@@ -205,7 +205,7 @@ def image_name(template: TaskTemplate | None) -> str:
 
 
 def reason_text(reason: Reason) -> str:
-    return f"{reason.text} (nearest: {reason.best})" if reason.best else reason.text
+    return f"{reason.text} ({reason.best})" if reason.best else reason.text
 
 
 def task_fact(store: Store, task: Task, now: int = 0) -> TaskFact:

@@ -49,7 +49,11 @@ def build_query(backend: Reader, service: Service | None) -> LogQuery:
     if service is not None and not list_claims(service.spec.labels):
         raise HttpError(404, f"service {service.spec.name} has no route")
     if not any(is_proxy(node.spec.labels) for node in backend.store.nodes.all()):
-        raise HttpError(409, "there is no proxy host: add hosts to the group swarm_proxies and run site.yml")
+        raise HttpError(
+            409,
+            "there is no proxy host: add hosts to the group swarm_proxies and run the playbook "
+            "swarm.cluster.site",
+        )
     return LogQuery(UNROUTED if service is None else service.id, access_log=True)
 
 

@@ -167,8 +167,8 @@ def _list_untrusted(view: View, service: Service) -> Iterator[str]:
             advice = "set its route's label certificate to secret:NAME or private"
         elif not has_acme and not is_internal(host):
             advice = (
-                "set swarm_acme_directory and swarm_acme_agree_to_terms in the inventory and run site.yml, "
-                "or set its route's label certificate to secret:NAME or private"
+                "set swarm_acme_directory and swarm_acme_agree_to_terms in the inventory and run the "
+                "playbook swarm.cluster.site, or set its route's label certificate to secret:NAME or private"
             )
         else:
             continue

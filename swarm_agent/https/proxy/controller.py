@@ -135,7 +135,8 @@ class ReverseProxy:
         if not (self._directory / CERTIFICATES).is_dir():
             self._started = False
             raise ProxyUnavailable(
-                "the reverse proxy is not installed: add the host to the group swarm_proxies and run site.yml"
+                "the reverse proxy is not installed: add the host to the group swarm_proxies and run the "
+                "playbook swarm.cluster.site"
             )
         await driver.create_files()
         if not self._started:

@@ -133,7 +133,10 @@ class Skopeo:
         self, command: list[str], side: str, digest: str, *rest: str, stdout: int | None = None
     ) -> None:
         if shutil.which("skopeo") is None:
-            raise Unavailable("skopeo is not installed: set swarm_keep_images to true and run site.yml")
+            raise Unavailable(
+                "skopeo is not installed: set swarm_keep_images to true and run the playbook "
+                "swarm.cluster.site"
+            )
         source = self._source
         with _memory_file(build_auth_file(source)) as auth:
             # Like the engine, it checks digests and no signatures.

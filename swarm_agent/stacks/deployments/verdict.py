@@ -395,7 +395,7 @@ def _judge_slot(
     if deadline is None or slot.running is not None or now < deadline + max(0, since - began):
         return DeploymentVerdict(slot.reason, pending=True, task=culprit)
     allowed = duration_text((deadline - began) // defaults.SECOND * defaults.SECOND)
-    cause = f": {slot.fault.cause}" if slot.fault is not None else ""
+    cause = f", because {slot.fault.cause}" if slot.fault is not None else ""
     return DeploymentVerdict(
         slot.reason, failure=f"a task did not start within {allowed}{cause}", task=culprit
     )

@@ -505,7 +505,7 @@ def test_plan_names_the_method_of_each_store_and_what_is_not_covered(play):
 def test_invalid_settings_are_rejected(play):
     async def story(site):
         for backup, error in [
-            ("elsewhere", "not in swarm_backup_targets, which has offsite .*needs a run of site.yml"),
+            ("elsewhere", "not in swarm_backup_targets, which has offsite .*swarm.cluster.site"),
             ({"volumes": {}}, "target: is required"),
             ({"target": "offsite", "host_path": []}, "did you mean host_paths"),
             ({"target": "offsite", "volumes": {"flies": False}}, "is not in the section volumes"),

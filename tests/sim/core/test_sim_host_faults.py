@@ -394,7 +394,7 @@ def test_crashed_task_with_data_waits_for_its_engine(mounts, seconds):
         await wait_for(c, "the exit is known", lambda: not c.running("db"), 3)
         await asyncio.sleep(1)
         why = str(await c.api("GET", "/swarm-agent/services/db/why"))
-        assert "waits for the engine" in why
+        assert "waits until the engine works again" in why
         assert "ENGINE_AWAY" in why
         await asyncio.sleep(seconds)
         assert list_hosts(c, "db") == []

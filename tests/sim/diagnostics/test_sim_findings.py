@@ -63,7 +63,7 @@ def test_faults_of_hosts_appear_and_clear_unasked():
         found = await await_codes(cluster, *codes)
         assert tuple(found) == codes
         assert found["PATH_BLOCKED"].hosts == ("m1", "w1")
-        assert "on w2, it listens only on 127.0.0.1:80, [::]:8000" in found["PORT_NOT_LISTENING"].what
+        assert "On w2, it listens only on 127.0.0.1:80, [::]:8000" in found["PORT_NOT_LISTENING"].what
         assert get_doctor(cluster).counts()["PATH_NARROW"] == 1
 
         listed = (await cluster.api("GET", "/swarm-agent/findings"))["Findings"]
@@ -88,7 +88,7 @@ def test_failing_services_and_jobs_name_their_cause():
         await cluster.set_image("web", "crash:1")
         found = await await_codes(cluster, "SERVICE_SHORT", "UPDATE_ROLLED_BACK")
         assert found["SERVICE_SHORT"].severity == "critical"
-        assert all("task: non-zero exit" in one.what and "(on m1)" in one.what for one in found.values())
+        assert all("task: non-zero exit" in one.what and "on m1" in one.what for one in found.values())
         for _ in range(30):  # a crash loop does not flap
             await asyncio.sleep(1)
             assert get_doctor(cluster).current.findings[0].since == found["SERVICE_SHORT"].since

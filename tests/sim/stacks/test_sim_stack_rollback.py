@@ -73,7 +73,8 @@ def test_new_leader_rolls_back_and_reports():
         await c.any_leader(besides=old.name)
         text, code = await wait(c, 2)
         assert code == 3
-        assert "was rolled back: service shop_api: a task failed: task: non-zero exit (3)" in text
+        assert "was rolled back: service shop_api: a task failed on " in text
+        assert 'with "task: non-zero exit (3)"' in text
         assert list_running(c) == ["api web:1", "old web:1", "web web:1"]
         found = (await c.leader().manager.replica.leadership.parts.get(Doctor).refresh()).findings
         assert [one.entry for one in found if one.code == "DEPLOYMENT_FAILED"] == [
@@ -114,7 +115,7 @@ NOWHERE = {"Placement": {"Constraints": ["node.hostname == none"]}}
         (service("new", "missing:1"), "No such image"),
         (
             service("new", "web:1", DEADLINE, TaskTemplate=NOWHERE),
-            "did not start within 20s: no suitable node",
+            "did not start within 20s, because there is no suitable node",
         ),
         (service("api", "crash:1", UpdateConfig={"FailureAction": "rollback"}), "service shop_api"),
         (service("api", "crash:1", UpdateConfig={"FailureAction": "continue"}), "failed 3 times in a row"),

@@ -108,7 +108,7 @@ def test_dependency_is_named_instead_of_the_service_that_waits_for_it(tmp_path):
         await create(home, JOB)
         await create(home, {**SPEC, "Name": "app", "Labels": {f"{PREFIX}depends-on": "migrate:completed"}})
         services = await fetch_progress(home, "app,migrate")
-        assert describe_delay(services) == "swarmctl why migrate says more (also waiting for app)"
+        assert describe_delay(services) == "see swarmctl why migrate (also waiting for app)"
         assert outcome(services, "update") == ("", 0)
         end_task(home, "migrate")
         message, code = outcome(await fetch_progress(home, "app,migrate"), "update")
@@ -120,7 +120,7 @@ def test_dependency_is_named_instead_of_the_service_that_waits_for_it(tmp_path):
 def test_service_with_an_error_is_named_before_a_slow_one():
     slow = {"Name": "a", "State": "starting", "Tasks": [{"Why": ""}]}
     broken = {"Name": "b", "State": "starting", "Tasks": [{"Why": "No such image"}]}
-    assert describe_delay([slow, broken]).startswith("swarmctl why b ")
+    assert describe_delay([slow, broken]).startswith("see swarmctl why b ")
 
 
 @pytest.mark.parametrize("policy", [{"Delay": 3600 * 10**9}, {"Condition": "none"}])

@@ -119,7 +119,7 @@ def promote(swarm, *names):
 def test_stack_needs_its_node_until_there_are_three_managers(swarm):
     promote(swarm, "n1", "n2")
     (found,) = managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)
-    assert found.do == "add hosts to the inventory's group managers, and run site.yml"
+    assert found.do == "add hosts to the inventory's group managers, and run the playbook swarm.cluster.site"
     assert stack_data.describe_needs(swarm.store, "site", [swarm.find()]).nodes == ["n1"]
     promote(swarm, "n3")
     assert stack_data.describe_needs(swarm.store, "site", [swarm.find()]).nodes == []

@@ -188,7 +188,7 @@ def _resources(
     short = [(what, n, max(0, free), show) for what, n, free, show in wanted if n and n > free]
     far = max((1 - free / n for _, n, free, _ in short), default=0.0)
     parts = [
-        f"requests {show(n)} {what}, only {show(free)} available on {_name(node)}"
+        f"a task needs {show(n)} {what}, but {_name(node)} has only {show(free)} available"
         for what, n, free, show in short
     ]
     return (len(short) - 1 + far, "; ".join(parts))
@@ -218,7 +218,13 @@ def _plugins(
 def _engine(
     usage: ClusterUsage, view: View, requirements: Requirements, preferences: Preferences, node: Node
 ) -> _Miss:
-    return (0, f"{_name(node)} has Engine {node.description.engine_version}, and needs {requirements.engine}")
+    return (
+        0,
+        (
+            f"{_name(node)} has Engine {node.description.engine_version}, but the task needs "
+            f"{requirements.engine}"
+        ),
+    )
 
 
 def _source_guard(
@@ -242,7 +248,7 @@ def _constraints(
             parts.append(f"{constraint.key} is {value} on {_name(node)}, which is excluded")
         else:
             held = f"is {value}" if value else "is not set"
-            parts.append(f"{constraint.key} {held} on {_name(node)}, requires {constraint.value}")
+            parts.append(f"{constraint.key} {held} on {_name(node)}, but must be {constraint.value}")
     return (len(parts), "; ".join(parts))
 
 
@@ -253,7 +259,7 @@ def _platform(
     architecture = ARCHITECTURES.get(about.architecture, about.architecture)
     wanted = " or ".join("/".join(part or "any" for part in p) for p in requirements.platforms)
     far = all(os and os != about.os for os, _ in requirements.platforms)
-    return (far, f"{_name(node)} is {about.os}/{architecture}, requires {wanted}")
+    return (far, f"{_name(node)} is {about.os}/{architecture}, but the image needs {wanted}")
 
 
 def _ports(
@@ -294,7 +300,7 @@ def _replicas(
     usage: ClusterUsage, view: View, requirements: Requirements, preferences: Preferences, node: Node
 ) -> _Miss:
     has = usage.nodes[node.id].by_service.get(preferences.service_id, 0)
-    return (has, f"{_name(node)} has {has} of at most {preferences.max_replicas} replicas")
+    return (has, f"{_name(node)} already has {has} of at most {preferences.max_replicas} replicas")
 
 
 def _affinity(

@@ -141,8 +141,8 @@ def list_targets(swarm_labels: Mapping[str, str] | None) -> dict[str, dict[str, 
 def describe_unknown_target(name: str, targets: Mapping[str, object]) -> str:
     known = ", ".join(sorted(targets)) or "none"
     return (
-        f"backup target {name} is not in swarm_backup_targets, which has {known} "
-        "(a change of that variable needs a run of site.yml)"
+        f"backup target {name} is not in swarm_backup_targets, which has {known} (a change of that variable "
+        "needs a run of swarm.cluster.site)"
     )
 
 

@@ -39,7 +39,7 @@ def parse_vni(spec: NetworkCreate) -> int:
 
 def list_ignored_options(spec: NetworkCreate) -> list[str]:
     known = (VNI_OPTION, MTU_OPTION, encryption.OPTION)
-    exceptions = {BINDING_OPTION: ", except on the ports that swarmctl deploys from the same Compose files"}
+    exceptions = {BINDING_OPTION: ", except on the ports of Compose files that you deploy with swarmctl"}
     return [
         f"network {spec.name}: option {key} has no effect{exceptions.get(key, '')}"
         for key in spec.options or ()

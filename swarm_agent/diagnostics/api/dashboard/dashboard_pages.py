@@ -146,7 +146,7 @@ async def time(backend: Reader, request: Request, facts: SwarmFacts) -> Response
     try:
         at = int(request.query.get("at") or now - int(request.query.get("minutes") or 0) * 60 * 10**9)
     except ValueError as err:
-        raise HttpError(400, "at and minutes are whole numbers") from err
+        raise HttpError(400, "the parameters at and minutes must be whole numbers") from err
     at = min(max(at, past.since), now)
     return headed(await asyncio.to_thread(operations.time, past, at, facts))
 
@@ -170,7 +170,7 @@ async def plot_of_swarm(backend: Reader, request: Request) -> Response:
     if of == "paths":
         return _picture(await asyncio.to_thread(operations.matrix, await _examined(backend, request)))
     if of != "tasks":
-        raise HttpError(400, f"there is no plot of {of}: of is tasks, commits or paths")
+        raise HttpError(400, f"there is no plot of {of}: the parameter of must be tasks, commits or paths")
     return _picture(
         await asyncio.to_thread(operations.tasks_over_time, scoped_parts.read_past(backend), backend.now())
     )

@@ -301,7 +301,7 @@ def test_damaged_state_names_the_earlier_backups(run):
         first, before = (await site.back_up()).backups[0].id, site.list_packs()
         second = (await site.back_up()).backups[0].id
         damage(site.list_packs() - before)
-        with pytest.raises(Failed, match=f"cluster_backup_id=ID for restore.yml: {first} of 20"):
+        with pytest.raises(Failed, match=f"cluster_backup_id=ID for swarm.cluster.restore: {first} of 20"):
             await asyncio.to_thread(
                 backups.fetch, "", site.make_arguments(backup="latest", directory=site.root)
             )
@@ -309,7 +309,7 @@ def test_damaged_state_names_the_earlier_backups(run):
 
         (newest,) = site.repository.glob(f"snapshots/{second}*")
         damage([newest])
-        with pytest.raises(Failed, match=f"{second} is corrupt.*restore.yml: {first} of 20"):
+        with pytest.raises(Failed, match=f"{second} is corrupt.*cluster.restore: {first} of 20"):
             await asyncio.to_thread(
                 backups.fetch, "", site.make_arguments(backup="latest", directory=site.root)
             )

@@ -108,7 +108,9 @@ def test_missing_memory_is_named(desk: SchedulerFixture) -> None:
     assert nodes(desk.place("big", 3)) == ["n1", "n2", "n3"]
     (task,) = desk.place("huge")
     assert task.status.err == "no suitable node (insufficient resources on 3 nodes)"
-    assert why(task) == [("resources", 3, "requests 512 MiB of memory, only 324 MiB available on n1")]
+    assert why(task) == [
+        ("resources", 3, "a task needs 512 MiB of memory, but n1 has only 324 MiB available")
+    ]
 
 
 def test_an_item_requested_by_its_name_is_never_found(desk: SchedulerFixture) -> None:
@@ -116,14 +118,14 @@ def test_an_item_requested_by_its_name_is_never_found(desk: SchedulerFixture) ->
     wanted = GenericResource(named_resource_spec={"Kind": "gpu", "Value": "a"})
     desk.service("web", resources=reserving(generic_resources=(wanted,)))
     (task,) = desk.place("web")
-    assert why(task) == [("resources", 3, "requests 1 gpu named a, only 0 available on n1")]
+    assert why(task) == [("resources", 3, "a task needs 1 gpu named a, but n1 has only 0 available")]
 
 
 def test_cpus_are_named_by_the_node_that_misses_least(desk: SchedulerFixture) -> None:
     desk.node("n2", cpus=6)
     desk.service("web", resources=reserving(nano_cpus=8 * SECOND))
     (task,) = desk.place("web")
-    assert why(task) == [("resources", 3, "requests 8 CPUs, only 6 available on n2")]
+    assert why(task) == [("resources", 3, "a task needs 8 CPUs, but n2 has only 6 available")]
 
 
 def test_a_constraint_that_is_missed_is_named(desk: SchedulerFixture) -> None:
@@ -131,7 +133,7 @@ def test_a_constraint_that_is_missed_is_named(desk: SchedulerFixture) -> None:
     desk.service("web", placement=Placement(constraints=("node.labels.disk==ssd", "node.labels.zone==a")))
     (task,) = desk.place("web")
     assert task.status.err == "no suitable node (scheduling constraints not satisfied on 3 nodes)"
-    assert why(task) == [("constraints", 3, "node.labels.disk is hdd on n2, requires ssd")]
+    assert why(task) == [("constraints", 3, "node.labels.disk is hdd on n2, but must be ssd")]
 
 
 def test_plugins(desk: SchedulerFixture) -> None:
@@ -175,7 +177,7 @@ def test_platforms_are_compared_by_their_usual_names(desk: SchedulerFixture) -> 
     desk.service("z", placement=Placement(platforms=(Platform(os="linux", architecture="s390x"),)))
     (task,) = desk.place("z")
     assert task.status.err == "no suitable node (unsupported platform on 3 nodes)"
-    assert why(task) == [("platform", 3, "n1 is linux/amd64, requires linux/s390x")]
+    assert why(task) == [("platform", 3, "n1 is linux/amd64, but the image needs linux/s390x")]
 
 
 def test_a_node_names_its_variant_of_arm(desk: SchedulerFixture) -> None:
@@ -204,7 +206,7 @@ def test_max_replicas_per_node(desk: SchedulerFixture) -> None:
     assert nodes(placed) == ["", "n1", "n1", "n2", "n2", "n3", "n3"]
     (task,) = [t for t in placed if not t.node_id]
     assert task.status.err == "no suitable node (max replicas per node limit exceed)"
-    assert why(task) == [("max-replicas", 3, "n1 has 2 of at most 2 replicas")]
+    assert why(task) == [("max-replicas", 3, "n1 already has 2 of at most 2 replicas")]
 
 
 def test_each_node_is_counted_by_its_first_filter_and_the_largest_count_comes_first(
@@ -244,7 +246,7 @@ def test_names_are_picked_from_what_is_free_and_given_back(desk: SchedulerFixtur
     assert second.generic == (Generic(kind="gpu", name="/dev/gpu1"), Generic(kind="gpu", name="/dev/gpu2"))
     (third,) = desk.place("one")
     assert third.status.err == "no suitable node (insufficient resources on 3 nodes)"
-    assert third.reasons[0].best == "requests 1 gpu, only 0 available on n1"
+    assert third.reasons[0].best == "a task needs 1 gpu, but n1 has only 0 available"
     desk.end(first)
     desk.run()
     assert desk.task(third).generic == first.generic
@@ -519,7 +521,7 @@ def test_a_preset_task_is_confirmed_or_told_why_not(desk: SchedulerFixture) -> N
     (second,) = desk.place("agent", preset="n2")
     assert (second.node_id, second.status.state) == ("", TaskState.PENDING)
     assert second.status.err == "insufficient resources on 1 node", "without a prefix"
-    assert why(second) == [("resources", 1, "requests 5 GiB of memory, only 3 GiB available on n2")]
+    assert why(second) == [("resources", 1, "a task needs 5 GiB of memory, but n2 has only 3 GiB available")]
     (third,) = desk.place("agent", preset="gone")
     assert third.status.err == "1 node not available for new tasks"
 
@@ -563,12 +565,12 @@ def test_why_shows_the_nearest_miss_of_now(desk: SchedulerFixture) -> None:
     service = desk.service("web", resources=reserving(memory_bytes=9 * GiB))
     desk.service("small", resources=reserving(memory_bytes=GiB))
     (task,) = desk.place("web")
-    assert why(task)[0][2].endswith("only 8 GiB available on n1")
+    assert why(task)[0][2].endswith("n1 has only 8 GiB available")
     taken = {task.node_id for task in desk.place("small", 3)}
     assert taken == {"n1", "n2", "n3"}
     (told,) = standing(desk.store, desk.usage, service, 0).tasks
     assert told.task == desk.task(task)
-    assert why(told)[0][2].endswith("only 7 GiB available on n1")
+    assert why(told)[0][2].endswith("n1 has only 7 GiB available")
     desk.node("n4", memory=16 * GiB)
     (told,) = standing(desk.store, desk.usage, service, 0).tasks
     assert told.notes == ("1 node would accept it now",)
@@ -580,7 +582,7 @@ def test_why_separates_excluded_nodes_from_those_that_lack_room(desk: SchedulerF
     service = desk.service("db", resources=reserving(memory_bytes=9 * GiB), placement=ssd)
     (task,) = desk.place("db")
     assert task.status.err == "no suitable node (insufficient resources on 3 nodes)", "as with Docker"
-    assert why(task) == [("resources", 3, "requests 9 GiB of memory, only 2 GiB available on n1")]
+    assert why(task) == [("resources", 3, "a task needs 9 GiB of memory, but n1 has only 2 GiB available")]
     (report,) = standing(desk.store, desk.usage, service, 0).tasks
     assert report.notes == (
         "excluded: scheduling constraints not satisfied on 2 nodes",
@@ -611,7 +613,7 @@ def test_explaining_a_placement_that_is_not_asked_for_changes_nothing(desk: Sche
     found = explain(desk.store, desk.usage, revision, service)
     assert found.fits == 1
     assert [(r.code, r.nodes, r.best) for r in found.reasons] == [
-        ("constraints", 2, "node.labels.disk is not set on n2, requires ssd")
+        ("constraints", 2, "node.labels.disk is not set on n2, but must be ssd")
     ]
     assert explain(desk.store, desk.usage, revision, service, avoid="n1").fits == 0
     assert not list(desk.store.tasks.all())

@@ -57,11 +57,11 @@ def test_by_swarmctl(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
 @pytest.mark.parametrize(
     ("change", "status", "said"),
     [
-        ({"Node": "host3"}, 404, "the doctor does not find NODE_DOWN on node host3"),
-        ({"Code": "NODE_UP"}, 404, "the doctor does not find NODE_UP"),
-        ({"Code": None}, 400, "Code is missing"),
-        ({"For": 0}, 400, "for a second to 366 days"),
-        ({"For": 367 * 24 * HOUR}, 400, "for a second to 366 days"),
+        ({"Node": "host3"}, 404, "no finding matches NODE_DOWN on node host3"),
+        ({"Code": "NODE_UP"}, 404, "no finding matches NODE_UP"),
+        ({"Code": None}, 400, "Code is required"),
+        ({"For": 0}, 400, "one second and 366 days"),
+        ({"For": 367 * 24 * HOUR}, 400, "one second and 366 days"),
         ({"Because": "x" * 1001}, 400, "Because has 1001 characters"),
     ],
 )

@@ -102,7 +102,7 @@ def test_why_names_pressure_on_running_tasks(tmp_path, capsys):
         report(home, web=UsageSample(throttled=80, oom_kills=1))
         output = await swarmctl(home, capsys, "why", "web")
         assert "ran out of memory (limit 64 MiB): at least 3 OOM kills" in output
-        assert "throttled by its CPU limit of 0.5: 80%" in output
+        assert "throttled by its CPU limit of 0.5 for 80%" in output
 
     play(tmp_path, scenario)
 

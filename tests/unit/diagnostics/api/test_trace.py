@@ -30,7 +30,7 @@ def test_by_swarmctl(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
         assert said.splitlines() == [
             "      service web publishes port 53/udp on every node",
             "      host1: forwards the request to web.1 on host1",
-            "      the tasks were not probed: only tcp ports can be, and this one is udp",
+            "      the tasks were not probed, because only tcp ports can be probed and this port is udp",
             "nothing stops the request",
         ]
         home.backend.diagnosis = Diagnosis((), {})

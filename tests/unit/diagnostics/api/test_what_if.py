@@ -124,7 +124,7 @@ def test_pairs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
             await swarmctl(home, capsys, "whatif", "lose", "--pairs", "host2")
         assert "not both" in capsys.readouterr().err
         status, why = await home.refusal("GET", f"/swarm-agent/what-if?pairs=1&lose={NODE_ID}")
-        assert (status, "leave out lose" in why) == (400, True)
+        assert (status, "combined with lose" in why) == (400, True)
 
     play(tmp_path, story)
 
@@ -139,7 +139,7 @@ def test_so_many_pairs_are_answered_at_once(tmp_path: Path, monkeypatch: pytest.
         status, why = await home.refusal("GET", "/swarm-agent/what-if?pairs=1")
         assert status == 400
         assert why.startswith(
-            "4 hosts are 6 pairs, and at most 3 are answered at once: ask for pairs of a label"
+            "4 hosts make 6 pairs, but at most 3 can be simulated at once. Use the pairs of a label"
         )
 
     play(tmp_path, story)

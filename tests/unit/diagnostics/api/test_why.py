@@ -92,7 +92,7 @@ def test_why_does_not_advise_itself(tmp_path, capsys, code):
         found = build_finding(code, "", "web", "it fails", service="web", fix="swarmctl why web")
         home.backend.findings = FindingSet((found,))
         output = await swarmctl(home, capsys, "why", "web")
-        assert "-> fix the " in output
+        assert "-> see the state of its tasks below" in output
         assert "swarmctl why" not in output
 
     play(tmp_path, scenario)

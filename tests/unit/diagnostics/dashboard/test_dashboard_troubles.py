@@ -104,7 +104,7 @@ async def a_firewall(home: House) -> None:
 TROUBLES: dict[str, tuple[Plant, str, tuple[str, ...]]] = {
     "a host is down": (down, "", ("host3", "the node is down", "heartbeat failure", "NODE_DOWN in the manual")),
     "a service needs more memory than there is": (no_memory, "", ("db", "insufficient resources on 3 nodes")),
-    "a constraint has a typing error": (a_typing_error, "", ("db", "scheduling constraints not satisfied", "node.labels.disk is not set on host1, requires sdd")),
+    "a constraint has a typing error": (a_typing_error, "", ("db", "scheduling constraints not satisfied", "node.labels.disk is not set on host1, but must be sdd")),
     "an update has an image that does not exist": (a_bad_image, "", ("web", "paused", "No such image: web:2")),
     "a task crashes again and again": (a_crash_loop, "", ("web", "exit (137): out of memory")),
     "a disk is full": (a_full_disk, "", ("host2", "the disk of /var/lib/swarm-agent is full")),

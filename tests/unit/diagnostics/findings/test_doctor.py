@@ -285,18 +285,25 @@ def test_a_host_that_is_down_need_not_answer_in_the_tunnel() -> None:
     ]
 
 
-def test_promotion_is_advised_only_if_there_is_a_worker() -> None:
-    for others, is_advised in (([], False), ([replace(NODES[2], role="worker")], True)):
-        (one,) = _managers([*NODES[:2], *others])
-        assert ("docker node promote" in one.do) == is_advised
+def test_a_new_manager_is_advised_only_if_it_gives_a_spare() -> None:
+    """Beside a manager that is down, a fourth one would only raise the quorum."""
+    (of_two,) = _managers(list(NODES[:2]))
+    assert of_two.do.startswith("add a third host")
+    (of_three,) = _managers([NODES[0], DOWN, NODES[2]])
+    assert of_three.do == "make h2 available again"
 
 
-def test_no_manager_is_told_to_leave() -> None:
-    """The last one would take the swarm with it."""
+def test_quorum_warning_names_the_tasks_that_need_a_leader() -> None:
+    (one,) = _managers([NODES[0], DOWN, NODES[2]])
+    assert "tasks with automatic failover or swarm-agent.singleton=strict are killed" in one.means
+
+
+def test_no_node_is_advised_to_leave_for_its_certificate() -> None:
+    """An expired certificate is reissued, and the last manager would take the swarm with it."""
     expired = replace(NODES[0], cert_not_after=NOW - 1)
     worker = replace(expired, id="w", role="worker")
     advice = [f.do for f in told(expired, worker, examined=None) if f.code == "CERTIFICATE_LATE"]
-    assert ["leave" in text for text in advice] == [False, True]
+    assert ["leave" in text for text in advice] == [False, False]
 
 
 def test_a_node_that_nobody_reaches_is_one_finding() -> None:
@@ -335,10 +342,10 @@ def test_what_a_node_finds_is_passed_on_whatever_it_is(code: str) -> None:
 
 @pytest.mark.parametrize("code", CODES)
 def test_every_advice_can_be_given(code: str) -> None:
-    more: dict[str, Any] = dict.fromkeys(("demote", "again", "repair", "port", "service", "name", "fix"), "x")
+    more: dict[str, Any] = dict.fromkeys(("port", "service", "name", "fix"), "x")
     advice = finding(code, "h1", "entry", "what", **more).do
     assert advice
-    assert not re.search(r"[{}]", advice)
+    assert not re.search(r"[{}]|fix the (cause|reported error)", advice)
 
 
 def test_last_clock_of_a_silent_node_is_not_compared():
@@ -353,13 +360,13 @@ def test_last_clock_of_a_silent_node_is_not_compared():
 def test_commands_name_the_id_of_a_node_whose_name_is_ambiguous():
     assert told(DOWN)[0].do.endswith("docker node demote h2, then docker node rm h2")
     rebuilt = replace(NODES[1], id="n4", number=4)
-    down, rotation = told(DOWN, rebuilt, CHANGING_ROOT, examined=None)[:2]
+    down = told(DOWN, rebuilt, examined=None)[0]
     assert "the node n2, one of several with this name, is down" in down.what
-    for one in (down, rotation):
-        assert one.do.endswith("docker node demote n2, then docker node rm n2")
+    assert down.do.endswith("docker node demote n2, then docker node rm n2")
 
 
 def test_versions_are_listed_from_the_oldest() -> None:
     versions = ("0.10.0+1a", "0.9.0+ff", "0.8.0")
     (one,) = told(*(node(number, agent_version=text) for number, text in enumerate(versions, 1)))
     assert one.what.endswith("0.8.0 on h3; 0.9.0+ff on h2; 0.10.0+1a on h1")
+    assert one.do == "run the playbook swarm.cluster.upgrade", "only it moves leased tasks before a restart"

@@ -50,7 +50,7 @@ def test_a_task_that_runs_between_two_failures(cluster: ModelCluster) -> None:
         cluster.advance(40)
     (told,) = why(cluster, sid).tasks
     assert told.task.status.state == TaskState.RUNNING
-    assert told.notes == (f"has failed 3 times in a row, last 40s ago on n1: {WORDS}",)
+    assert told.notes == (f'has failed 3 times in a row, last 40s ago on n1, with "{WORDS}"',)
     cluster.advance(60)
     assert why(cluster, sid) == ((), (), "running", None), "it has come to rest"
 
@@ -74,13 +74,13 @@ def test_slots_that_are_given_up_have_last_words(cluster: ModelCluster) -> None:
     given_up, failure, retry = why(cluster, sid).notes
     assert retry.endswith("swarmctl retry web")
     assert given_up.startswith("1 of 1 slots will not be restarted")
-    assert failure == f"the last failure was 7s ago on n1: {WORDS}"
+    assert failure == f'the last failure was 7s ago on n1, with "{WORDS}"'
 
 
 @pytest.mark.parametrize(
     ("schedule", "told"),
     [
-        ("@manual", "the job is triggered manually: swarmctl run web"),
+        ("@manual", "the job runs only on request. To start it, run swarmctl run web"),
         ("0 3 * * *", "next run in "),
     ],
 )
@@ -100,7 +100,7 @@ def test_failed_job_names_the_command_that_runs_it_again(cluster: ModelCluster) 
     cluster.advance(30)
     notes = why(cluster, sid).notes
     assert any(note.startswith("1 task will not be restarted: it failed") for note in notes)
-    assert [note.rpartition(": ")[2] for note in notes if "swarmctl" in note] == ["swarmctl run migrate"]
+    assert [note.partition(", run ")[2] for note in notes if "swarmctl" in note] == ["swarmctl run migrate"]
 
 
 @pytest.mark.parametrize("action", ["pause", "rollback"])

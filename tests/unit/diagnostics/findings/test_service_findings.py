@@ -78,7 +78,7 @@ def test_unchanged_deployment_does_not_hide_a_short_service(c):
     c.update(service_id, spec)
     c.settle()
     short = find(c)["SERVICE_SHORT"]
-    assert short.what.startswith("service web has 0 of 1 tasks running: no suitable node: ")
+    assert short.what.startswith("service web has 0 of 1 tasks running, because there is no suitable node: ")
     assert "constraints" in short.what
     assert short.severity == "critical"
 
@@ -95,7 +95,7 @@ def test_crash_loop_is_reported_while_its_task_runs(c):
         if c.running(service_id):
             short = find(c)["SERVICE_SHORT"]
             assert short.what.startswith(
-                "service web has 1 of 1 tasks running, 1 of them in a crash loop: a task failed 2 times"
+                "service web has 1 of 1 tasks running, 1 of them in a crash loop, because a task failed 2"
             )
             assert short.severity == "critical"
     assert c.running(service_id)
@@ -109,7 +109,9 @@ def test_retry_of_a_waiting_task_ends_the_crash_loop(c):
     for _ in range(2):
         c.advance(40)
         crash(c, service_id)
-    assert find(c)["SERVICE_SHORT"].what.startswith("service web has 0 of 1 tasks running: a task failed 2 ")
+    assert find(c)["SERVICE_SHORT"].what.startswith(
+        "service web has 0 of 1 tasks running, because a task failed 2 "
+    )
     p = Transaction(c.store, c.controllers.memory, c.now, c.id)
     p.view.group("retry")
     assert retry_slot(p, c.service(service_id), 1)
@@ -126,7 +128,7 @@ def test_paused_update_without_a_running_task_claims_none(c):
     c.update(service_id, a_spec(image="broken"))
     c.advance(10)
     assert not c.running(service_id)
-    assert find(c)["UPDATE_PAUSED"].means.endswith("only old tasks that it has not stopped keep running")
+    assert find(c)["UPDATE_PAUSED"].means.endswith("Old tasks that it has already stopped stay stopped")
 
 
 def test_down_node_warns_that_a_task_may_wait_for_its_volume(c):
@@ -157,7 +159,7 @@ def test_exhausted_attempts_are_reported(c, condition):
     c.advance(60)
     (failed,) = find(c).values()
     assert (failed.code, failed.severity) == ("SERVICE_FAILED", "critical")
-    assert failed.what.count(f"{ERROR} (on n") == 1
+    assert failed.what.count(f'with "{ERROR}"') == 1
 
 
 def test_service_that_has_done_its_work_is_no_finding(c):
@@ -220,7 +222,7 @@ def test_only_an_automatic_rollback_is_reported(c, automatic):
     else:
         c.roll_back(service_id)
     c.advance(60)
-    assert [one.what.count(f"{ERROR} (on n") == 1 for one in find(c).values()] == [True] * automatic
+    assert [one.what.count(f'with "{ERROR}"') == 1 for one in find(c).values()] == [True] * automatic
     c.advance(3600)
     assert find(c) == {}
 
@@ -232,7 +234,7 @@ def test_failed_job_is_reported_until_a_run_succeeds(c):
     c.advance(60)
     assert find(c) == {}
     crash(c, service_id)
-    assert find(c)["JOB_FAILED"].what.count(f"{ERROR} (on n") == 1
+    assert find(c)["JOB_FAILED"].what.count(f'with "{ERROR}"') == 1
     c.advance(60)
     assert list(find(c)) == ["JOB_FAILED"]
     set_status(c, c.running(service_id)[0], TaskState.COMPLETE)
@@ -265,7 +267,7 @@ def test_failed_service_that_another_awaits_is_one_failed_job(c, condition, cras
 def test_job_that_outlasts_its_schedule_is_overdue(c):
     service_id = c.create(a_spec(mode=JOB, labels=EVERY_MINUTE))
     c.advance(160)
-    assert "the previous one still runs" in find(c)["JOB_OVERDUE"].what
+    assert "its previous run has not ended" in find(c)["JOB_OVERDUE"].what
     set_status(c, c.running(service_id)[0], TaskState.COMPLETE)
     assert find(c) == {}
 

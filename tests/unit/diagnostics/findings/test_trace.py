@@ -94,7 +94,7 @@ FAULTS = {
         "h2", "web.2 on h2 is unreachable on port 80: connection refused", said(2, port=DEAF)
     ),
     "the client has an address of the tasks' network": Fault(
-        "", "the tasks are on network app, which has 10.0.1.0/29", {"client": "10.0.1.6"}
+        "", "responses to 10.0.1.6 are misrouted", {"client": "10.0.1.6"}
     ),
     "the client is a task": Fault("", "10.240.4.9 is an address of the swarm's node network", {"client": "10.240.4.9"}),
     "nobody publishes the port": Fault("", "no service publishes port 81/tcp", {"port": ("tcp", 81)}),

@@ -140,7 +140,10 @@ def test_service_has_one_finding_for_all_its_names(tmp_path):
             store_certificate(home, f"{host}.example.com", days)
         (found,) = routes.find_in_certificates(home.backend.store, home.backend.now())
         assert (found.code, found.severity) == ("ROUTE_CERTIFICATE_EXPIRING", "critical")
-        assert found.what == "2 host names, such as: the certificate of b.example.com has expired"
+        assert (
+            found.what
+            == "2 host names are affected. For example, the certificate of b.example.com has expired"
+        )
 
     play(tmp_path, story)
 

@@ -9,7 +9,7 @@ from tests.unit.stacks.deployments.shop import GLOBAL, JOB, NOWHERE, SECOND, STA
 DEADLINE = {"update.progress-deadline": "20s"}
 AFTER_JOB = {"depends-on": "job:completed"}
 CONTINUES, RETURNS = {"FailureAction": "continue"}, {"FailureAction": "rollback"}
-EXIT = "task: non-zero exit (3) (on host1)"
+EXIT = 'with "task: non-zero exit (3)"'
 
 
 @pytest.fixture(autouse=True, params=[11, 13])
@@ -56,18 +56,28 @@ def test_guarded_deployment_is_watched_for_five_seconds(shop):
             spec("crashes:1"),
             "crash_loop",
             "task_ended",
-            f"service shop_web: a task failed 3 times in a row: {EXIT}",
+            f"service shop_web: a task failed 3 times in a row, last on host1, {EXIT}",
         ),
         (spec("crashes:1", policy={"MaxAttempts": 3}), "given_up", "task_ended", "failed 4 times in a row"),
-        (job("crashes:1"), "given_up", "task_ended", f"job shop_web: a task failed: {EXIT}"),
+        (job("crashes:1"), "given_up", "task_ended", f"job shop_web: a task failed on host1 {EXIT}"),
         (
             spec("crashes:1", Mode=JOB, restart="on-failure", policy={"MaxAttempts": 1}),
             "given_up",
             "task_ended",
             "2 times",
         ),
-        (spec("slow:99", labels=DEADLINE), "starting", "no_progress", "within 20s: a task on host1 is still"),
-        (spec("web:1", labels=DEADLINE, where=NOWHERE), "no_node", "no_node", "within 20s: no suitable node"),
+        (
+            spec("slow:99", labels=DEADLINE),
+            "starting",
+            "no_progress",
+            "20s, because a task on host1 is still",
+        ),
+        (
+            spec("web:1", labels=DEADLINE, where=NOWHERE),
+            "no_node",
+            "no_node",
+            "within 20s, because there is no suitable node",
+        ),
     ],
 )
 def test_new_service_fails_with_its_cause(shop, web, reason, cause, text):
@@ -294,7 +304,7 @@ def test_run_of_a_job_is_followed(shop):
     shop.sleep(1)
     assert (
         follow(shop, "run=1")["Message"]
-        == f"run 1 of job shop_web failed: job shop_web: a task failed: {EXIT}"
+        == f"run 1 of job shop_web failed: job shop_web: a task failed on host1 {EXIT}"
     )
 
 

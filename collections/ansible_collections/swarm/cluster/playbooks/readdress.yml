@@ -43,7 +43,7 @@
 
     - name: Fail if the host is not in a swarm
       ansible.builtin.fail:
-        msg: "{{ inventory_hostname }} is not in a swarm, or its agent is stopped: run site.yml first"
+        msg: "{{ inventory_hostname }} is not in a swarm, or its agent is stopped: run swarm.cluster.site first"
       when: ansible_facts.cluster_host.swarm.node_id == ''
 
     # Once, because the role's variable of the next play is one of those that it comes from.

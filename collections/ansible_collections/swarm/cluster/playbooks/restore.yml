@@ -27,7 +27,7 @@
     - name: Fail if the backup or its key is missing
       ansible.builtin.fail:
         msg: >-
-          set cluster_backup and cluster_backup_key to the files on the controller that backup.yml has fetched,
+          set cluster_backup and cluster_backup_key to the files on the controller that swarm.cluster.backup has fetched,
           or set cluster_backup_target
       run_once: true
       when:
@@ -75,7 +75,7 @@
       ansible.builtin.fail:
         msg: >-
           {{ inventory_hostname }} is in a swarm. If it is the one of the backup, it would exist twice. Take the host out of it first
-          (ansible-playbook reset.yml --limit {{ inventory_hostname }}), which ends all its tasks. If it is a surviving manager,
+          (ansible-playbook swarm.cluster.reset --limit {{ inventory_hostname }}), which ends all its tasks. If it is a surviving manager,
           its state may be newer than the backup: recover the quorum there instead (docs/recovery.md)
       when:
         - cluster_before.state not in ['absent', 'inactive']
@@ -105,8 +105,8 @@
           ansible.builtin.fail:
             msg: >-
               Nothing was restored: {{ inventory_hostname }} already runs a swarm, and the target also has the state of
-              another, as after site.yml on blank hosts. To keep the running swarm, deploy each stack and restore its
-              data with swarmctl stack restore STACK. To get the former swarm back instead, run reset.yml on all
+              another, as after swarm.cluster.site on blank hosts. To keep the running swarm, deploy each stack and restore its
+              data with swarmctl stack restore STACK. To get the former swarm back instead, run swarm.cluster.reset on all
               hosts, which ends their tasks, and then this playbook with cluster_backup_id. {{ cluster_fetched.stderr }}
           when: "'has backups of several swarms' in cluster_fetched.stderr | default('')"
       always:

@@ -88,7 +88,7 @@
     - name: Fail if no manager would remain
       ansible.builtin.fail:
         msg: >-
-          no node was removed, because no manager that stays responds with a quorum. Run site.yml without
+          no node was removed, because no manager that stays responds with a quorum. Run swarm.cluster.site without
           --limit, so that they join first
       run_once: true
       when: cluster_manager == ''

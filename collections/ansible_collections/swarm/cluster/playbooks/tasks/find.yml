@@ -28,10 +28,10 @@
   vars:
     cluster_member: "{{ ansible_facts.cluster_host.swarm }}"
     cluster_causes:
-      inactive: "is not a node of the inventory's swarm: run site.yml first"
+      inactive: "is not a node of the inventory's swarm: run swarm.cluster.site first"
       absent: >-
         has no agent that responds ({{ cluster_member.reason }}).
-        See systemctl status swarm-agent on it, or run site.yml first
+        See systemctl status swarm-agent on it, or run swarm.cluster.site first
       pending: has an agent that has not reached its swarm yet. Start the managers, and run the playbook again
       active: is in a swarm, but no manager of the inventory responds. Start the managers, and run the playbook again
       locked: is locked. On it, run docker -H unix:///run/swarm-agent/docker.sock swarm unlock. Then run the playbook again

@@ -41,7 +41,7 @@
       ansible.builtin.fail:
         msg: >-
           Nothing was restored: the running swarm was restored from {{ cluster_former_source }}, and keeps its state.
-          To use {{ cluster_source }} instead, first run reset.yml on all hosts, which ends their tasks
+          To use {{ cluster_source }} instead, first run swarm.cluster.reset on all hosts, which ends their tasks
       when:
         - cluster_backup_target is not defined or cluster_backup_id | default('latest') != 'latest'
         - cluster_former_source not in ['', cluster_source]

@@ -51,7 +51,7 @@
         cluster_skip_advice: To continue without what has no backup, run this playbook again with -e cluster_skip_missing=true
         cluster_choices: >-
           To keep this state and choose the backup of a volume, run swarmctl volume restore VOLUME --backup ID --force on a
-          manager, and then this playbook again. To use another state, run reset.yml on all hosts, remove the volumes that were
+          manager, and then this playbook again. To use another state, run swarm.cluster.reset on all hosts, remove the volumes that were
           already restored, with all that was written to them since, and run this playbook with -e cluster_backup_id=ID
         cluster_image_problem: >-
           Services need the missing images {{ cluster_images_restored.missing | join(', ') }}. Deploy or push them again, or

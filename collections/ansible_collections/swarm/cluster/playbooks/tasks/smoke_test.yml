@@ -42,7 +42,7 @@
           the host. If this engine is newer than swarm-agent, upgrade the collection or install an earlier
           engine, then run the playbook again.
           {{ 'Until then the host stays drained.' if cluster_emptied.node is defined
-             else 'Until then, keep tasks off the host with drain.yml.' }}
+             else 'Until then, keep tasks off the host with swarm.cluster.drain.' }}
           To skip this test, set swarm_agent_smoke_test to false
       when: cluster_tested.address is not defined
 

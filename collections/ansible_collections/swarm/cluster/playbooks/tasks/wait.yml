@@ -24,7 +24,7 @@
   vars:
     cluster_advice:
       absent: See systemctl status swarm-agent on it
-      inactive: Run site.yml to let it join again
+      inactive: Run swarm.cluster.site to let it join again
       locked: On it, run docker -H unix:///run/swarm-agent/docker.sock swarm unlock. Then run the playbook again
   when:
     - cluster_unlocked is skipped

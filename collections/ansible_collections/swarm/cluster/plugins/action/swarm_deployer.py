@@ -27,7 +27,7 @@ def choose_inspected(inspections: Mapping[str, Variables], *, is_check: bool) ->
     lines = [
         "no manager can take the release, so nothing was changed",
         *(f"{host}: {reason}" for host, reason in reasons.items()),
-        "Start the managers, or run site.yml without --tags",
+        "Start the managers, or run the playbook swarm.cluster.site without --tags",
     ]
     return {"failed": True, "msg": "\n".join(lines)}
 

@@ -187,7 +187,7 @@ class ActionModule(ActionBase):
         if "member" in (arguments.get("checks") or []):
             found += run_facts.list_cache_problems(task_vars)
             if node_states.read_state(self._templar, task_vars) != node_states.PRESENT:
-                found.append("its swarm_node_state is not present, which only site.yml applies: leave the host out of this play")
+                found.append("its swarm_node_state is not present, which only swarm.cluster.site applies: leave the host out of this play")
         if host["confinement"]:
             for text in _confinement.list_warnings(host["confinement"], installed=host["units"]["swarm-agent.service"]["there"]):
                 self._display.warning("%s %s" % (task_vars["inventory_hostname"], text))

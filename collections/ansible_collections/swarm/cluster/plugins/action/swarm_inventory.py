@@ -149,12 +149,12 @@ def option_problems(playbook, given, known, allowed=()):
         others = [other for other in sorted(known) if name in known[other]]
         near = difflib.get_close_matches(name, sorted(set(own) - LOSSY), 1)
         if others:
-            hint = ": that is an option of " + " and ".join("%s.yml" % other for other in others)
+            hint = ": that is an option of " + " and ".join("swarm.cluster.%s" % other for other in others)
         elif near:
             hint = ": did you mean %s? List variables of your own in %s" % (near[0], ALLOWED)
         else:
             hint = ": it has %s. List variables of your own in %s" % (", ".join(sorted(own)) or "none", ALLOWED)
-        found.append("%s.yml has no option %s%s" % (playbook, name, hint))
+        found.append("swarm.cluster.%s has no option %s%s" % (playbook, name, hint))
     # What is required may also stand in the inventory, and templates have no value yet.
     specs = {name: {key: value for key, value in spec.items() if key not in ("description", "required")} for name, spec in own.items()}
     values = {name: given[name] for name in own if name in given and "{{" not in str(given[name])}
@@ -177,7 +177,7 @@ def find_host_problems(playbook, groups, selected, removes=False, step="", names
     if set(needed) & set(selected):
         return []
     advice = "add %s to --limit" % needed[0] if needed else inventory_groups.describe_missing_managers(names, groups)
-    return ["%s.yml needs %s in the run: %s" % (playbook, what, advice)]
+    return ["swarm.cluster.%s needs %s in the run: %s" % (playbook, what, advice)]
 
 
 def key_problems(keys, hint):
@@ -309,8 +309,9 @@ class ActionModule(ActionBase):
                     result["warnings"] = ["the swarm has no node %s, so there is nothing to remove" % ", ".join(unknown)]
             elif unnamed:
                 result["warnings"] = [
-                    "the swarm has nodes that are not in the inventory: %s. They are left unchanged. Add them to the inventory, or remove "
-                    "them from the swarm: run scale.yml with --extra-vars cluster_remove=%s"
+                    "the swarm has nodes that are not in the inventory: %s. They are left unchanged. Add them to the "
+                    "inventory, or remove them from the swarm: run the playbook swarm.cluster.scale with --extra-vars "
+                    "cluster_remove=%s"
                     % (", ".join(unnamed), ",".join(one.partition(" ")[0] for one in unnamed))
                 ]
             return result
@@ -346,7 +347,7 @@ class ActionModule(ActionBase):
         # A larger playbook may import this one, and be limited to other hosts.
         elsewhere = "ansible_limit" in task_vars and playbook != "migrate"
         if elsewhere and not names and inventory_groups.list_swarms(by_host, groups):
-            return {"warnings": ["%s.yml does nothing, because --limit has no host of a swarm" % playbook]}
+            return {"warnings": ["swarm.cluster.%s does nothing, because --limit has no host of a swarm" % playbook]}
         names = names or inventory_groups.read_names(self._templar, task_vars)
         members = names.list_members(groups)
         first = next((host for host in members if host in selected), selected[0])
@@ -358,7 +359,7 @@ class ActionModule(ActionBase):
             found = inventory_groups.list_name_problems(names, by_host, groups)
             found += inventory_groups.list_manager_problems(playbook, names, groups)
         if elsewhere and not found and first not in members:
-            return {"warnings": ["%s.yml does nothing, because --limit has no host of %s or %s" % (playbook, names.managers, names.workers)]}
+            return {"warnings": ["swarm.cluster.%s does nothing, because --limit has no host of %s or %s" % (playbook, names.managers, names.workers)]}
         found = found or inventory_groups.list_source_problems(names, groups, variables, play)
         try:
             leaving = node_states.read_leaving(self._templar, task_vars, members)

@@ -299,4 +299,4 @@ def require_manager(client):
         )
     if state == "locked":
         raise ApiError("this manager is locked: unlock it first (docker swarm unlock)")
-    raise ApiError("this host is not in a swarm (its state is %s): let it join first, with site.yml or swarm_member" % state)
+    raise ApiError("this host is not in a swarm (its state is %s): let it join first, with the playbook swarm.cluster.site or swarm_member" % state)

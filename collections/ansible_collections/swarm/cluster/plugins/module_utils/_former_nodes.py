@@ -71,8 +71,8 @@ def describe_quorum(nodes: list[Json]) -> str:
     names = ", ".join(f"{node['Description']['Hostname']} ({node['ID']})" for node in lost)
     return (
         f"Only {len(voters) - len(lost)} of {len(voters)} managers are up, so {effect}. Down: {names}. "
-        "Start each such host. If it was rebuilt or has left the inventory, run scale.yml with "
-        f"--extra-vars cluster_remove={','.join(node['ID'] for node in lost)}"
+        "Start each such host. If it was rebuilt or has left the inventory, run the playbook "
+        f"swarm.cluster.scale with --extra-vars cluster_remove={','.join(node['ID'] for node in lost)}"
     )
 
 
@@ -95,7 +95,9 @@ class FormerNodeRemover:
             try:
                 self._module.warn(f"{name} {self._replace(node)}")
             except _client.ApiError as error:
-                self._module.warn(f"{name} was not removed: {error}. Run site.yml again")
+                self._module.warn(
+                    f"{name} was not removed: {error}. Run the playbook swarm.cluster.site again"
+                )
         gone = {*self._demoted, *self._removed}
         if warning := describe_quorum([node for node in self._list_nodes() if node["ID"] not in gone]):
             self._module.warn(warning)
@@ -118,7 +120,9 @@ class FormerNodeRemover:
         """Demote and remove the node. Returns the end of a sentence about the outcome."""
         if not is_down(node) and not self._module.check_mode:  # a real run waits for that
             danger = ". Until then, it counts towards the quorum as a failed manager" * is_manager(node)
-            return f"is not down yet, so it was not removed. Run site.yml again{danger}"
+            return (
+                f"is not down yet, so it was not removed. Run the playbook swarm.cluster.site again{danger}"
+            )
         if is_manager(node):
             self._demote(f"/nodes/{node['ID']}")
             self._demoted.append(node["ID"])
@@ -126,10 +130,10 @@ class FormerNodeRemover:
         volumes = self._client.get("/swarm-agent/volumes") if tracked else []
         if held := list_held_volumes(volumes, node["ID"]):
             return (
-                f"does not count towards the quorum, but stays listed because it had the data of volume "
+                "does not count towards the quorum, but stays listed because it had the data of volume "
                 f"{', '.join(held)}. Restore, fail over or accept the volume with swarmctl volume or "
-                "swarmctl stack restore STACK --lost, and run site.yml again. "
-                f"To give up the data, run docker node rm --force {node['ID']}"
+                "swarmctl stack restore STACK --lost, and run the playbook swarm.cluster.site again. To "
+                f"give up the data, run docker node rm --force {node['ID']}"
             )
         if not self._module.check_mode:
             # Without force, the leader checks again that the node is down and owns no volume.

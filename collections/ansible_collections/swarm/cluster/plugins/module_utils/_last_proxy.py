@@ -29,10 +29,10 @@ def find_problem(nodes: list[Json], services: list[Json], leaving: list[str]) ->
         return ""
     hosts = sorted(node["Description"]["Hostname"] for node in serving)
     return (
-        f"without the proxy on {', '.join(hosts)}, no host would serve the routes of {', '.join(routed)}, so "
-        "it was not removed. Put a host into the proxies' group (swarm_proxies by default) and "
-        "run site.yml, or confirm the "
-        "removal with --extra-vars cluster_remove_last_proxy=true"
+        f"without the proxy on {', '.join(hosts)}, no host would serve the routes of {', '.join(routed)}, "
+        "so it was not removed. Put a host into the proxies' group (swarm_proxies by default) and run the "
+        "playbook swarm.cluster.site, or confirm the removal with --extra-vars "
+        "cluster_remove_last_proxy=true"
     )
 
 

@@ -16,7 +16,7 @@ def run(module, words, data="", timeout_s=None, expand=True):
     """``(exit code, standard output, standard error)``."""
     program = module.get_bin_path("swarmctl", opt_dirs=["/opt/swarm-agent/current/bin", "/usr/local/bin", "/opt/swarm-agent/bin"])
     if program is None:
-        raise ApiError("swarmctl is not installed on this host; site.yml installs it with the agent")
+        raise ApiError("swarmctl is not installed on this host; swarm.cluster.site installs it with the agent")
     path, context = _client.Client.of(module).path, module.params.get("context")
     where = ["--context", context] if context else ["--socket", path]
     argv = [program, *where, *words]

@@ -38,7 +38,10 @@ class VolumeClient:
             if module.params.get(option) == "":
                 raise ApiError(f"{option} is empty")
         if module.params.get("name") and self.level < LEVEL:
-            raise ApiError(f"the swarm is at feature level {self.level}, not {LEVEL}: run upgrade.yml")
+            raise ApiError(
+                f"the swarm is at feature level {self.level}, not {LEVEL}: run the playbook "
+                "swarm.cluster.upgrade"
+            )
 
     def apply(
         self, label: str, action: Callable[[str], object], wanted: Callable[[Json], bool] = bool

@@ -122,10 +122,13 @@ LEVEL = 12
 POLL_S = 0.5
 # No joining host and no deployment removes these obstacles.
 FINAL_CODES = ("node-up", "node-down")
-TOO_OLD = f"their removal needs feature level {LEVEL} and a leader with version 0.11. Run upgrade.yml"
+TOO_OLD = (
+    f"their removal needs feature level {LEVEL} and a leader with version 0.11. Run the playbook "
+    "swarm.cluster.upgrade"
+)
 CONTINUES = (
     "The swarm continues the removal when it can. Run the playbook again to wait for it. To cancel it, run "
-    "site.yml with the hosts present"
+    "the playbook swarm.cluster.site with the hosts present"
 )
 
 
@@ -152,8 +155,9 @@ class DepartureModule:
             return {"changed": False, "removed": []}
         raise ApiError(
             f"no node was removed: swarm_node_state needs feature level {LEVEL}, and the swarm has {level}. "
-            "Unset it, and run upgrade.yml without swarm_agent_feature_level. A dead host prevents the "
-            "upgrade: recover its data, and remove its node with scale.yml -e cluster_remove=NODE"
+            "Unset it, and run the playbook swarm.cluster.upgrade without swarm_agent_feature_level. A dead "
+            "host prevents the upgrade: recover its data, and remove its node with the playbook "
+            "swarm.cluster.scale -e cluster_remove=NODE"
         )
 
     def plan(self, *, assume: bool) -> Json:

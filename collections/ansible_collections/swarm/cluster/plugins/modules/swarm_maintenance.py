@@ -244,7 +244,12 @@ class MaintenanceModule:
         if not is_down:
             advice = _removal.MoveAdvisor(self.client, self.node, self.module.params["nodes"]).advise(volumes)
         elif is_reachable:
-            advice = ["The node is down. Start its agent with site.yml; this playbook then names the move."]
+            advice = [
+                (
+                    "The node is down. Start its agent with the playbook swarm.cluster.site; this playbook "
+                    "then names the move."
+                )
+            ]
         else:
             advice = ["The node is down. swarmctl doctor shows how to fail over or restore the data."]
         lines = [
@@ -287,9 +292,9 @@ class MaintenanceModule:
             if _maintenance.count_replicas(service["Spec"]) > 1 or _maintenance.is_updating(service):
                 raise ApiError(
                     f"{self.hostname} was not drained: service {service['Spec']['Name']} could start on an "
-                    "empty volume elsewhere. Preventing that needs feature level 4: run upgrade.yml with "
-                    "cluster_engine=false and without swarm_agent_feature_level. If the data is disposable, "
-                    f"label the service {_maintenance.AFFINITY_LABEL}=ignore"
+                    "empty volume elsewhere. Preventing that needs feature level 4: run the playbook "
+                    "swarm.cluster.upgrade with cluster_engine=false and without swarm_agent_feature_level. "
+                    f"If the data is disposable, label the service {_maintenance.AFFINITY_LABEL}=ignore"
                 )
         for service in services:
             self.set_pin(service, pinned=True)
@@ -319,7 +324,8 @@ class MaintenanceModule:
         if availability != "drain" and not self.module.check_mode and (degraded := self.list_degraded()):
             raise ApiError(
                 f"{self.hostname} is active, but tasks of {', '.join(degraded)} did not start in time; see "
-                "docker service ps. Rerun the playbook, or run drain.yml with cluster_availability=active"
+                "docker service ps. Rerun the playbook, or run the playbook swarm.cluster.drain with "
+                "cluster_availability=active"
             )
         for service in self.client.get("/services"):
             if (service["Spec"].get("Labels") or {}).get(_maintenance.PIN_LABEL) == self.node_id:

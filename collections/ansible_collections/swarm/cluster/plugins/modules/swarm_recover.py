@@ -104,8 +104,9 @@ def must_be_of_the_backup(module, swarm):
     ours = (swarm.get("Cluster") or {}).get("ID")
     if found[1].decode() != ours:
         raise ApiError(
-            "the host is in another swarm than that of the backup, so nothing was restored. Let it leave first, which ends its tasks "
-            "and, on the last manager, destroys that swarm: playbooks/reset.yml --limit"
+            "nothing was restored, because the host is in a different swarm than the backup. First run the playbook "
+            "swarm.cluster.reset with --limit for this host. That ends its tasks and, on the last manager, destroys that "
+            "swarm"
         )
 
 

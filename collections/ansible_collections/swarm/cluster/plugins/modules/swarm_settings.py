@@ -397,8 +397,9 @@ def settle(module, client, result):
         return result
     awaited = "all nodes have certificates of the new root CA"
     why = (
-        "timed out (wait_timeout) waiting until %s: docker swarm ca shows how many have one, swarmctl doctor what is wrong with the others. "
-        "A manager that is permanently lost must be demoted and removed"
+        "timed out (wait_timeout) waiting until %s. docker swarm ca shows how many nodes have a new certificate, and "
+        "swarmctl doctor shows what is wrong with the others. A manager that is permanently lost must be demoted and "
+        "removed"
     )
     module.fail_json(**dict(result, msg="swarm_settings: " + why % awaited, awaited=awaited, resume={"root": True}))
     raise AssertionError("fail_json does not return")

@@ -138,7 +138,10 @@ def move(volumes: _volumes.VolumeClient, name: str) -> None:
 def move_stack(volumes: _volumes.VolumeClient) -> _volumes.Json:
     params = volumes.module.params
     if volumes.level < STACK_LEVEL:
-        raise ApiError(f"the swarm is at feature level {volumes.level}, not {STACK_LEVEL}: run upgrade.yml")
+        raise ApiError(
+            f"the swarm is at feature level {volumes.level}, not {STACK_LEVEL}: run the playbook "
+            "swarm.cluster.upgrade"
+        )
     path = f"/swarm-agent/stacks/{quote(params['stack'], safe='')}"
     for name in volumes.client.get(path).get("Data", {}).get("Volumes", ()):
         volumes.wait_until_idle(name)

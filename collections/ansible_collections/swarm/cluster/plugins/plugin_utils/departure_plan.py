@@ -144,8 +144,9 @@ class DeparturePlanner:
         problem = (
             f"no manager responds with a quorum, which the removal of {', '.join(leaving)} needs. Start the "
             "managers. If half or more of them are lost, first recover the quorum on a survivor "
-            "(docs/recovery.md, The quorum is lost). If all are lost, run restore.yml. To create a new swarm "
-            "instead, delete the leaving hosts from the inventory"
+            "(docs/recovery.md, The quorum is lost). If all are lost, run the playbook "
+            "swarm.cluster.restore. To create a new swarm instead, delete the leaving hosts from the "
+            "inventory"
         )
         return [problem] if leaving else []
 

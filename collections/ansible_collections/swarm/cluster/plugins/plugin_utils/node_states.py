@@ -73,6 +73,6 @@ def list_problems(names: GroupNames, groups: Groups, leaving: Mapping[str, str])
     problem = (
         f"no manager would remain, because {VARIABLE} is absent or lost on {', '.join(managers)}. Set it "
         f"only on the hosts that leave, and add their replacements to {names.managers}. To remove the whole "
-        "swarm, unset it and run reset.yml"
+        "swarm, unset it and run the playbook swarm.cluster.reset"
     )
     return [problem]

@@ -77,7 +77,8 @@ def judge(planned: Json, observed: Json, sent: Json, collected: Json, *, pending
     warnings = [f"the ports of {name} were not fully probed: {why}" for name, why in sorted(untested.items())]
     if missed := [name for name in planned["opening"] if name not in hosts]:
         warnings.append(
-            f"no ports were opened on {_shorten(missed)}: run site.yml again when it is reachable"
+            f"no ports were opened on {_shorten(missed)}: run the playbook swarm.cluster.site again when it "
+            "is reachable"
         )
     if silent:
         warnings.append(
@@ -199,7 +200,8 @@ def warn_of_public_addresses(planned: Json, hosts: Json) -> list[str]:
     warning = (
         f"the swarm would use the public address of {_shorten(sorted(found.values()))}, although the hosts "
         "share a private network. To use that, set swarm_advertise_addr, and swarm_data_path_addr if it is "
-        "set, to the private address or its interface. After a host has joined, that needs readdress.yml"
+        "set, to the private address or its interface. After a host has joined, that needs the playbook "
+        "swarm.cluster.readdress"
     )
     return [warning] if found else []
 

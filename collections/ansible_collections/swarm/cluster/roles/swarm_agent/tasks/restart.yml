@@ -53,7 +53,7 @@
     - name: Fail if the heartbeat period stays lengthened
       ansible.builtin.fail:
         msg: >-
-          no manager has restored the heartbeat period, so lost nodes are noticed late: run site.yml again
+          no manager has restored the heartbeat period, so lost nodes are noticed late: run swarm.cluster.site again
           ({{ swarm_agent_release.results[-1].msg }})
       run_once: true
       when:

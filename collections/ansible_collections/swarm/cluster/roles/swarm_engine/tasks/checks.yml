@@ -40,5 +40,5 @@
     msg: >-
       {{ inventory_hostname }}: {{ swarm_engine_plan.switching | join(' and ') }} switches the engine's storage, and the
       engine would lose track of its {{ ansible_facts.cluster_host.engine.running }} running containers.
-      Drain the host (drain.yml), stop its other containers, and run this playbook again with --limit
+      Drain the host (swarm.cluster.drain), stop its other containers, and run this playbook again with --limit
   when: swarm_engine_plan.switching | length > 0

@@ -1,7 +1,7 @@
 ---
 - name: Show that the pinned release is not installed yet
   ansible.builtin.debug:
-    msg: "{{ inventory_hostname }} keeps its engine until upgrade.yml installs docker-ce {{ swarm_engine_source.version }}"
+    msg: "{{ inventory_hostname }} keeps its engine until swarm.cluster.upgrade installs docker-ce {{ swarm_engine_source.version }}"
   when:
     - swarm_engine_source.pending | default(false)
     - not swarm_engine_upgrade | bool

@@ -311,7 +311,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     owner: str = ""
     owner_id: str = msgspec.field(default="", name="OwnerID")
     owner_available: bool = False
-    owner_broken: bool = False  # it has the data, but its engine or pool keeps a writer from running
+    owner_broken: bool = False  # it has the data, but a fault of the node keeps a writer from running
     epoch: int = 0
     replicated: bool = False
     on_drain: str = ""

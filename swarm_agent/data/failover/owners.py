@@ -13,8 +13,6 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import View
 
-_ENGINE_FAULTS = (conditions.ENGINE_UNAVAILABLE, conditions.ENGINE_FAILING, conditions.ENGINE_DISK)
-
 
 def is_tracked(view: View, volume: ManagedVolume) -> bool:
     """Return whether the swarm keeps evidence about a volume's owner and writers."""
@@ -52,7 +50,7 @@ def describe_fault(view: View, volume: ManagedVolume) -> str:
         return ""
     if fault := _get_pool(view, volume).fault:
         return f"its volume pool is {fault}"
-    return next((one.message for one in owner.conditions if one.type in _ENGINE_FAULTS), "")
+    return next((one.message for one in owner.conditions if conditions.get_effect(one).breaks_owner), "")
 
 
 def describe_closed_pool(view: View, volume: ManagedVolume) -> str:

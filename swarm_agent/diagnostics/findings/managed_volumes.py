@@ -240,7 +240,7 @@ def _check_owner(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[
 
 
 def is_broken(view: View, volume: ManagedVolume) -> bool:
-    """Return whether the owner's engine or pool is unusable, and a writer of the volume does not serve."""
+    """Return whether the owner is broken, and a writer of the volume does not serve."""
     return bool(volume.broken_at and owners.describe_fault(view, volume) and _list_failing(view, volume))
 
 

@@ -124,10 +124,26 @@ def test_failure_of_a_task_is_no_outage(group):
         group.fail_over()
 
 
-def test_only_faults_of_the_engine_and_the_pool_break_an_owner(group):
-    for type_ in conditions.TYPES:
+BREAKING = (
+    *("EngineUnavailable", "EngineFailing", "EngineDiskPressure"),
+    *("StateDiskPressure", "NetworkUnavailable", "AddressLost"),
+)
+
+
+@pytest.mark.parametrize("type_", BREAKING)
+def test_owner_that_can_start_no_task_is_replaced_only_after_its_writers(group, type_):
+    group.impair(type_)
+    group.record(5)
+    assert "may still be writing" in group.verdict.obstacle
+    group.stop(type_)
+    assert group.verdict == due_at(35)
+    assert group.fail_over().owner == "n2"
+
+
+def test_only_faults_of_the_host_and_the_pool_break_an_owner(group):
+    for type_ in (*conditions.TYPES, "FromANewerRelease"):
         group.impair(type_)
-        assert group.ask(owners.describe_fault) == ("it fails" if type_.startswith("Engine") else "")
+        assert group.ask(owners.describe_fault) == ("it fails" if type_ in BREAKING else "")
         assert group.ask(owners.can_send) == (type_ != ENGINE_UNAVAILABLE)
     for fault, closed in ((MISSING, MISSING), (UNREADABLE, UNREADABLE), (FULL, ""), (READ_ONLY, "")):
         group.describe(pool=PoolState(fault=fault))

@@ -37,18 +37,21 @@ class ConditionEffect(NamedTuple):
     code: str
     entry: str
     blocks_tasks: bool = False  # the node gets no new task
+    breaks_owner: bool = False  # the node's replicated volumes fail over once their writers have ended
     blocks_manager: bool = False  # the node does not count as an available manager
     by_leader: bool = False  # set by the leader, never by the node
 
 
 TYPES: Final[dict[str, ConditionEffect]] = {
     SHUTTING_DOWN: ConditionEffect("NODE_SHUTTING_DOWN", "host", blocks_tasks=True),
-    STATE_DISK: ConditionEffect("NODE_FULL", "state directory", blocks_tasks=True),
-    ENGINE_UNAVAILABLE: ConditionEffect("ENGINE_AWAY", "Docker Engine", blocks_tasks=True),
-    ENGINE_DISK: ConditionEffect("ENGINE_DISK_FULL", "engine's disk", blocks_tasks=True),
-    ENGINE_FAILING: ConditionEffect("ENGINE_FAILING", "Docker Engine", blocks_tasks=True),
-    NETWORK_UNAVAILABLE: ConditionEffect("NAMES_AWAY", "swarm-agent-net", blocks_tasks=True),
-    ADDRESS_LOST: ConditionEffect("ADDRESS_LOST", "address", blocks_tasks=True),
+    STATE_DISK: ConditionEffect("NODE_FULL", "state directory", blocks_tasks=True, breaks_owner=True),
+    ENGINE_UNAVAILABLE: ConditionEffect("ENGINE_AWAY", "Docker Engine", blocks_tasks=True, breaks_owner=True),
+    ENGINE_DISK: ConditionEffect("ENGINE_DISK_FULL", "engine's disk", blocks_tasks=True, breaks_owner=True),
+    ENGINE_FAILING: ConditionEffect("ENGINE_FAILING", "Docker Engine", blocks_tasks=True, breaks_owner=True),
+    NETWORK_UNAVAILABLE: ConditionEffect(
+        "NAMES_AWAY", "swarm-agent-net", blocks_tasks=True, breaks_owner=True
+    ),
+    ADDRESS_LOST: ConditionEffect("ADDRESS_LOST", "address", blocks_tasks=True, breaks_owner=True),
     VOLUME_POOL: ConditionEffect("VOLUME_POOL_FULL", "volume pool"),
     PROXY_FAILING: ConditionEffect("PROXY_FAILING", "reverse proxy"),
     MANAGER_FAILED: ConditionEffect("MANAGER_BROKEN", "manager", blocks_manager=True),
@@ -61,7 +64,7 @@ _NEWER = ConditionEffect("NODE_CONDITION", "node", blocks_tasks=True)
 
 
 def get_effect(condition: NodeCondition) -> ConditionEffect:
-    """Return what a condition means. A type from a newer release keeps new tasks off the node."""
+    """Return what a condition means. A type from a newer release only keeps new tasks off the node."""
     return TYPES.get(condition.type, _NEWER)
 
 

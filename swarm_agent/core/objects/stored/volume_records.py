@@ -225,7 +225,7 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
         0  # Level 13. The snapshot of its first failover: later copies may have lost writes.
     )
     # Level 13, like the next two; see ``data.failover``.
-    broken_at: int = 0  # since when the owner reports its engine or its pool as unusable
+    broken_at: int = 0  # since when the owner reports a fault of its pool, or a condition that breaks it
     written_until: int = 0  # no task has written since; 0: one may be writing
     leased_until: int = 0  # the owner is granted no lease after this time; 0: no limit
 

@@ -17,6 +17,7 @@ from swarm_agent.core.objects.stored.image_records import ImagePlatform, StoredI
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.store import View
 from swarm_agent.data.map import data_map
+from swarm_agent.data.placement import fit
 
 COPIES = 2
 
@@ -164,6 +165,5 @@ def _list_assigned(view: View, node_id: str) -> Iterator[str]:
             yield from (defaults.container(user.service.spec.task_template).image or "" for user in writers)
             may_receive = True
         if may_receive:  # the node pulls these in advance
-            specs = (user.service.spec for user in data_map.list_users(view, volume.id))
-            for spec in filter(defaults.is_replicated, specs):
-                yield defaults.container(spec.task_template).image or ""
+            for user in data_map.list_users(view, volume.id):
+                yield from fit.list_images(view, user.service)

@@ -25,7 +25,9 @@ MONITORS: tuple[CreateServer, ...] = (lambda daemon: ObserveServer(daemon, daemo
 def list_node_parts(host: FeatureEnvironment) -> tuple[CreateNodePart, ...]:
     """The order matters: a volume is prepared before a project's file is bound out of it."""
     return (
-        lambda member: NodeVolumes(member, host.volume_pool, host.volume_tools, host.volume_executor),
+        lambda member: NodeVolumes(
+            member, host.volume_pool, host.volume_tools, host.volume_executor, host.inspect_path
+        ),
         lambda member: NodeProjectFiles(member, host.mount_folders),
         lambda member: NodeData(member, host.inspect_path, host.folders, host.mount_folders),
         lambda member: NodeRoutes(member, host.proxy_directory, host.connect, host.send_request),

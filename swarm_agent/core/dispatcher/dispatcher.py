@@ -81,6 +81,7 @@ _DETAIL_LEVELS = {  # from which level on these fields of a description are stor
     "unlimited_logs": features.LEVEL_11,
     "unchanged_files": features.LEVEL_12,
     "pool": features.LEVEL_13,
+    "standby_needs": features.LEVEL_14,
 }
 
 

@@ -59,6 +59,7 @@ either side, so it must be idempotent. Success is reported only once the result 
 ``image``
     Pull ``image``, so that the task does not have to while it is stopped. Also try the missing
     ``other_images`` (feature level 12). Without a ``volume``, it prepares a standby, and has no operation.
+    The node then also watches the host paths ``names``, and describes what it has of both (level 14).
 ``measure``, ``list-backups``
     Queries that belong to no operation. ``measure`` has no ``volume``, and reports the sizes of ``names``.
 """

@@ -5,7 +5,8 @@
 3. The standby is confirmed for all of them in one write, or for none. It keeps the previous set until then.
 4. Nothing is replicated while one of them is lost, because the standby's set may be its last copy.
 5. A standby that is drained, down or keeps failing is replaced. It stays until its successor has a snapshot.
-   With ``standby-group``, so is one that is paused or has no room for the tasks.
+   With ``standby-group``, so is one that is paused or has no room for the tasks. A missing image or host
+   path replaces none.
 """
 
 from __future__ import annotations
@@ -15,7 +16,6 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from swarm_agent.core.control.impairment import is_shutting_down
-from swarm_agent.core.control.scheduler.feasibility import demand_of, static_refusal
 from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
@@ -24,7 +24,7 @@ from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
-from swarm_agent.data.failover import owners, writes
+from swarm_agent.data.failover import owners, standby_ranking, writes
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.planning import VolumePlanner
@@ -118,7 +118,7 @@ class ReplicationPass:
                 tx.put(changed)
 
     def _list_free(self, taken: set[str]) -> list[str]:
-        """The candidates for a new standby. Those whose pool is nearly full come last.
+        """The candidates for a new standby. Those that lack a host path or room in their pool come last.
 
         A node that the volume has moved from comes first: it needs only the changes, and in a rolling reboot
         the volume then switches back to a host that is done.
@@ -126,8 +126,14 @@ class ReplicationPass:
         copies = self._load_unit()[0].copies
         former = {copy.node_id: copy.at for copy in copies if copy.reason == "moved"}
         free = (n for n in self._planner.list_candidates(self._name, "btrfs") if n.id not in taken)
-        nodes = sorted(free, key=lambda n: -former.get(n.id, 0))
-        return [n.id for n in sorted(nodes, key=lambda n: any(c.type == VOLUME_POOL for c in n.conditions))]
+        view = self._tx.view
+        users = data_map.list_group_users(view, data_map.list_group(view, self._name))
+
+        def rank(node: Node) -> tuple[int, ...]:
+            is_full = node.get_condition(VOLUME_POOL) is not None
+            return is_full, fit.is_lacking(view, users, node), -former.get(node.id, 0)
+
+        return [node.id for node in sorted(free, key=rank)]
 
     def _is_failing(self, unit: list[ManagedVolume], node_id: str) -> bool:
         standbys = [s for volume in unit for s in volume.standbys if s.node_id == node_id]
@@ -151,16 +157,14 @@ class ReplicationPass:
                 return False
         names = tuple(volume.id for volume in unit)
         key = ("standby fits", names, node_id, self._policy.group)
-        return view.derive(key, lambda: self._can_take_over(names, node))
+        return view.derive(key, lambda: self._can_take_over(node))
 
-    def _can_take_over(self, names: tuple[str, ...], node: Node) -> bool:
+    def _can_take_over(self, node: Node) -> bool:
         """A standby group also needs room. A node that is down or in maintenance is expected back."""
-        view, usage = self._tx.view, self._tx.usage
-        writers = [user for user in data_map.list_group_users(view, names) if set(user.written) & set(names)]
-        if self._policy.group and (takes_tasks(node) or node.spec.availability == "pause"):
-            return not fit.find_misfit(view, usage, writers, node)
-        revisions = (view.revisions.get(user.service.revision_id) for user in writers)
-        return not any(static_refusal(demand_of(revision, view), node) for revision in revisions if revision)
+        needs_room = self._policy.group and (takes_tasks(node) or node.spec.availability == "pause")
+        usage = self._tx.usage if needs_room else None
+        misfit = standby_ranking.find_group_misfit(self._tx.view, usage, self._name, node)
+        return misfit is None or misfit.kind is not fit.MisfitKind.REFUSED
 
     def _replicate(self, unit: list[ManagedVolume], node_id: str) -> None:
         tx = self._tx

@@ -8,7 +8,7 @@ With ``failover: auto``, the first rule that applies decides:
 3. No reachable standby has a snapshot: the failover is refused when it is due, which is stored as its result.
 4. Every standby lacks more than ``max-loss``: likewise.
 5. After a clean shutdown, the failover begins at once if it loses nothing, ``on-drain`` is not ``wait``, the
-   standby takes tasks, and the other managers have a quorum.
+   standby can run the tasks and has their images and host paths, and the other managers have a quorum.
 6. Otherwise it begins once the owner has been down or broken for the grace period.
 """
 
@@ -18,14 +18,14 @@ import enum
 from typing import NamedTuple
 
 from swarm_agent.core.control import impairment
-from swarm_agent.core.control.scheduler.usage import takes_tasks
+from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.labels.volume_options import VolumePolicy
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import View
-from swarm_agent.data.failover import leasing, owners, writes
+from swarm_agent.data.failover import leasing, owners, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed
 
 QUIET = 10 * SECOND  # after a broken owner's writers have ended: time for a restart, or a last snapshot
@@ -72,7 +72,7 @@ def is_owner_back(view: View, volume: ManagedVolume) -> bool:
     return not (is_impaired or managed.is_lost(view, volume))
 
 
-def judge(view: View, volume: ManagedVolume) -> FailoverVerdict | None:
+def judge(view: View, volume: ManagedVolume, usage: ClusterUsage | None = None) -> FailoverVerdict | None:
     """Apply the rules above. Returns None without an outage, or if the failover is manual."""
     policy = data_map.find_policy(view, volume.id)
     if policy is None or policy.failover != "auto" or (outage := find_outage(view, volume)) is None:
@@ -87,7 +87,7 @@ def judge(view: View, volume: ManagedVolume) -> FailoverVerdict | None:
         obstacle=_find_refusal(view, volume, policy, outage),
         due=0 if outage.cause is OutageCause.SHUTDOWN else due,
         grace_period=policy.grace_period,
-        is_immediate=_skips_grace_period(view, volume, policy),
+        is_immediate=_skips_grace_period(view, usage, volume, policy),
         awaits_fence=is_down and not all(managed.is_stopped(view, one) for one in unit),
     )
 
@@ -124,17 +124,21 @@ def _describe_running(view: View, volume: ManagedVolume) -> str:
     return ""
 
 
-def _skips_grace_period(view: View, volume: ManagedVolume, policy: VolumePolicy) -> bool:
+def _skips_grace_period(
+    view: View, usage: ClusterUsage | None, volume: ManagedVolume, policy: VolumePolicy
+) -> bool:
     """A volume without standbys would start empty, so its group waits for a reboot."""
-    if policy.on_drain == "wait" or followers.list_emptied(view, volume):
+    if policy.on_drain == "wait" or not owners.find_shutdown(view, volume):
         return False
-    unit = managed.list_unit(view, volume)
-    complete = (
-        view.nodes.get(standby.node_id)
-        for standby in managed.list_promotable(view, volume)
-        if all(writes.is_final(view, one, standby.snapshot) for one in unit)
+    ranked = standby_ranking.rank_standbys(view, volume, usage, max_loss=0)
+    node = view.nodes.get(ranked[0].node_id) if ranked else None
+    if node is None or not takes_tasks(node) or followers.list_emptied(view, volume):
+        return False
+    return (
+        all(writes.is_final(view, one, ranked[0].snapshot) for one in managed.list_unit(view, volume))
+        and standby_ranking.find_group_misfit(view, usage, volume.id, node) is None
+        and _keeps_quorum(view)
     )
-    return any(node and takes_tasks(node) for node in complete) and _keeps_quorum(view)
 
 
 def _keeps_quorum(view: View) -> bool:

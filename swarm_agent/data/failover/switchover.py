@@ -2,6 +2,7 @@
 
 1. Only volumes with the label ``standby-group`` and standbys switch, unless ``on-drain`` is ``wait``.
 2. The target is the standby with the newest snapshot, among those that take tasks and keep up.
+   One that lacks an image or a host path comes last.
 
 The switch itself is an ordinary move, so it loses no write. The playbooks request it.
 """
@@ -16,7 +17,8 @@ from swarm_agent.core.objects.labels.volume_options import VolumePolicy
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeStandby
 from swarm_agent.core.store import View
-from swarm_agent.data.map import managed
+from swarm_agent.data.map import data_map, managed
+from swarm_agent.data.placement import fit
 
 
 class Switchover(NamedTuple):
@@ -35,7 +37,10 @@ def choose(view: View, volume: ManagedVolume, policy: VolumePolicy | None, now: 
     if not volume.replicated:
         adoption = volume.results.get("adopt")
         return Switchover(obstacle=(adoption and adoption.error) or "it is not in the pool yet")
-    standbys = sorted(volume.standbys, key=lambda standby: -standby.snapshot)
+    users = data_map.list_group_users(view, data_map.list_group(view, volume.id))
+    nodes = filter(None, (view.nodes.get(standby.node_id) for standby in volume.standbys))
+    lacking = {node.id for node in nodes if fit.is_lacking(view, users, node)} if volume.standbys[1:] else ()
+    standbys = sorted(volume.standbys, key=lambda standby: (standby.node_id in lacking, -standby.snapshot))
     obstacles = {s.node_id: _find_obstacle(view, volume, s, policy, now) for s in standbys}
     if target := next((node_id for node_id, obstacle in obstacles.items() if not obstacle), ""):
         return Switchover(target)

@@ -42,6 +42,7 @@ from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import operations, surveys
 from swarm_agent.data.operations.planning import read_secret
 from swarm_agent.data.operations.steps import get_rule
+from swarm_agent.data.placement import fit
 
 log = logging.getLogger(__name__)
 
@@ -95,8 +96,10 @@ def _prepare_standby(store: Store, node_id: str) -> Iterator[VolumeStep]:
     own = {v.id: s for v in store.volumes.all() for s in v.standbys if s.node_id == node_id and s.snapshot}
     if images := _list_images(store, own, node_id):
         hour = max(standby.snapshot for standby in own.values()) // defaults.HOUR
-        digest = blake2b(" ".join(sorted(images)).encode(), digest_size=6).hexdigest()
-        yield VolumeStep(id=f"images-{hour}-{digest}", action="image", other_images=images)
+        services = {user.service.id: user.service for user in data_map.list_group_users(store, own)}
+        paths = tuple(sorted({path for one in services.values() for path in fit.list_plain_binds(one)}))
+        digest = blake2b(" ".join((*sorted(images), *paths)).encode(), digest_size=6).hexdigest()
+        yield VolumeStep(id=f"images-{hour}-{digest}", action="image", other_images=images, names=paths)
 
 
 def _list_images(store: Store, names: Iterable[str], node_id: str) -> dict[str, tuple[str, ...]]:
@@ -105,8 +108,7 @@ def _list_images(store: Store, names: Iterable[str], node_id: str) -> dict[str, 
     if node is None or node.feature_level < features.LEVEL_12:
         return {}
     for user in {user.service.id: user for user in data_map.list_group_users(store, names)}.values():
-        spec = user.service.spec
-        if defaults.is_replicated(spec) and (image := defaults.container(spec.task_template).image):
+        for image in fit.list_images(store, user.service):
             logins = assignments.list_logins(store, user.service, sketch_task(user.service, user.slot))
             images[image] = logins.get(image, ())
     return images

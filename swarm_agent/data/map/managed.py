@@ -261,11 +261,6 @@ def has_failed(volume: ManagedVolume, standby: VolumeStandby) -> bool:
     return bool(standby.error) and standby.attempted_at > volume.lost_at > 0
 
 
-def rank_standbys(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
-    """The promotable standbys in the order to try them: one that has failed comes after all others."""
-    return sorted(list_promotable(view, volume), key=lambda s: s.attempted_at if has_failed(volume, s) else 0)
-
-
 def get_hostname(view: View, node_id: str) -> str:
     return claims.make_copy(view, node_id).hostname
 

@@ -50,7 +50,7 @@ def list_fitting(view: View, usage: ClusterUsage, names: Sequence[str], tool: st
     """Return the active nodes that can run all tasks of these volumes, and have the tool if one is named."""
     users = data_map.list_group_users(view, names)
     nodes = (n for n in usage.rows.values() if takes_tasks(n) and tool in ("", *n.description.volume_tools))
-    return [node for node in nodes if not fit.find_misfit(view, usage, users, node)]
+    return [node for node in nodes if not fit.describe_move_refusal(view, usage, users, node)]
 
 
 def rank_nodes(

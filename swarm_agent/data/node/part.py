@@ -26,6 +26,7 @@ from swarm_agent.data.node.foreign_data.second_server import SecondServerGuard
 from swarm_agent.data.node.inherited_volumes import describe_unkept, inherit_volumes
 from swarm_agent.data.node.path_check import InspectPath, PathChecker
 from swarm_agent.data.node.pool_monitor import PoolMonitor, ReadPool
+from swarm_agent.data.node.standby_preparer import StandbyPreparer, prepares_standby
 from swarm_agent.data.node.volume_steps import StepExecutor, StepRunner
 from swarm_agent.data.node.volume_support import delete_abandoned, find_pool_shortage, thaw_abandoned
 from swarm_agent.stacks.node.mount_folders import MountFolders
@@ -94,6 +95,7 @@ class NodeVolumes(NodePart):
         open_pool: Callable[[str], ReadPool | None],
         list_tools: Callable[[int, str], tuple[str, ...]],
         create_executor: Callable[[], StepExecutor] | None,
+        inspect_path: InspectPath,
     ) -> None:
         config = self._config = member.context.config
         self._member, self._list_tools = member, list_tools
@@ -101,9 +103,11 @@ class NodeVolumes(NodePart):
         member.describer.on_pooled = self._pool.set_volumes
         thaw_abandoned(config.state_dir)
         delete_abandoned(config.state_dir, config.volume_pool)
+        images, state_dir = member.workload.worker.images, member.node_files.state_dir
+        self._standby = StandbyPreparer(images, inspect_path, state_dir, member.describer.report_change)
         self._steps = StepRunner(
             create_executor or self._create_executor,
-            member.workload.worker.images,
+            images,
             member.session.report_volume,
             member.describer.send,
             config.state_dir,
@@ -128,17 +132,17 @@ class NodeVolumes(NodePart):
         self._member.describer.due.set()  # the node's tools depend on the pool
 
     def list_loops(self) -> dict[str, LoopFunction]:
-        return {"volume pool": self._pool.run}
+        return {"volume pool": self._pool.run, "host paths of standbys": self._standby.watch_paths}
 
     def list_troubles(self) -> list[Trouble]:
-        return self._steps.list_missing_images()
+        return self._standby.list_missing_images()
 
     def describe(self, description: NodeDescription) -> NodeDescription:
         port, pool = self._config.volume_port, self._config.volume_pool
         return replace(description, volume_tools=self._list_tools(port, pool), volume_port=port)
 
     def add_status(self, description: NodeDescription) -> NodeDescription:
-        return replace(description, pool=self._pool.state)
+        return replace(description, pool=self._pool.state, standby_needs=self._standby.describe())
 
     def update_conditions(self) -> None:
         if pool := self._config.volume_pool:
@@ -149,9 +153,11 @@ class NodeVolumes(NodePart):
         if isinstance(order, VolumeSteps):
             self._pool.expect(order.confirmed, order.expected, kept=order.kept, has_unsent=order.has_unsent)
             with self._member.supervisor.contain("volume steps"):
-                self._steps.assign(order.steps)
+                self._standby.assign(next(filter(prepares_standby, order.steps), None))
+                self._steps.assign([step for step in order.steps if not prepares_standby(step)])
 
     def drop_orders(self) -> None:
+        self._standby.assign(None)
         self._steps.assign(())
 
     async def prepare_mounts(self, context: TaskContext, mounts: list[Json]) -> list[Json]:
@@ -172,4 +178,5 @@ class NodeVolumes(NodePart):
             log.warning("shutting down without a last snapshot: a standby may lack the latest writes")
 
     async def stop(self) -> None:
+        await self._standby.close()
         await self._steps.close()

@@ -12,14 +12,12 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from swarm_agent.core.agent.engine.images import Images
-from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.objects.errors import SwarmError
-from swarm_agent.core.objects.examination import Trouble
 from swarm_agent.core.objects.limits import TEXT
-from swarm_agent.core.objects.spec.hidden_values import hide_in_error
 from swarm_agent.core.objects.volume_steps import DamagedBackup, VolumeReport, VolumeStep
 from swarm_agent.core.system.backoff import generate_backoff
 from swarm_agent.core.system.waiting import cancel_tasks
+from swarm_agent.data.node.standby_preparer import pull_others
 from swarm_agent.data.node.volume_support import FOLDER, locate_journal
 
 log = logging.getLogger(__name__)
@@ -28,7 +26,6 @@ LOAD_FOLDER = "_load"  # it is empty unless a verification is loading a dump; no
 PROGRESS_INTERVAL_S = 0.5
 DESCRIBE_RETRY_S = 1.0
 SURVEY_RETRY_S = (0.5, 15.0)  # first and longest
-PULL_RETRY_S = (15.0, 300.0)
 _CHANGE_VOLUMES = ("activate", "adopt", "reattach", "prune", "survey")
 _NEED_CURRENT_DATA = ("snapshot", "serve", "backup", "reattach", "pull")
 
@@ -68,15 +65,12 @@ class StepRunner:
         self._assigned: dict[str, asyncio.Task[None]] = {}
         self._running: dict[asyncio.Task[None], str] = {}  # with its volume; includes cancelled ones
         self._results: dict[str, VolumeReport] = {}
-        self._pull_errors: dict[str, Exception] = {}  # by image, of those that a failover to here needs
         self._cleanups: list[asyncio.Task[None]] = []
         if any((self._folder / LOAD_FOLDER).glob("*")):
             self._cleanups.append(asyncio.create_task(self._remove_scratch(), name="remove a load's remains"))
 
     def assign(self, steps: Sequence[VolumeStep]) -> None:
         wanted = {step.id for step in steps}
-        images = {image for step in steps if not step.volume for image in step.other_images}
-        self._pull_errors = {image: err for image, err in self._pull_errors.items() if image in images}
         for id_ in [id_ for id_ in self._assigned if id_ not in wanted]:
             self._assigned.pop(id_).cancel()
             self._results.pop(id_, None)
@@ -91,18 +85,6 @@ class StepRunner:
                 key = step.id if step.action == "verify" else step.volume
                 self._assigned[step.id], self._running[task] = task, key
                 task.add_done_callback(self._running.pop)
-
-    def list_missing_images(self) -> list[Trouble]:
-        """Return the images that this standby cannot pull. An unavailable engine has its own finding."""
-        return [
-            Trouble(
-                code="STANDBY_IMAGE_MISSING",
-                entry=image,
-                what=f"this standby cannot pull {image}: {hide_in_error(str(err))}",
-            )
-            for image, err in self._pull_errors.items()
-            if not isinstance(err, EngineUnreachable)
-        ]
 
     async def prepare_start(self, name: str, is_owner: bool) -> None:
         """Make a volume ready for a task. Raises SwarmError if this node owns it and lacks its data."""
@@ -154,30 +136,11 @@ class StepRunner:
             text = str(err)[:TEXT] or type(err).__name__
             return VolumeReport(id=step.id, error=text, damage=text if isinstance(err, DamagedBackup) else "")
 
-    async def _pull_others(self, step: VolumeStep) -> dict[str, Exception]:
-        """Pull the step's other images, and return the errors. Each task pulls its image again."""
-        errors: dict[str, Exception] = {}
-        for image, logins in step.other_images.items():
-            try:
-                await self._images.ensure(image, logins, refresh=False)
-            except (SwarmError, OSError) as err:
-                log.warning("cannot pull %s before its task moves here: %s", image, err)
-                errors[image] = err
-        return errors
-
-    async def _prepare_standby(self, step: VolumeStep) -> None:
-        """Pull until this node has every image, because a failover's tasks cannot start without them."""
-        for delay in generate_backoff(*PULL_RETRY_S):
-            self._pull_errors = await self._pull_others(step)
-            if not self._pull_errors:
-                return
-            await asyncio.sleep(delay)
-
     async def _execute(self, step: VolumeStep) -> VolumeReport | None:
         if step.action == "image":
             if step.image:
                 await self._images.ensure(step.image, step.logins)
-            await (self._pull_others(step) if step.volume else self._prepare_standby(step))
+            await pull_others(self._images, step)
             return None
         if step.action in _NEED_CURRENT_DATA or step.operation == "prune":
             for name in step.names if step.action == "snapshot" else (step.volume,):

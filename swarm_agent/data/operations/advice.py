@@ -28,8 +28,9 @@ from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolu
 from swarm_agent.core.objects.volumes import TEMPLATED, has_copy, list_volume_keys
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.tables import remember
-from swarm_agent.data.failover import owners, rules, writes
+from swarm_agent.data.failover import owners, rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, other_copies
+from swarm_agent.data.placement.fit import MisfitKind
 
 UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
 MAX_UNRECORDED = 3  # copies that one message offers
@@ -44,7 +45,7 @@ def format_recovery(view: View, volume: ManagedVolume, now: int = 0) -> str:
     if leading := _find_leading(view, volume):
         return f"it has no standby, and follows {leading.id}: {format_recovery(view, leading)}"
     errors = (f"a failover failed ({s.error}); " for s in volume.standbys if managed.has_failed(volume, s))
-    standbys = managed.rank_standbys(view, volume)
+    standbys = standby_ranking.rank_standbys(view, volume)
     if standbys and rules.find_outage(view, volume):
         remedies = [_format_standbys(view, volume, standbys[0], now)]
     elif owners.is_rewound(view, volume) and not managed.is_missing(view, volume):
@@ -129,7 +130,7 @@ def describe_newer_copy(view: View, volume: ManagedVolume) -> str:
     """Name the copies of a lost volume that may be newer than its backup, with their commands; "" if none."""
     if not volume.epoch or not managed.is_lost(view, volume):
         return ""
-    if standbys := managed.rank_standbys(view, volume):
+    if standbys := standby_ranking.rank_standbys(view, volume):
         places = [standbys[0].node_id]
         since = f" with the snapshot of {_format_time(standbys[0].snapshot)}"
         remedies = [_format_failover(view, volume, standbys[0])]
@@ -216,10 +217,19 @@ def _format_failover(view: View, volume: ManagedVolume, standby: VolumeStandby, 
         f"to continue on {managed.get_hostname(view, standby.node_id)} and lose {lost}{more}{emptied}, "
         f"{run} swarmctl volume failover {volume.id} --accept-loss {loss}{force}"
     )
+    if misfit := describe_misfit(view, volume, standby):
+        text += f" (but {misfit})"
     newer = _choose_copy(view, volume, [c for c in volume.copies if c.name and c.at > standby.snapshot])
     if newer and newer.reason == "diverged":  # a moved copy equals the snapshot of its move
         text += f"; {_format_copy_restore(view, volume, newer)}"
     return text
+
+
+def describe_misfit(view: View, volume: ManagedVolume, standby: VolumeStandby) -> str:
+    """Return what a standby is known to lack for the tasks of the volume's group, or ""."""
+    node = view.nodes.get(standby.node_id)
+    misfit = node and standby_ranking.find_group_misfit(view, None, volume.id, node)
+    return misfit.text if misfit and misfit.kind > MisfitKind.UNCHECKED else ""
 
 
 def _format_standbys(view: View, volume: ManagedVolume, standby: VolumeStandby, now: int) -> str:

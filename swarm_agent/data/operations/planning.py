@@ -27,7 +27,7 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import find_details, has_copy
 from swarm_agent.core.store import View, rehearsal
-from swarm_agent.data.failover import rules, writes
+from swarm_agent.data.failover import rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, node_ranking, other_copies, sharing
 from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.map.groups import VolumeUser
@@ -113,7 +113,10 @@ class VolumePlanner:
         """
         view, usage, names = self._view, self._usage, names or data_map.list_group(self._view, name)
         nodes = node_ranking.list_fitting(view, usage, names, tool)
-        return node_ranking.rank_nodes(view, usage, nodes, names, penalty=lambda node: (node.id == failed,))
+        users = data_map.list_group_users(view, names)
+        return node_ranking.rank_nodes(
+            view, usage, nodes, names, penalty=lambda n: (n.id == failed, fit.is_lacking(view, users, n))
+        )
 
     def plan_move(self, volume: ManagedVolume, target: Node) -> list[ManagedVolume]:
         if volume.owner == target.id:
@@ -139,7 +142,7 @@ class VolumePlanner:
                 raise FailedPrecondition(_describe_namesake(self._view, member.id, target))
             changed.append(self._begin(member, existing=existing, **fields))
         users = data_map.list_group_users(self._view, [member.id for member in group])
-        if misfit := self._find_misfit(users, target):
+        if misfit := self._describe_refusal(users, target):
             raise FailedPrecondition(misfit)
         return changed
 
@@ -188,30 +191,20 @@ class VolumePlanner:
                 "move it without losing data, use swarmctl volume move"
             )
         volume = max(unit, key=lambda member: member.lost_at)
-        standbys = [s for s in managed.rank_standbys(view, volume) if node_id in ("", s.node_id)]
+        ranked = standby_ranking.rank_standbys(view, volume, self._usage, max_loss=max_loss, now=self._now)
+        standbys = [s for s in ranked if node_id in ("", s.node_id)]
         if not standbys:
             where = f" on {managed.get_hostname(view, node_id)}" if node_id else ""
             whole = f" of {' and '.join(member.id for member in unit)} from one instant" if unit[1:] else ""
             raise FailedPrecondition(
                 f"volume {volume.id} has no available standby with a snapshot{whole}{where}"
             )
-        names = data_map.list_group(view, volume.id)
-        users = [user for user in data_map.list_group_users(view, names) if set(user.written) & set(names)]
-        standby = min(
-            standbys,
-            key=lambda s: (
-                "btrfs" not in self._usage.rows[s.node_id].description.volume_tools,
-                bool(self._find_misfit(users, self._usage.rows[s.node_id])),
-                writes.estimate_loss(view, volume, s, self._now) > max_loss,
-            ),
-        )
-        target, loss = (
-            self._usage.rows[standby.node_id],
-            writes.estimate_loss(view, volume, standby, self._now),
-        )
+        standby = standbys[0]
+        target, loss = self._usage.rows[standby.node_id], writes.estimate_loss(view, volume, standby, self._now)
         check_tool(target, "btrfs")
-        if misfit := self._find_misfit(users, target):
-            raise FailedPrecondition(misfit)
+        misfit = standby_ranking.find_group_misfit(view, self._usage, volume.id, target)
+        if misfit is not None and misfit.kind is fit.MisfitKind.REFUSED:
+            raise FailedPrecondition(misfit.text)
         if loss > max_loss:
             loss = writes.forecast_loss(view, volume, standby, self._now)
             raise FailedPrecondition(
@@ -492,7 +485,7 @@ class VolumePlanner:
             text = f"no active node has {tools} and can run the tasks of volume {name}"
             users, rows = data_map.list_users(self._view, name), self._usage.rows.values()
             equipped = (n for n in rows if takes_tasks(n) and "restic" in n.description.volume_tools)
-            if misfit := min(filter(None, (self._find_misfit(users, n) for n in equipped)), default=""):
+            if misfit := min(filter(None, (self._describe_refusal(users, n) for n in equipped)), default=""):
                 text = f"no node can take volume {name}: {misfit}. Change the service or the node, and repeat"
             raise FailedPrecondition(text)
         return nodes[0]
@@ -502,8 +495,8 @@ class VolumePlanner:
             return "fail"
         return "replace" if volume.replicated and operations.is_superseded(copy) else "keep"
 
-    def _find_misfit(self, users: list[VolumeUser], node: Node) -> str:
-        return fit.find_misfit(self._view, self._usage, users, node)
+    def _describe_refusal(self, users: list[VolumeUser], node: Node) -> str:
+        return fit.describe_move_refusal(self._view, self._usage, users, node)
 
     def _check_idle(self, volume: ManagedVolume) -> None:
         if volume.operation is not None and data_map.is_busy(volume):
@@ -535,7 +528,7 @@ class VolumePlanner:
             return
         if not takes_tasks(target):
             raise FailedPrecondition(f"node {target.description.hostname} is {state_of(target)}")
-        if misfit := self._find_misfit(data_map.list_users(self._view, volume.id), target):
+        if misfit := self._describe_refusal(data_map.list_users(self._view, volume.id), target):
             raise FailedPrecondition(misfit)
 
     def _check_fenced(self, volume: ManagedVolume, *, force: bool) -> None:

@@ -155,7 +155,7 @@ class VolumePolicyPass:
             tx.put(operations.begin(volume, operation, tx.now))
 
     def _fail_over(self) -> None:
-        verdict = rules.judge(self._tx.view, self._volume)
+        verdict = rules.judge(self._tx.view, self._volume, self._tx.usage)
         if verdict is None or verdict.awaits_fence:
             return
         if verdict.due and self._is_due(verdict.due):

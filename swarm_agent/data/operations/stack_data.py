@@ -221,7 +221,8 @@ def plan_move(
     for data in common:
         if data.copy.node_id != target.id and not data.is_path and data.name not in changed:
             changed |= {one.id: one for one in planner.plan_move(planner.load(data.name), target)}
-    if misfit := fit.find_misfit(view, usage, data_map.list_group_users(view, list(changed)), target):
+    users = data_map.list_group_users(view, list(changed))
+    if misfit := fit.describe_move_refusal(view, usage, users, target):
         raise FailedPrecondition(misfit)
     return list(changed.values())
 

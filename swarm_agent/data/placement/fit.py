@@ -1,11 +1,24 @@
-"""Decides whether the tasks of a group of volumes can all run on a node. Pure."""
+"""Decides whether the tasks of a group of volumes can all run on a node, and if not, why. Pure.
+
+Moves, failovers, the choice of standbys and all messages about them read ``find_misfit``:
+
+1. A node that the scheduler refuses gets neither a move nor a failover, and is replaced as a standby.
+2. A node that lacks a host path which another node has gets no move, and does not become a standby.
+3. Any missing image or host path lowers a node's rank, and a clean shutdown then keeps the grace period.
+   For a failover, so does one that the standby has not confirmed yet.
+
+A failover is not refused for a path or an image, because an outage of a registry would then leave no standby.
+"""
 
 from __future__ import annotations
 
+import enum
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from swarm_agent.core.control.scheduler.feasibility import (
+    TEXTS,
     Requirements,
     demand_of,
     options_of,
@@ -16,53 +29,153 @@ from swarm_agent.core.control.scheduler.feasibility import (
 from swarm_agent.core.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage
 from swarm_agent.core.control.tasks import at_work
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.labels.host_paths import list_paths
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.stored.records import Node, Revision
+from swarm_agent.core.objects.stored.records import Node, Revision, Service
+from swarm_agent.core.objects.volumes import TEMPLATED, list_binds
 from swarm_agent.core.store import View
 from swarm_agent.data.map import data_map, groups
 from swarm_agent.data.map.groups import VolumeUser
-from swarm_agent.data.placement.host_paths import build_filter, ignore_absent, replace_filter
+from swarm_agent.data.placement.host_paths import build_filter, replace_filter
 
 
-def find_misfit(view: View, usage: ClusterUsage, users: Sequence[VolumeUser], node: Node) -> str:
-    """Return why one of the slots, or all of them together, cannot run on a node; "" if they can."""
-    moving, host = {user.service.id for user in users}, node.description.hostname
-    arriving = []
-    for user in users:
-        revision = view.revisions.get(user.service.revision_id)
-        if revision is None or defaults.is_global(user.service.spec) or user.service.one_off is not None:
-            continue
-        requirements = demand_of(revision, view)
-        is_here = any(at_work(t) and t.node_id == node.id for t in data_map.list_slot_tasks(view, [user]))
-        if is_here and not static_refusal(requirements, node):
-            continue  # its reservations and ports are counted already
-        if text := _describe_refusal(view, usage, user, revision, requirements, moving, node):
-            return f"{user.name} cannot run on {host}: {text}"
-        arriving.append((user, requirements))
-    use = usage.nodes.get(node.id) or NodeUsage()
-    if refusal(_sum_reservations(view, arriving), node, use, 0, ""):
-        names = ", ".join(sorted({user.service.spec.name or "" for user, _ in arriving}))
-        return f"the tasks of {names} cannot all run on {host}: insufficient resources for their reservations"
-    return ""
+class MisfitKind(enum.IntEnum):
+    """The gravest comes last."""
+
+    UNCHECKED = 1  # the node has not reported an image or a host path yet
+    IMAGE = 2  # the node, a standby, cannot pull it
+    PATH = 3  # the node lacks a host path, and the scheduler knows no better one
+    PATH_ELSEWHERE = 4  # another node has it
+    REFUSED = 5  # any other filter of the scheduler rejects the node
+
+
+class Misfit(NamedTuple):
+    kind: MisfitKind
+    text: str
+
+
+def find_misfit(
+    view: View, usage: ClusterUsage | None, users: Sequence[VolumeUser], node: Node
+) -> Misfit | None:
+    """Return the gravest reason why one of the slots, or all of them together, cannot run on a node.
+
+    Without ``usage``, the node's state and its other tasks do not count.
+    """
+    slots = [
+        (user, revision)
+        for user in users
+        if (revision := view.revisions.get(user.service.revision_id))
+        and not defaults.is_global(user.service.spec)
+        and user.service.one_off is None
+    ]
+    if text := _describe_refusal(view, usage, slots, {user.service.id for user in users}, node):
+        return Misfit(MisfitKind.REFUSED, text)
+    found = (
+        Misfit(kind, _name_slot(user, node, cause))
+        for user, revision in slots
+        for kind, cause in _list_lacks(view, user, revision, node)
+    )
+    return max(found, key=lambda one: one.kind, default=None)
+
+
+def describe_move_refusal(view: View, usage: ClusterUsage, users: Sequence[VolumeUser], node: Node) -> str:
+    """Return why data that has a choice must not go to a node, or ""."""
+    misfit = find_misfit(view, usage, users, node)
+    return misfit.text if misfit and misfit.kind >= MisfitKind.PATH_ELSEWHERE else ""
+
+
+def is_lacking(view: View, users: Sequence[VolumeUser], node: Node) -> bool:
+    """Return whether a node is known to lack something that the slots need."""
+    misfit = find_misfit(view, None, users, node)
+    return misfit is not None and misfit.kind > MisfitKind.UNCHECKED
+
+
+def list_images(view: View, service: Service) -> list[str]:
+    """Return the images that a standby pulls for a service."""
+    revision = view.revisions.get(service.revision_id)
+    step = revision.pre_start.image if revision and revision.pre_start else ""
+    images = (defaults.container(service.spec.task_template).image, step)
+    return list(filter(None, images)) if defaults.is_replicated(service.spec) else []
+
+
+def list_plain_binds(service: Service) -> list[str]:
+    """Return the host paths that a standby checks for a service. The scheduler tracks only labelled ones."""
+    binds = list_binds(service.spec.task_template) if defaults.is_replicated(service.spec) else ()
+    needed = (one.source or "" for one in binds if not (one.bind_options and one.bind_options.create_mountpoint))
+    return [path for path in needed if TEMPLATED not in path and path not in list_paths(service.spec.labels)]
+
+
+def _name_slot(user: VolumeUser, node: Node, cause: str) -> str:
+    return f"{user.name} cannot run on {node.description.hostname}: {cause}"
+
+
+def _is_assigned(view: View, user: VolumeUser, node: Node) -> bool:
+    return any(at_work(task) and task.node_id == node.id for task in data_map.list_slot_tasks(view, [user]))
 
 
 def _describe_refusal(
     view: View,
-    usage: ClusterUsage,
-    user: VolumeUser,
-    revision: Revision,
-    requirements: Requirements,
+    usage: ClusterUsage | None,
+    slots: Sequence[tuple[VolumeUser, Revision]],
     moving: set[str],
     node: Node,
 ) -> str:
-    preferences = preferences_of(revision, user.service, view, usage)
-    together = tuple(id_ for id_ in preferences.with_hard if id_ not in moving)
-    paths = build_filter(view, user.service, revision, options_of(user.service).backed_up_paths)
-    preferences = ignore_absent(replace_filter(preferences, paths))._replace(held=(), with_hard=together)
-    if not (code := refusal_of(usage, requirements, preferences, node)):
+    """Apply the scheduler's filters, except that of host paths. ``moving``: the ids of the services."""
+    arriving = []
+    for user, revision in slots:
+        requirements = demand_of(revision, view)
+        static = static_refusal(requirements, node)
+        if usage is None and static:
+            return _name_slot(user, node, TEXTS[static](1))
+        if usage is None or (not static and _is_assigned(view, user, node)):
+            continue  # the reservations and ports of an assigned task are counted already
+        preferences = replace_filter(preferences_of(revision, user.service, view, usage), None)
+        together = tuple(id_ for id_ in preferences.with_hard if id_ not in moving)
+        preferences = preferences._replace(held=(), with_hard=together)
+        if code := refusal_of(usage, requirements, preferences, node):
+            (reason,) = reasons(usage, view, requirements, preferences, {code: 1}, node.id)
+            return _name_slot(user, node, reason.best or reason.text)
+        arriving.append((user, requirements))
+    if usage is None:
         return ""
-    (reason,) = reasons(usage, view, requirements, preferences, {code: 1}, node.id)
-    return reason.best or reason.text
+    if not refusal(_sum_reservations(view, arriving), node, usage.nodes.get(node.id) or NodeUsage(), 0, ""):
+        return ""
+    names = ", ".join(sorted({user.service.spec.name or "" for user, _ in arriving}))
+    host = node.description.hostname
+    return f"the tasks of {names} cannot all run on {host}: insufficient resources for their reservations"
+
+
+def _list_lacks(
+    view: View, user: VolumeUser, revision: Revision, node: Node
+) -> Iterator[tuple[MisfitKind, str]]:
+    """Yield the host paths and images that a slot would miss on a node."""
+    service = user.service
+    paths = build_filter(view, service, revision, options_of(service).backed_up_paths)
+    if paths is not None and node.id not in paths.nodes:
+        kind = MisfitKind.UNCHECKED if paths.is_checking else MisfitKind.PATH
+        is_elsewhere = paths.nodes and not _is_assigned(view, user, node)
+        yield MisfitKind.PATH_ELSEWHERE if is_elsewhere else kind, paths.explain(1)
+    if service.stopped_at or not defaults.is_replicated(service.spec) or not defaults.replicas(service.spec):
+        return
+    known, is_asked = node.description.standby_needs, _is_asked(view, user, node)
+    for kind, noun, lack, names in (
+        (MisfitKind.PATH, "host path", "is missing", list_plain_binds(service)),
+        (MisfitKind.IMAGE, "image", "cannot be pulled", list_images(view, service)),
+    ):
+        for name in names:
+            if known.get(name) is False:
+                yield kind, f"{noun} {name} {lack} there"
+            elif is_asked and name not in known:
+                yield MisfitKind.UNCHECKED, f"the node has not confirmed {noun} {name} yet"
+
+
+def _is_asked(view: View, user: VolumeUser, node: Node) -> bool:
+    """Return whether the node reports on the slot's images and host paths, as its standby."""
+    if view.cluster is None or min(view.cluster.feature_level, node.feature_level) < features.LEVEL_14:
+        return False
+    volumes = filter(None, map(view.volumes.get, user.mounts))
+    return any(one.node_id == node.id and one.snapshot for volume in volumes for one in volume.standbys)
 
 
 def _sum_reservations(view: View, arriving: Sequence[tuple[VolumeUser, Requirements]]) -> Requirements:

@@ -32,8 +32,10 @@ from swarm_agent.core.objects.stored.volume_records import ManagedVolume, Volume
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import Store
 from swarm_agent.data.departures import project_files
+from swarm_agent.data.failover import standby_ranking
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.operations import operations
+from swarm_agent.data.operations import advice, operations
+from swarm_agent.data.placement import fit
 
 HORIZON_S: Final = (
     60.0  # of the model's clock: restarts wait for seconds, and rolling updates go on meanwhile
@@ -170,7 +172,8 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     ]
     at_risk = [claim for claim in at_risk if not (quorum and _is_replaceable(store, claim))]
     owned, now_ns = {volume.id: volume for volume in managed.list_owned_by(store, gone)}, model.now
-    standbys = {name: managed.list_promotable(store, volume) for name, volume in owned.items()}
+    standbys = {name: standby_ranking.rank_standbys(store, volume) for name, volume in owned.items()}
+    misfits = {n: advice.describe_misfit(store, owned[n], best[0]) for n, best in standbys.items() if best}
     delays = _list_grace_periods(store, owned)
     for volume in owned.values():
         model.write(msgspec.structs.replace(volume, lost_at=volume.lost_at or now_ns + int(silence * SECOND)))
@@ -180,6 +183,8 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         _complete_volume_operations(model)
         concerned = {service_id for service_id, _ in (*ended, *before.waiting)}
         after = _slots(task for id_ in concerned for task in store.tasks.by("service", id_))
+    lacks = _list_lacks(store, owned, after)
+    after = {key: task for key, task in after.items() if key not in lacks}
     placed, stranded = [], []
     for key, task in ended.items():
         if _is_global(store, task):
@@ -188,7 +193,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         if now is not None and now.node_id and now.node_id not in left:
             placed.append(Placed(task.service_name, task.slot, _host(store, task), _host(store, now)))
         else:
-            stranded.append(_stranded(store, task) if quorum else _left_alone(store, task))
+            stranded.append(_stranded(store, task, lacks.get(key)) if quorum else _left_alone(store, task))
     for key in before.waiting:
         now = after.get(key)
         if now is not None and now.node_id:
@@ -217,7 +222,12 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         or any(one.seconds is None for one in interrupted),
         volumes=tuple(
             _add_recovery(
-                store, _strand_volume(store, c, left), owned.get(c.volume), now_ns, standbys.get(c.volume, ())
+                store,
+                _strand_volume(store, c, left),
+                owned.get(c.volume),
+                now_ns,
+                standbys.get(c.volume, ()),
+                misfits.get(c.volume, ""),
             )
             for c in sorted(at_risk, key=lambda c: c.id)
         ),
@@ -233,6 +243,18 @@ def _list_unrouted(store: Store, lost: tuple[str, ...]) -> tuple[str, ...]:
         return ()
     routed = (one for one in store.services.all() if options_of(one).routes and one.one_off is None)
     return tuple(sorted(one.spec.name or "" for one in routed))
+
+
+def _list_lacks(store: Store, names: Iterable[str], after: dict[Slot, Task]) -> dict[Slot, str]:
+    """Return the slots of these volumes whose node lacks an image or a host path, which the model ignores."""
+    found: dict[Slot, str] = {}
+    for user in data_map.list_group_users(store, names):
+        task = after.get((user.service.id, user.slot))
+        node = store.nodes.get(task.node_id) if task else None
+        misfit = node and fit.find_misfit(store, None, [user], node)
+        if misfit and misfit.kind > fit.MisfitKind.UNCHECKED:
+            found[user.service.id, user.slot] = misfit.text
+    return found
 
 
 def _list_grace_periods(store: Store, names: Iterable[str]) -> dict[str, float]:
@@ -279,8 +301,9 @@ def _add_recovery(
     volume: ManagedVolume | None,
     now: int,
     standbys: Sequence[VolumeStandby] = (),
+    misfit: str = "",
 ) -> StrandedVolume:
-    """What a standby or a backup would save. ``volume``, ``standbys``: as before any failover."""
+    """What a standby or a backup would save. The last arguments are from before any failover."""
     if volume is None:
         return stranded
     if standbys:
@@ -290,7 +313,7 @@ def _add_recovery(
             f"it would fail over to {stranded.after}" if stranded.after else f"the rest is on standby {host}"
         )
         writes = f'the last {seconds} s of writes to volume "{volume.id}"'
-        text = f"{writes} would be lost with {stranded.node}; {then}"
+        text = f"{writes} would be lost with {stranded.node}; {then}" + (misfit and f", but {misfit}")
         stranded = msgspec.structs.replace(stranded, text=text, loss_seconds=seconds)
     if volume.last_backup is not None:
         seconds = max(0, round((now - volume.last_backup.at) / SECOND))
@@ -406,11 +429,11 @@ def _interrupted(
         yield Interrupted(tasks[0].service_name, seconds)
 
 
-def _stranded(store: Store, task: Task) -> Stranded:
+def _stranded(store: Store, task: Task, lack: str | None) -> Stranded:
     slot = (one for one in store.tasks.by("service", task.service_id) if one.slot_key == task.slot_key)
     reasons = next((one.reasons for one in slot if live(one) and not one.node_id), ())
     told = tuple(f"{reason.text}: {reason.best}" if reason.best else reason.text for reason in reasons)
-    return Stranded(task.service_name, task.slot, _host(store, task), told)
+    return Stranded(task.service_name, task.slot, _host(store, task), (lack,) if lack else told)
 
 
 def _left_alone(store: Store, task: Task) -> Stranded:

@@ -7,9 +7,9 @@ from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL, NodeCondition
 from swarm_agent.core.objects.stored.volume_records import VolumeStandby
-from swarm_agent.data.failover import replication
+from swarm_agent.data.failover import replication, standby_ranking
 from swarm_agent.data.failover.replication import ReplicationPass, compute_due_time
-from swarm_agent.data.map import data_map, managed
+from swarm_agent.data.map import data_map
 from swarm_agent.data.operations.planning import VolumePlanner
 from tests.lib.data_world import GROUP, NOW, STANDBYS, keep, operate, result
 
@@ -131,7 +131,7 @@ def test_standby_comes_last_only_after_a_failover_of_this_outage_has_failed(worl
         "a", "n1", {"n2": 4, "n3": 3}, results=result("failover", "full", finished_at=5), **outage
     )
     standbys = replace(volume.standbys[0], error=error, attempted_at=5), volume.standbys[1]
-    assert managed.rank_standbys(world.store, replace(volume, standbys=standbys))[0].node_id == first
+    assert standby_ranking.rank_standbys(world.store, replace(volume, standbys=standbys))[0].node_id == first
 
 
 @pytest.mark.parametrize(

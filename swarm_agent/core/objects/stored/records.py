@@ -200,6 +200,8 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     unlimited_logs: bool = False  # the engine does not rotate them (feature level 11)
     unchanged_files: dict[str, bool] = {}  # by volume: it equals its project's files (feature level 12)
     pool: PoolState | None = None  # feature level 13
+    # Feature level 14. Whether a standby has each image and host path that it was asked to check.
+    standby_needs: dict[str, bool] = {}
 
 
 class NodeStatus(Part, frozen=True, kw_only=True):

@@ -44,7 +44,7 @@ options:
     type: str
   failover:
     description:
-      - Continue on a standby because the owner is lost, or its engine or pool keeps a writer from running.
+      - Continue on a standby because the owner is lost, or a fault of that node keeps a writer from running.
         This loses the writes since the standby's snapshot.
       - Never moves a volume whose owner is available. Nothing changes then, and the task fails if O(node)
         is another node.

@@ -223,6 +223,7 @@ LEVELS: dict[int, Level] = {
             "restarts of an agent that the leader waits for, without a longer heartbeat period",
             "a reason code for tasks that lack a network or a published port",
             "the images and host paths that a standby has",
+            "the return of a failover whose tasks cannot start",
         )
     ),
 }

@@ -18,6 +18,8 @@ either side, so it must be idempotent. Success is reported only once the result 
     ``snapshot`` into the pool. ``final``: the writer has stopped; compare content.
 ``seal``
     Fail if any running container can write to the volume. A missing volume is no error.
+``compare``
+    Like ``seal``, and fail unless the volume is unchanged since ``snapshot`` (feature level 14).
 ``stage``
     Copy the Docker volume into the staging directory of this node's pool (feature level 6). ``final``: as
     for ``pull``.

@@ -1,4 +1,4 @@
-"""Ranks the standbys for a failover. The planner, the rules, the advice and ``whatif`` share this order. Pure.
+"""Ranks the standbys for a failover. Plans, rules, advice and ``whatif`` share this order. Pure.
 
 Each rule decides between the standbys that the earlier ones rank equally:
 

@@ -35,7 +35,7 @@ from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.objects.volumes import is_within
 from swarm_agent.core.rpc.messages import Up, VolumeReports, VolumeSteps
 from swarm_agent.core.store import ApplyResult, Change, Group, Put, Store, rehearsal
-from swarm_agent.data.failover import owners, standby_pools, writes
+from swarm_agent.data.failover import owners, returns, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_for_backup
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.map.groups import VolumeUser
@@ -122,12 +122,13 @@ def _build_step(
     running = {n for v in covered for o in v.operations for n in (o.snapshot, o.parent)}
     retain = running | {s.snapshot for v in covered for s in v.standbys}
     node_id = volume.owner if serves else operations.get_executor(volume, operation)
+    retain |= {failover.snapshot for failover in map(returns.get_undoable, covered) if failover}
     kept = {copy.snapshot for v in covered for copy in v.copies if copy.node_id == node_id}
     if name == "snapshot":  # a snapshot that the target has kept may be the only common parent
         retain |= {copy.snapshot for v in covered for copy in v.copies if copy.node_id == operation.target}
     step = VolumeStep(
         id=operations.make_step_id(volume, operation),
-        action=name,
+        action="compare" if name == "compare-source" else name,
         volume=volume.id,
         host_path=managed.find_host_path(store, volume.id),
         epoch=volume.epoch,

@@ -83,6 +83,8 @@ class VolumeExecutor:
                 await storage.check_stopped(step.volume)
                 if step.operation == "restore":
                     await storage.check_activatable(step)
+            case "compare":
+                await storage.check_unchanged(step.volume, step.snapshot)
             case "reattach":
                 await storage.prepare_start(step.volume)
                 await storage.locate_in_pool(step.volume)

@@ -15,21 +15,33 @@ The API shows 1 and 2 as ``NewerCopy``, so that clients need no rule of their ow
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 
 from swarm_agent.backups.restore import lookups
-from swarm_agent.core.control.tasks import lost_node
+from swarm_agent.core.control.scheduler.usage import takes_tasks
+from swarm_agent.core.control.tasks import at_work, lost_node
+from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.durations import duration_text
+from swarm_agent.core.objects.enums import TaskState
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.pool_records import NO_DATA
-from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeStandby
+from swarm_agent.core.objects.stored.records import Node
+from swarm_agent.core.objects.stored.volume_records import (
+    KeptCopy,
+    ManagedVolume,
+    VolumeOperation,
+    VolumeStandby,
+)
 from swarm_agent.core.objects.volumes import TEMPLATED, has_copy, list_volume_keys
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.tables import remember
-from swarm_agent.data.failover import owners, rules, standby_ranking, writes
+from swarm_agent.data.failover import owners, returns, rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, other_copies
+from swarm_agent.data.map.groups import VolumeUser
+from swarm_agent.data.placement import fit
 from swarm_agent.data.placement.fit import MisfitKind
 
 UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
@@ -93,6 +105,78 @@ def _list_older_choice(view: View, volume: ManagedVolume) -> list[str]:
     age = f"of about {_format_time(newest)}" if newest > 0 else "of unknown age"
     command = f"swarmctl volume use {volume.id} {name_node(view, volume.owner)}"
     return [f"to continue with the older data {age}, and keep the standby's as a copy, run {command}"]
+
+
+def describe_failed_start(view: View, volume: ManagedVolume) -> str:
+    """Return why a healthy owner cannot start the volume's tasks, and the remedy; "" if it is not the cause.
+
+    It is the cause if the same revision has come to it by a failover, or if a standby has a missing image.
+    """
+    owner, failover = view.nodes.get(volume.owner), volume.results.get("failover")
+    if owner is None or volume.operation or not volume.replicated:
+        return ""
+    for user in data_map.list_users(view, volume.id):
+        revision = view.revisions.get(user.service.revision_id)
+        if revision is None or not (cause := _describe_rejection(view, user, owner)):
+            continue
+        if failover and revision.created_at <= failover.finished_at and returns.is_latest(volume, failover):
+            remedy = _format_escape(view, volume, view.nodes.all()) or _describe_return(view, failover)
+            failure = _describe_failed_return(volume)
+            return f'volume "{volume.id}" has failed over to {volume.hostname}, but {cause}{failure}{remedy}'
+        images = fit.list_images(view, user.service) if decoder.reports_missing_image(cause) else ()
+        able = (node for node in view.nodes.all() if all(map(node.description.standby_needs.get, images)))
+        if images and (remedy := _format_escape(view, volume, able)):
+            return f'volume "{volume.id}" is on {volume.hostname}, but {cause}{remedy}'
+    return ""
+
+
+def _describe_rejection(view: View, user: VolumeUser, owner: Node) -> str:
+    """Return why the owner has rejected a slot's last task or lacks its path, unless the slot is running."""
+    tasks = data_map.list_slot_tasks(view, [user])
+    if any(task.ready for task in tasks) or not tasks or not defaults.is_replicated(user.service.spec):
+        return ""
+    if user.service.stopped_at or not defaults.replicas(user.service.spec):
+        return ""
+    ended = (task for task in tasks if task.node_id == owner.id and task.status.state.terminal)
+    last = max(ended, key=lambda task: task.created_at, default=None)
+    is_starting = any(at_work(task) and task.status.state >= TaskState.READY for task in tasks)
+    if last and last.status.state == TaskState.REJECTED and not is_starting:
+        return f"{user.name} cannot start there ({last.status.err})"
+    misfit = fit.find_misfit(view, None, [user], owner)
+    return misfit.text if misfit and misfit.kind >= MisfitKind.PATH else ""
+
+
+def _describe_failed_return(volume: ManagedVolume) -> str:
+    last = volume.results.get("move")
+    return (
+        f", and its return has failed ({last.error.split(';')[0]})"
+        if last and returns.is_return(volume, last)
+        else ""
+    )
+
+
+def _describe_return(view: View, failover: VolumeOperation) -> str:
+    source = managed.get_hostname(view, failover.source) if failover.source else ""
+    return source and f"; it returns to {source} once that node can run the tasks"
+
+
+def _format_escape(view: View, volume: ManagedVolume, nodes: Iterable[Node]) -> str:
+    """Return the move to the best of these nodes, or "". Former owners and standbys need the least data."""
+    left_at = {copy.node_id: copy.at for copy in volume.copies if copy.name == volume.id}
+    standbys = {one.node_id for one in volume.standbys}
+    others = (node for node in nodes if node.id != volume.owner and takes_tasks(node))
+    for node in sorted(others, key=lambda node: (-left_at.get(node.id, 0), node.id not in standbys, node.id)):
+        if _can_take(view, volume, node):
+            command = f"swarmctl volume move {volume.id} {name_node(view, node.id)}"
+            return f": to continue on {node.description.hostname}, run {command}"
+    return ""
+
+
+def _can_take(view: View, volume: ManagedVolume, node: Node) -> bool:
+    users = data_map.list_group_users(view, data_map.list_group(view, volume.id))
+    pool = node.description.pool
+    has_pool = "btrfs" in node.description.volume_tools and not (pool and pool.fault)
+    return has_pool and not fit.is_lacking(view, users, node)
 
 
 def describe_due_failover(view: View, volume: ManagedVolume, now: int) -> str:

@@ -24,7 +24,10 @@ def list_writer_tasks(view: View, volume: ManagedVolume) -> list[Task]:
 
 
 def _list_attempts(view: View, volume: ManagedVolume, operation: VolumeOperation) -> list[Task]:
-    return [task for task in list_writer_tasks(view, volume) if task.created_at >= operation.started_at]
+    tasks = list_writer_tasks(view, volume)
+    if operation.kind == "failover":  # its first task has been waiting since the outage began
+        return [task for task in tasks if task.updated_at >= operation.started_at]
+    return [task for task in tasks if task.created_at >= operation.started_at]
 
 
 def has_arrived(view: View, volume: ManagedVolume) -> bool:
@@ -69,11 +72,16 @@ def can_return(view: View, volume: ManagedVolume, operation: VolumeOperation) ->
     """Whether the source's copy is still the same as the owner's, because no task has started since."""
     source = view.nodes.get(operation.source)
     kept = any((c.node_id, c.name, c.reason) == (operation.source, volume.id, "moved") for c in volume.copies)
+    is_back = not lost_node(source) and has_copy(source, volume.id)
+    return kept and is_back and not is_used(view, volume, operation)
+
+
+def is_used(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
+    """Return whether a writer is known to have started on the owner since an operation brought it there."""
     used = any(
         task.status.started_at or task.status.state in (TaskState.RUNNING, TaskState.COMPLETE)
         for task in _list_attempts(view, volume, operation)
     )
     # a claim remembers a task that has been reaped since
     own = [c for c in view.volume_claims.by("volume", volume.id) if c.current.node_id == volume.owner]
-    unused = not used and all(claim.pending for claim in own)
-    return kept and unused and not lost_node(source) and has_copy(source, volume.id)
+    return used or not all(claim.pending for claim in own)

@@ -57,7 +57,9 @@ NEW_EPOCH = ("move", "adopt", "failover", "restore")
 
 def get_executor(volume: ManagedVolume, operation: VolumeOperation) -> str:
     """The node whose report completes the current step."""
-    return operation.target if get_rule(operation).executor == "target" else volume.owner
+    return {"target": operation.target, "source": operation.source}.get(
+        get_rule(operation).executor, volume.owner
+    )
 
 
 def make_step_id(volume: ManagedVolume, operation: VolumeOperation) -> str:
@@ -254,7 +256,8 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         why = "is leaving the swarm" if target.departure else "was drained"
         return f"node {managed.get_hostname(view, operation.target)} {why}"
     needs_owner = not {"seal", *TRANSFERS}.isdisjoint(operation.steps)
-    for node_id in (operation.target, *([volume.owner] if needs_owner else [])):
+    sources = [operation.source] if "compare-source" in operation.steps else []
+    for node_id in (operation.target, *([volume.owner] if needs_owner else []), *sources):
         if lost_node(view.nodes.get(node_id)):
             return f"{operation.steps[0]}: node {managed.get_hostname(view, node_id)} is unavailable"
     return ""
@@ -317,6 +320,14 @@ def complete_return(
     error = f"start on {volume.hostname}: {cause or 'the task did not start in time'}"
     volume = change_owner(view, volume, operation.source, "diverged", now)
     return finish(volume, replace(operation, error=f"{error}; it has returned to {volume.hostname}"), now)
+
+
+def undo_failover(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
+    """Make the source the owner again. Both copies equal the snapshot, so the other node stays a standby."""
+    former, volume = volume.owner, change_owner(view, volume, operation.source, "moved", now)
+    standby = VolumeStandby(node_id=former, snapshot=operation.snapshot, epoch=volume.epoch)
+    volume = replace(volume, standbys=(standby, *volume.standbys))
+    return finish(volume, replace(operation, steps=(), target=operation.source, source=former), now)
 
 
 def is_superseded(copy: KeptCopy) -> bool:

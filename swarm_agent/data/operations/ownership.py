@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
 from swarm_agent.backups.control import backups, verification
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.memory import Memory
+from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.orchestrator.slot import is_current
 from swarm_agent.core.control.scheduler.feasibility import demand_of, static_refusal
 from swarm_agent.core.control.tasks import aim, at_work, get_mounts, lost_node, make, same_for_tasks, shifted
@@ -17,13 +18,13 @@ from swarm_agent.core.control.transaction import RESCHEDULE, Key, KeyKind, Trans
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels import volume_options
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
-from swarm_agent.core.objects.spec.defaults import MINUTE
+from swarm_agent.core.objects.spec.defaults import MINUTE, is_replicated
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.records import Cluster, Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy, uses_volumes
 from swarm_agent.core.store import Change, Store
-from swarm_agent.data.failover import leasing, owners, replication, standby_pools, writes
+from swarm_agent.data.failover import leasing, owners, replication, returns, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_restored
 from swarm_agent.data.map import claims, data_map, groups, managed, other_copies, task_data
 from swarm_agent.data.operations import arrival, operations
@@ -169,6 +170,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
         if node_id := task_data.find_successor(store, changed):
             changed = operations.switch_copy(store, changed, node_id, tx.now)
         changed = _add_displaced_copies(tx, _protect_used_copies(tx, changed))
+        changed = returns.forget_source(store, changed)
     if volume.operation is None or operations.has_moved(volume.operation):
         changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):
@@ -236,14 +238,30 @@ def _advance_group(tx: Transaction, members: list[Member]) -> bool:
         return False
     if error and 0 < members[0][1].deadline <= tx.now:
         error = _describe_one_off(tx, members) or error
+    left = {}  # by volume: the node that it has moved from
     for (volume, operation), changed in zip(members, _end_step(tx, members, error), strict=True):
+        if operation.kind == "move" and changed.owner != volume.owner:
+            left[volume.id] = volume.owner
         tx.put(changed)
         ended = changed.operation is None and not operations.has_moved(operation)
         if operation.kind in operations.NEW_EPOCH and (ended or changed.epoch != volume.epoch):
             _update_claims(tx, volume, changed, operation)
         if operation.kind == "restore" and changed.epoch != volume.epoch:
             _restore_host_names(tx, volume, operation)
+    _retry_rejected(tx, left)
     return True
+
+
+def _retry_rejected(tx: Transaction, left: Mapping[str, str]) -> None:
+    """End the back-off of the slots that their former node has rejected, which may last five minutes."""
+    for user in data_map.list_group_users(tx.view.base, left):
+        tasks = data_map.list_slot_tasks(tx.view.base, [user])
+        last = max(tasks, key=lambda task: task.created_at, default=None)
+        is_rejected = last and last.status.state == TaskState.REJECTED and last.node_id in left.values()
+        if is_rejected and is_replicated(user.service.spec) and user.service.id not in tx.quarantined:
+            tx.view.group(user.service.id)
+            retry_slot(tx, user.service, user.slot)
+    tx.view.group(_GROUP)
 
 
 def _describe_one_off(tx: Transaction, members: list[Member]) -> str:
@@ -276,7 +294,11 @@ def _restore_host_names(tx: Transaction, volume: ManagedVolume, operation: Volum
 def _end_step(tx: Transaction, members: list[Member], error: str) -> list[ManagedVolume]:
     """The records after the current step. A moved task that never started goes back to the source."""
     store, step = tx.view.base, members[0][1].steps[0]
-    if step == "return" or (step == "start" and error):
+    if step == "return" and returns.is_return(*members[0]):
+        error = error or max(returns.describe_obstacle(store, *member) for member in members)
+        if not error:
+            return [operations.undo_failover(store, *member, tx.now) for member in members]
+    elif step == "return" or (step == "start" and error):
         possible = not lost_node(store.nodes.get(members[0][1].target)) and all(
             not operation.error and arrival.can_return(store, volume, operation)
             for volume, operation in members

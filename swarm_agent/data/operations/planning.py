@@ -27,7 +27,7 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import find_details, has_copy
 from swarm_agent.core.store import View, rehearsal
-from swarm_agent.data.failover import rules, standby_ranking, writes
+from swarm_agent.data.failover import returns, rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, node_ranking, other_copies, sharing
 from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.map.groups import VolumeUser
@@ -200,7 +200,10 @@ class VolumePlanner:
                 f"volume {volume.id} has no available standby with a snapshot{whole}{where}"
             )
         standby = standbys[0]
-        target, loss = self._usage.rows[standby.node_id], writes.estimate_loss(view, volume, standby, self._now)
+        target, loss = (
+            self._usage.rows[standby.node_id],
+            writes.estimate_loss(view, volume, standby, self._now),
+        )
         check_tool(target, "btrfs")
         misfit = standby_ranking.find_group_misfit(view, self._usage, volume.id, target)
         if misfit is not None and misfit.kind is fit.MisfitKind.REFUSED:
@@ -217,11 +220,16 @@ class VolumePlanner:
             raise FailedPrecondition(
                 f"node {target.description.hostname} is below feature level 12: upgrade it"
             )
+        is_lossless = not (loss or emptied or any(writes.may_continue(view, member) for member in unit))
+        may_return = (
+            self._blank.automatic and is_lossless and returns.is_supported(view, volume.owner, target.id)
+        )
         return [
             self._begin(
                 member,
                 kind="failover",
                 target=target.id,
+                source=volume.owner if may_return else "",
                 snapshot=standby.snapshot,
                 loss=loss,
                 may_lose_more=writes.may_continue(view, member),

@@ -18,7 +18,7 @@ from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import is_shared
 from swarm_agent.core.store import rehearsal
-from swarm_agent.data.failover import rules
+from swarm_agent.data.failover import returns, rules
 from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.operations import operations
@@ -103,7 +103,7 @@ class VolumePolicyPass:
         owner = view.nodes.get(self._volume.owner)
         if not managed.is_ready(owner) and not lost_node(owner):
             return  # it is reconnecting
-        parts = [self._reattach, self._fail_over, self._evacuate, self._adopt]
+        parts = [self._reattach, self._fail_over, self._undo_failover, self._evacuate, self._adopt]
         if not rehearsal.is_active(view):
             parts += [self._back_up_first, self._back_up, self._repair, self._rekey, self._verify]
         for part in parts:
@@ -162,6 +162,13 @@ class VolumePolicyPass:
             self._start("failover", lambda v: self._planner.plan_failover(v, "", self._policy.max_loss))
         elif verdict.is_immediate:
             self._start("failover", lambda v: self._planner.plan_failover(v, "", 0))
+
+    def _undo_failover(self) -> None:
+        tx = self._tx
+        if self._policy.failover == "auto" and (deadline := returns.find_deadline(self._volume)):
+            self._is_due(deadline)
+            for member, operation in returns.plan(tx.view, tx.usage, self._volume, tx.now):
+                tx.put(operations.begin(member, operation, tx.now))
 
     def _evacuate(self) -> None:
         volume = self._volume

@@ -14,7 +14,7 @@ SLOWEST_RATE = 5_000_000  # bytes per second
 
 
 class StepRule(NamedTuple):
-    executor: Literal["owner", "target", "leader"]
+    executor: Literal["owner", "target", "source", "leader"]
     hold: Literal["begins", "unchanged", "ends"]  # a hold keeps every task off the volume
     timeout: int
     installs: bool = False  # it replaces the executor's data, which cannot be undone if that is the owner
@@ -35,6 +35,8 @@ RULES = {
     "adopt": StepRule("target", "unchanged", 3 * MINUTE, installs=True),
     "reattach": StepRule("target", "unchanged", 3 * MINUTE),
     "start": StepRule("leader", "ends", 10 * MINUTE),
+    "compare": StepRule("owner", "unchanged", 3 * MINUTE),
+    "compare-source": StepRule("source", "unchanged", 3 * MINUTE),
     "return": StepRule("leader", "unchanged", 3 * MINUTE),
     "backup": StepRule("target", "unchanged", 3 * MINUTE),
     "repair": StepRule("target", "unchanged", HOUR, renewable=True),

@@ -102,7 +102,9 @@ def list_images(view: View, service: Service) -> list[str]:
 def list_plain_binds(service: Service) -> list[str]:
     """Return the host paths that a standby checks for a service. The scheduler tracks only labelled ones."""
     binds = list_binds(service.spec.task_template) if defaults.is_replicated(service.spec) else ()
-    needed = (one.source or "" for one in binds if not (one.bind_options and one.bind_options.create_mountpoint))
+    needed = (
+        one.source or "" for one in binds if not (one.bind_options and one.bind_options.create_mountpoint)
+    )
     return [path for path in needed if TEMPLATED not in path and path not in list_paths(service.spec.labels)]
 
 

@@ -77,7 +77,9 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 found = replace(found, do="run one of the commands in this finding")
             elif code == "VOLUME_UNAVAILABLE" and (due := advice.describe_due_failover(view, volume, now)):
                 found = replace(found, do=f"wait: {due}")
-            elif code == "VOLUME_UNAVAILABLE" and (volume.broken_at or owners.is_rewound(view, volume)):
+            elif code == "VOLUME_UNAVAILABLE" and (
+                not volume.lost_at or volume.broken_at or owners.is_rewound(view, volume)
+            ):
                 other = ", or run one of the commands in this finding" if "swarmctl" in text else ""
                 found = replace(found, do=f"repair {volume.hostname}{other}")
             elif code == "VOLUME_COPY_DIVERGED":
@@ -237,6 +239,8 @@ def _check_owner(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[
         has_standby = managed.list_promotable(view, volume)
         remedy = advice.format_recovery(view, volume, now) if has_standby else "no standby can take over"
         yield "VOLUME_UNAVAILABLE", f"{text}: {remedy}"
+    elif text := advice.describe_failed_start(view, volume):
+        yield "VOLUME_UNAVAILABLE", text
 
 
 def is_broken(view: View, volume: ManagedVolume) -> bool:

@@ -22,6 +22,7 @@ from swarm_agent.data.failover import owners, rules, writes
 from swarm_agent.data.failover.rules import FailoverVerdict, OutageCause
 from swarm_agent.data.map import managed
 from swarm_agent.data.operations import advice, operations, selection
+from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.notifications import events
 from tests.unit.data.test_managed_volumes import ManagedSwarm, label
 from tests.unit.data.test_volume_claims import mount
@@ -52,6 +53,10 @@ class Group(ManagedSwarm):
     @property
     def verdict(self):
         return rules.judge(self.store, self.volume)
+
+    @property
+    def image(self):
+        return self.find().spec.task_template.container_spec.image
 
     def ask(self, question, *more):
         return question(self.store, self.volume, *more)
@@ -372,6 +377,7 @@ def test_clean_shutdown_skips_the_grace_period_after_the_last_snapshot(group):
 
 
 SETBACKS = {
+    "standby lacks the image": lambda group: group.describe("n2", standby_needs={group.image: False}),
     "standby shuts down": lambda group: group.impair(SHUTTING_DOWN, "n2"),
     "standby is paused": lambda group: group.set_node("n2", availability="pause"),
     "third shuts down": lambda group: group.impair(SHUTTING_DOWN, "n3"),
@@ -400,6 +406,16 @@ def test_clean_shutdown_waits_on_request_or_for_a_volume_without_standbys(case):
     group.stop(SHUTTING_DOWN)
     group.replicate(8)
     assert group.verdict == due_at(0)
+
+
+def test_forecast_names_a_missing_image(group):
+    question = what_if.Supposition(lose=("n1",))
+    group.describe("n2", standby_needs={group.image: False})
+    outcome = what_if.answer(group, what_if.present(group.store), question, 4)
+    assert (outcome.harm, [one.seconds for one in outcome.interrupted]) == (True, [None])
+    lack = f"db.1 cannot run on n2: image {group.image} cannot be pulled there"
+    assert outcome.stranded[0].reasons == (lack,)
+    assert f"it would fail over to n2, but {lack}" in outcome.volumes[0].text
 
 
 def test_only_a_confirmed_snapshot_of_this_ownership_shows_an_older_pool(group):

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.enums import NodeState, TaskState
+from swarm_agent.data.failover import returns
 from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.operations import operations, steps
 from swarm_agent.diagnostics.findings import managed_volumes
@@ -40,7 +41,7 @@ def swarm():
 
 
 def test_every_step_has_a_rule_with_a_timeout():
-    used = {*operations.STAGED_ADOPTION, *operations.RETURN}.union(*operations.STEPS.values())
+    used = {*operations.STAGED_ADOPTION, *operations.RETURN, *returns.STEPS}.union(*operations.STEPS.values())
     assert all(steps.RULES[step].timeout > 0 for step in used)
 
 

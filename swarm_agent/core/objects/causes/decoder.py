@@ -109,6 +109,10 @@ def _decode_api_error(message: str) -> str:
     return next((code for text, code in _API_ERRORS if text in message), "") or decode_refusal(message)
 
 
+def reports_missing_image(task_error: str) -> bool:
+    return "No such image: " in task_error  # the text of Docker
+
+
 def reports_damage(backup_error: str) -> bool:
     """Whether a backup failed because of its repository's check. Damage has a field from level 10 on."""
     return " is damaged: " in backup_error

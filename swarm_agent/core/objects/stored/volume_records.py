@@ -182,7 +182,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     loss: int = 0  # failover: the period whose writes may be missing
     may_lose_more: bool = False  # failover: no lease ends the writers of a cut-off owner (feature level 13)
     size: int = 0  # bytes in the first pass
-    source: str = ""  # move: the node to return to if the task cannot start (feature level 6)
+    source: str = ""  # move (level 6), failover (level 14): the node to return to if the task cannot start
     failures: int = 0  # of the attempts just before this one (feature level 6)
     omitted: tuple[str, ...] = ()  # paths in the container whose data it leaves out (feature level 10)
     deadline: int = 0  # of the current step; 0 in records of earlier releases

@@ -1,0 +1,137 @@
+"""Undoes a failover whose tasks cannot start, if that certainly loses nothing (feature level 14). Pure.
+
+1. Only an automatic failover that lost no write and emptied no volume records its ``source``.
+2. The source is forgotten once a writer has started, or any other operation has tried to replace the data.
+   So there is one attempt, and none after a user's choice.
+3. The attempt begins when a writer has failed to start, none is starting, and the source can run the tasks.
+   It takes the whole group, which must still consist of the same volumes.
+4. While the tasks are held, both nodes compare their copy with the promoted snapshot. The leader's records
+   cannot show an unreported start, a write from outside the swarm, or a source with an older disk.
+5. After any error the data stays where it is.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
+from swarm_agent.core.control.tasks import at_work
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.enums import TaskState
+from swarm_agent.core.objects.stored.records import Node
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.core.objects.volumes import has_copy
+from swarm_agent.core.store import View
+from swarm_agent.data.failover import rules, standby_ranking
+from swarm_agent.data.map import data_map, managed
+from swarm_agent.data.operations import arrival
+from swarm_agent.data.operations.steps import RULES
+from swarm_agent.data.placement import fit
+
+STEPS = ("stop", "seal", "compare", "compare-source", "return")
+
+
+def is_supported(view: View, *node_ids: str) -> bool:
+    levels = (node.feature_level if node else 0 for node in (view.cluster, *map(view.nodes.get, node_ids)))
+    return min(levels) >= features.LEVEL_14
+
+
+def get_undoable(volume: ManagedVolume) -> VolumeOperation | None:
+    """Return the failover that may yet be undone. Both nodes keep its snapshot until then."""
+    failover = volume.results.get("failover")
+    return failover if failover and failover.source and not failover.error else None
+
+
+def is_return(volume: ManagedVolume, operation: VolumeOperation) -> bool:
+    """Return whether an operation undoes the volume's last failover. It is a move with the same id."""
+    failover = volume.results.get("failover")
+    return failover is not None and (operation.kind, operation.id) == ("move", failover.id)
+
+
+def is_latest(volume: ManagedVolume, failover: VolumeOperation) -> bool:
+    """Return whether a failover has made the present owner, and nothing has replaced its data since."""
+    others = filter(None, map(volume.results.get, ("move", "adopt", "restore")))
+    is_replaced = any(one.finished_at > failover.finished_at and not one.error for one in others)
+    return not failover.error and volume.owner == failover.target and not is_replaced
+
+
+def forget_source(view: View, volume: ManagedVolume) -> ManagedVolume:
+    """Return the record after rule 2. It is stored, because the tasks that show a start are reaped."""
+    if (failover := get_undoable(volume)) is None or _may_return(view, volume, failover):
+        return volume
+    return replace(volume, results={**volume.results, "failover": replace(failover, source="")})
+
+
+def _may_return(view: View, volume: ManagedVolume, failover: VolumeOperation) -> bool:
+    others = filter(None, map(volume.results.get, ("move", "adopt", "restore")))
+    kept = ((copy.node_id, copy.name, copy.at) for copy in volume.copies)
+    return (
+        volume.owner == failover.target
+        and all(one.finished_at < failover.finished_at for one in others)
+        and (failover.source, volume.id, failover.finished_at) in kept
+        and not arrival.is_used(view, volume, failover)
+        and not all(arrival.has_arrived(view, one) for one in managed.list_unit(view, volume))
+    )
+
+
+def find_deadline(volume: ManagedVolume) -> int:
+    """Return when a writer that neither starts nor fails counts as failed; 0 if no return is possible."""
+    failover = get_undoable(volume)
+    return failover.finished_at + RULES["start"].timeout if failover else 0
+
+
+def plan(
+    view: View, usage: ClusterUsage, volume: ManagedVolume, now: int
+) -> list[tuple[ManagedVolume, VolumeOperation]]:
+    """Return each volume of the group with the operation that returns it, if rule 3 holds."""
+    failover = get_undoable(volume)
+    members = list(map(view.volumes.get, data_map.list_group(view, volume.id))) if failover else []
+    group = [one for one in members if one is not None and one.operation is None]
+    if (
+        failover is None
+        or len(group) < len(members)
+        or any(describe_obstacle(view, v, failover) for v in group)
+    ):
+        return []
+    has_failed = now >= find_deadline(volume) or any(describe_failure(view, one, failover) for one in group)
+    tasks = (task for one in group for task in arrival.list_writer_tasks(view, one))
+    is_starting = any(at_work(task) and task.status.state >= TaskState.STARTING for task in tasks)
+    if not has_failed or is_starting or rules.find_outage(view, volume):
+        return []
+    if standby_ranking.find_group_misfit(view, usage, volume.id, usage.rows[failover.source]):
+        return []
+    operation = VolumeOperation(
+        id=failover.id,
+        kind="move",
+        target=volume.owner,
+        source=failover.source,
+        steps=STEPS,
+        snapshot=failover.snapshot,
+        automatic=True,
+    )
+    return [(one, operation) for one in group]
+
+
+def describe_obstacle(view: View, volume: ManagedVolume, operation: VolumeOperation) -> str:
+    """Return why a volume cannot go back to the source of the failover with this operation's id, or ""."""
+    failover = get_undoable(volume)
+    if failover is None or failover.id != operation.id or not _may_return(view, volume, failover):
+        return "a task may have used the volume"
+    source = view.nodes.get(failover.source)
+    if source is None or not _is_back(source, volume):
+        return f"node {managed.get_hostname(view, failover.source)} is unavailable"
+    return ""
+
+
+def _is_back(source: Node, volume: ManagedVolume) -> bool:
+    pool = source.description.pool
+    has_pool = pool is not None and not (pool.fault or pool.is_unchecked)
+    return takes_tasks(source) and has_pool and has_copy(source, volume.id)
+
+
+def describe_failure(view: View, volume: ManagedVolume, failover: VolumeOperation) -> str:
+    """Return why a writer does not start on the new owner; "" if it still may."""
+    owner = view.nodes.get(volume.owner)
+    misfit = owner and fit.find_misfit(view, None, data_map.list_writers(view, volume.id), owner)
+    is_pending = misfit and misfit.kind >= fit.MisfitKind.PATH  # such a task may never be assigned
+    return misfit.text if misfit and is_pending else arrival.find_failure(view, volume, failover)

@@ -1,0 +1,105 @@
+"""What a missing image or host path means for moves, failovers and standbys."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
+from swarm_agent.core.objects.stored.path_records import HostPath, PathState
+from swarm_agent.data.failover import standby_ranking, switchover
+from swarm_agent.data.failover.replication import ReplicationPass
+from swarm_agent.data.map import data_map
+from swarm_agent.data.placement.fit import MisfitKind
+from tests.lib.data_world import GROUP, NOW, DataWorld, label
+
+REQUIRED = label("host-paths.require=/srv")
+
+
+def find(world, node):
+    misfit = standby_ranking.find_group_misfit(world.store, world.usage, "a", world.node(node))
+    return misfit and misfit.kind
+
+
+def build(world, age_s=5, labels=GROUP, mounts="a"):
+    """n2 has the newest snapshot, but not the image."""
+    world.place("db", mounts, "n1", labels)
+    world.record("a", "n1", {"n2": NOW, "n3": NOW - age_s * SECOND})
+    world.describe("n2", standby_needs={"db": False})
+    world.describe("n3", standby_needs={"db": True})
+
+
+def fail_over(world, max_loss=HOUR, node=""):
+    world.lose("n1")
+    volume = world.edit(world.volume(), lost_at=NOW)
+    return world.planner.plan_failover(volume, node, max_loss, force=True)[0].operation.target
+
+
+def test_only_a_standby_has_to_confirm_its_images(world):
+    build(world)
+    assert [find(world, node) for node in ("n2", "n3", "n4")] == [MisfitKind.IMAGE, None, None]
+    world.describe("n3", standby_needs={"earlier": True})
+    assert find(world, "n3") is MisfitKind.UNCHECKED
+    world.edit(world.node("n3"), feature_level=13)
+    assert find(world, "n3") is None
+
+
+def test_nothing_is_confirmed_below_level_14():
+    world = DataWorld(level=13)
+    build(world)
+    world.describe("n3", standby_needs={})
+    assert find(world, "n3") is None
+
+
+def test_reader_needs_its_image_too_unless_it_has_no_replicas(world):
+    build(world)
+    world.describe("n3", standby_needs={"db": True, "idle": False, "reader": False})
+    world.declare("idle", "a:ro", replicas=0)
+    assert find(world, "n3") is None
+    world.declare("reader", "a:ro")
+    assert find(world, "n3") is MisfitKind.IMAGE
+
+
+@pytest.mark.parametrize(
+    ("age_s", "max_loss_s", "target"), [(5, 3600, "n3"), (5, 12, "n2"), (75, 3600, "n3"), (76, 3600, "n2")]
+)
+def test_missing_image_lowers_the_rank_only_for_few_writes(world, age_s, max_loss_s, target):
+    build(world, age_s)
+    assert fail_over(world, max_loss_s * SECOND) == target
+
+
+def test_missing_image_neither_refuses_a_failover_nor_replaces_a_standby(world):
+    build(world)
+    world.edit(world.volume(), standbys=world.volume().standbys[:1])
+    policy = data_map.find_policy(world.store, "a")
+    world.transact(lambda tx: ReplicationPass(tx, "a", policy, world.planner, lambda _: False).run())
+    assert [one.node_id for one in world.volume().standbys] == ["n2"]
+    assert fail_over(world) == "n2"
+
+
+def test_moves_and_switchovers_prefer_the_standby_with_the_image(world):
+    build(world)
+    policy = data_map.find_policy(world.store, "a")
+    assert switchover.choose(world.store, world.volume(), policy, NOW).node_id == "n3"
+    assert world.planner.plan_evacuation(world.volume())[0].operation.target == "n3"
+    assert world.planner.plan_move(world.volume(), world.node("n2"))
+
+
+def test_path_on_another_node_refuses_a_move_but_no_failover(world):
+    build(world, labels=GROUP | REQUIRED, mounts="a /srv:ro")
+    absent = dict.fromkeys(("n2", "n3"), PathState(missing=1))
+    record = HostPath(id="/srv", present=("n1", "n4"), absent=absent, seen={"n1": "n1", "n4": "n4"})
+    world.write(record)
+    assert find(world, "n3") is MisfitKind.PATH_ELSEWHERE
+    with pytest.raises(FailedPrecondition, match="host path /srv is only on n1, n4"):
+        world.planner.plan_move(world.volume(), world.node("n3"))
+    world.edit(record, present=(), absent=absent | {"n4": PathState(missing=1)})
+    assert fail_over(world, node="n3") == "n3"
+    assert find(world, "n3") is MisfitKind.PATH
+
+
+def test_constraint_refuses_a_failover(world):
+    world.place("db", "a", "n1", GROUP, where="!=n2")
+    world.record("a", "n1", {"n2": NOW})
+    world.write(replace(world.volume(), lost_at=NOW))
+    with pytest.raises(FailedPrecondition, match=r"db\.1 cannot run on n2"):
+        fail_over(world)

@@ -50,6 +50,13 @@ systemctl kill --signal KILL docker containerd
 kill -KILL $pids
 systemctl stop {_ENGINE}
 """
+_REMOVE_IMAGES = """
+engine="docker -H unix:///run/docker.sock"
+ip route add unreachable $REGISTRY
+$engine image ls --format '{{.ID}} {{.Repository}}' | grep -E '/(nginx|python|postgres|redis)$' |
+    cut -d' ' -f1 | sort -u | xargs $engine image rm --force
+systemctl restart swarm-agent
+"""
 _DROP = """nft 'add table ip partition
 add chain ip partition in {{ type filter hook prerouting priority -400; }}
 add rule ip partition in ip saddr {{ {} }} drop'"""
@@ -168,6 +175,15 @@ class ServerLab:
             yield
         finally:
             self.machines.run(number, f"systemctl unmask --runtime {_ENGINE}; systemctl start {_ENGINE}")
+
+    @contextlib.contextmanager
+    def without_images(self, number):
+        """The host lacks the writers' images, and cannot reach the registry. A restart makes it check."""
+        self.machines.run(number, _REMOVE_IMAGES)
+        try:
+            yield
+        finally:
+            self.machines.run(number, "ip route del unreachable $REGISTRY; systemctl restart swarm-agent")
 
     @contextlib.contextmanager
     def without_pool(self, number):

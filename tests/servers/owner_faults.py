@@ -54,6 +54,52 @@ def shut_down_owner(site):
         yield event
 
 
+def reboot_beside_standby_without_images(site):
+    yield from site.prepare(has_standbys=True)
+    lab = site.lab
+    owner, standby, third = find_roles(site)
+    name = lab.hosts.name
+
+    def describe_group():
+        return lab.get("/swarm-agent/stacks/shop", third)["Standbys"]["Groups"][0]["Text"]
+
+    def list_owners():
+        return {one["Owner"] for one in lab.get("/swarm-agent/volumes", third) if one["Standbys"]}
+
+    site.wait("the standby's images", lambda: _has_images(lab, standby))
+    with lab.without_images(standby):
+        site.wait("the report of the images", lambda: "cannot be pulled" in describe_group())
+        site.wait_until_whole()
+        with _longer_grace_period(lab):
+            with site.record(Event("the owner reboots beside a standby that lacks the images")) as event:
+                before = _list_failovers(lab, third)
+                lab.shut_down([owner])
+                lab.power_on([owner])
+            if _list_failovers(lab, third) != before:
+                event.problems.append("the data has not waited for its owner")
+        yield event
+        site.wait_until_whole()
+        site.wait_for_snapshots(time.time())
+        with site.record(Event("the owner returns after a failover to that standby")) as event:
+            lab.shut_down([owner])
+            site.wait("the failover", lambda: list_owners() == {name(standby)})
+            lab.power_on([owner])
+        if list_owners() != {name(owner)}:
+            event.problems.append(f"the data is on {list_owners()}")
+    yield event
+    site.wait("a complete standby", lambda: "is current" in describe_group())
+
+
+def _has_images(lab, number):
+    listed = lab.machines.run(number, "docker -H unix:///run/docker.sock image ls --format '{{.Repository}}'")
+    return {"nginx", "python", "postgres", "redis"} <= {name.rpartition("/")[2] for name in listed.split()}
+
+
+def _list_failovers(lab, via):
+    volumes = lab.get("/swarm-agent/volumes", via)
+    return {one["ID"] for volume in volumes for one in volume["Results"] if one["Kind"] == "failover"}
+
+
 def reboot_without_quorum(site):
     yield from site.prepare(has_standbys=True)
     lab = site.lab

@@ -15,6 +15,7 @@ ROWS = {
     "failover": events.lose_each_server,
     "reboot": events.reboot,
     "shutdown": owner_faults.shut_down_owner,
+    "image": owner_faults.reboot_beside_standby_without_images,
     "quorum": owner_faults.reboot_without_quorum,
     "broken": owner_faults.break_owner,
     "older": owner_faults.rewind_owner,

@@ -51,7 +51,7 @@ def test_reboot_loses_nothing(site):
     assert (list_effort([event]), event.lost) == ([(0, 1)], {})
 
 
-@pytest.mark.parametrize("row", ["shutdown", "quorum"])
+@pytest.mark.parametrize("row", ["shutdown", "image", "quorum"])
 def test_owner_that_stops_cleanly_loses_nothing(site, row):
     events = play(site, row, 2)
     assert list_effort(events) == [(0, 0)] * 2

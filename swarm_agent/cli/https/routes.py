@@ -12,7 +12,7 @@ from swarm_agent.cli.https import access_log
 from swarm_agent.cli.https.certificates import print_errors
 from swarm_agent.cli.terminal import print_table
 
-_NOTES = {"StripPath": "path stripped", "Auth": "password", "Allow": "allow list"}
+_NOTES = {"StripPath": "path stripped", "Auth": "password", "Allow": "allow list", "Sticky": "sticky"}
 _HEADERS = ("ROUTE", "SERVICE", "TASKS", "CERTIFICATE", "EXPIRES", "REQ/S", "ERRORS/S", "LATENCY")
 
 

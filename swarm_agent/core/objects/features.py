@@ -224,6 +224,7 @@ LEVELS: dict[int, Level] = {
             "a reason code for tasks that lack a network or a published port",
             "the images and host paths that a standby has",
             "the return of a failover whose tasks cannot start",
+            "the label http.sticky",
         )
     ),
 }

@@ -9,6 +9,8 @@ from urllib.parse import quote
 
 import msgspec
 
+from swarm_agent.https.proxy import relay
+
 CONNECTION: Final = b"connection"
 
 _LOCAL_RESPONSES = {
@@ -73,6 +75,11 @@ def is_error(state: bytes, status: bytes) -> bool:
     return state != b"LR" or status.startswith((b"4", b"5"))
 
 
+def is_duplicate(state: bytes, server: bytes) -> bool:
+    """Both halves of the relay log a client that leaves before the response. Only one knows the task."""
+    return server == relay.NAME.encode() and state.startswith((b"C", b"c"))
+
+
 def parse_time(record: bytes) -> int:
     """Return nanoseconds since the epoch."""
     return int(record.partition(b" ")[0]) * 1000
@@ -92,6 +99,9 @@ def parse_record(record: bytes) -> AccessRecord:
     status, client, server, duration_ms, size, host, request = rest.split(b" ", 6)
     method, _, path = request.partition(b" ")
     task_id = "" if server.startswith((b"<", b"-")) else server.decode()
+    error = _explain_request(state.decode(), int(status), task_id)
+    if task_id == relay.NAME:
+        task_id, error = "", f"the proxy's relay failed, with the termination state {state.decode()}"
     path = re.sub(rb"#(?=[0-9A-F]{2})", b"%", re.split(rb"\?|#23", path)[0])  # HAProxy writes #XX
     return AccessRecord(
         client=client.decode(),
@@ -100,9 +110,9 @@ def parse_record(record: bytes) -> AccessRecord:
         path=_escape(path),
         status=max(0, int(status)),
         bytes_sent=int(size),
-        duration_seconds=max(0, int(duration_ms)) / 1000,
+        duration_seconds=sum(int(part) for part in duration_ms.split(b"+") if part.isdigit()) / 1000,
         task_id=task_id,
-        error=_explain_request(state.decode(), int(status), task_id),
+        error=error,
     )
 
 

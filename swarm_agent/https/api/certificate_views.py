@@ -90,6 +90,7 @@ class HttpRouteView(_Json, frozen=True):
     protocol: str = "http"
     auth: str = ""
     allow: tuple[str, ...] = ()
+    sticky: bool = False
 
 
 def describe_certificates(store: Store, now: int) -> CertificatesView:
@@ -160,6 +161,7 @@ def describe_route(
         route.protocol,
         route.auth,
         route.allow,
+        route.sticky,
     )
 
 

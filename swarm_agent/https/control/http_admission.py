@@ -117,6 +117,7 @@ def list_warnings(view: View, accepted: AcceptedService) -> list[str]:
     if any(route.is_restricted for route in routes):
         warnings += _list_disconnected(view)
     warnings += _list_untrusted(view, service)
+    warnings += _list_unsticky(view, service)
     networks = (view.networks.get(one.target or "") for one in service.spec.task_template.networks or ())
     encrypted = [one.spec.name for one in networks if one and encryption.of_network(one, view.cluster)]
     if encrypted and not encryption.of_node_network(view.networks.all(), view.cluster):
@@ -180,11 +181,31 @@ def _list_untrusted(view: View, service: Service) -> Iterator[str]:
             )
 
 
+def _list_unsticky(view: View, service: Service) -> Iterator[str]:
+    """Warn of routes that will not keep a client on one task, although a label seems to ask for that."""
+    given, chosen = service.spec.labels, options(service.spec.labels)
+    missing = [label for route in chosen.routes if (label := route.format_label("sticky")) not in given]
+    if missing and chosen.balance == "source":
+        yield (
+            f"the routes of {service.spec.name} ignore the label swarm-agent.balance: to keep each browser "
+            f'on one task, set {missing[0]} to "true", and otherwise to "false"'
+        )
+    is_sticky = any(route.sticky for route in chosen.routes)
+    if is_sticky and (outdated := _list_proxies_below(view, features.LEVEL_14)):
+        yield (
+            f"the routes of {service.spec.name} are not sticky on {', '.join(outdated)}: "
+            "upgrade these proxy hosts"
+        )
+
+
 def list_outdated_proxies(view: View, service: Service) -> list[str]:
     """Return the names of the proxy hosts that are too old for the service's routes."""
-    nodes = view.nodes.all() if needs_new_proxy(service.spec.labels) else ()
+    return _list_proxies_below(view, features.LEVEL_10) if needs_new_proxy(service.spec.labels) else []
+
+
+def _list_proxies_below(view: View, level: int) -> list[str]:
     return sorted(
-        _name(n) for n in nodes if is_proxy(n.spec.labels) and 0 < n.feature_level < features.LEVEL_10
+        _name(n) for n in view.nodes.all() if is_proxy(n.spec.labels) and 0 < n.feature_level < level
     )
 
 

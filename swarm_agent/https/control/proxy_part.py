@@ -120,6 +120,7 @@ class ProxyPart:
             route.allow,
             users,
             log_all=route.log == "all",
+            sticky=route.sticky,
         )
 
     def _derive_certificate(self, host: str) -> None:

@@ -16,8 +16,8 @@ from typing import Final, NamedTuple
 from swarm_agent.core.network.model.proxy_view import ProxyTarget, ProxyView
 from swarm_agent.core.objects.labels.http_routes import MAX_ROUTES, PROXY_PORTS
 from swarm_agent.core.objects.stored.certificate_records import TrustedFronts
-from swarm_agent.https.access_log.directives import FRONTEND_RULES, RING_SECTION
-from swarm_agent.https.proxy import route_map
+from swarm_agent.https.access_log.directives import FRONTEND_RULES, RELAY_RULES, RING_SECTION
+from swarm_agent.https.proxy import relay, route_map
 
 CONFIG: Final = "haproxy.cfg"
 SCRIPT: Final = "route.lua"
@@ -33,9 +33,10 @@ PASSWORD_SOCKET: Final = "passwords.sock"  # noqa: S105 - the agent listens ther
 
 BACKENDS: Final = tuple(f"b{number}" for number in range(MAX_ROUTES + 24))
 """A new route cannot take a backend in the pass that frees it, so there are spare ones."""
-SERVER_OPTIONS: Final = "pool-max-conn -1 pool-purge-delay 250ms"
-"""Without the first, a server that is added at run time gets a new connection for each request. Without the
-second, idle connections would make each drain last for its whole limit."""
+FRONTEND: Final = "public"
+MAX_CLIENTS: Final = 8192
+UNSHARED: Final = "pool-conn-name uuid"
+"""Keeps a client's concurrent requests from sharing an HTTP/2 connection to a task. The relay does so too."""
 _PROTOCOL_OPTIONS = {
     "http": "",
     "h2c": " proto h2",
@@ -65,7 +66,13 @@ global
     # A message's headers must fit into one buffer, and a busy connection has several buffers.
     tune.bufsize 65536
     tune.http.maxhdr 256
-    maxconn 8192
+.if {is_direct}
+    maxconn {max_clients}
+.else
+    # The relay's connections count too. A container may allow fewer open files than all of them need.
+    maxconn {max_connections}
+    no strict-limits
+.endif
 .if version_atleast(3.1)
     tune.lua.bool-sample-conversion normal
 .elif version_atleast(2.8)
@@ -88,6 +95,11 @@ defaults
     retries 4
     option redispatch 1
     option tcpka
+    # If a reused connection to a task breaks, HAProxy logs nothing and makes the client repeat the request.
+    option http-server-close
+.if {is_direct}
+    default-server {unshared}
+.endif
     # A held request is dropped if its client has given up.
     option abortonclose
     # After a reload, a connection is closed with a response, so that its next request cannot be lost.
@@ -100,21 +112,21 @@ defaults
     timeout client-fin 30s
     timeout tunnel 24h
 
-frontend http
+frontend {frontend}
 {http_binds}
+{https_binds}
+.if !{is_direct}
+    maxconn {max_clients}
+.endif
 {common_rules}
     acl ended_tls var(txn.front),field(5,|) -m str -i https wss
     acl known_host var(txn.host) -M -m str -f {directory}/{hosts}
     acl known_host var(txn.host),regsub(^[a-z0-9_-]+,*) -M -m str -f {directory}/{hosts}
-    http-request {not_found} unless known_host
-    http-request {to_https} unless ended_tls || {{ fc_rcvd_proxy }} {{ dst_port 443 }}
+    http-request {not_found} unless {{ ssl_fc }} || known_host
+    http-request {to_https} unless {{ ssl_fc }} || ended_tls || {{ fc_rcvd_proxy }} {{ dst_port 443 }}
 {route_rules}
 
-frontend https
-{https_binds}
-{common_rules}
-{route_rules}
-
+{relay_sections}
 """
 
 # Both ports respond to challenges, because a CA follows the redirect of a CDN or load balancer.
@@ -174,6 +186,9 @@ _ROUTE_RULES = """\
     http-request set-var(txn.address) src,hex
     http-request set-var(txn.chain) var(txn.front) if fronted trusted
     http-request lua.route
+.if {is_direct}
+{task_rules}
+.endif
     http-request allow if {{ var(txn.admitted) -m found }}
     http-request redirect code 308 location https://%[var(txn.redirect)]%[pathq] if {{ {status} 308 }}
     http-request return status 400 {text} "the path is ambiguous\\n" if {{ {status} 400 }}
@@ -183,9 +198,29 @@ hdr www-authenticate 'Basic realm="restricted", charset="UTF-8"' if {{ {status} 
     http-request {not_found} if {{ {status} 404 }}
     http-request return status 429 {text} "too many login attempts\\n" if {{ {status} 429 }}
     http-request return status 503 {text} "the route is unavailable\\n"
+.if !{is_direct}
+    use_backend {relay} if plain
+.endif
     use_backend %[var(txn.backend)]"""
 
+# These belong to the frontend that sends requests to tasks. On a sticky route, txn.cookie is the name of its
+# cookie, and txn.task the value that the client has sent.
+_TASK_RULES = """\
+    http-request lua.strip if { req.fhdr(x-forwarded-prefix) -m found }
+    http-response add-header Set-Cookie "%[var(txn.cookie)]=%[srv_name]; Path=/; Secure; HttpOnly; \
+SameSite=None" if { var(txn.cookie) -m len gt 0 } !{ srv_name,strcmp(txn.task) eq 0 }"""
+
+# HAProxy balances the request if the server is missing or disabled, or refuses the connection.
+_BACKEND_RULES = "    use-server %[var(txn.task)] if { var(txn.task) -m len gt 0 }\n"
+
 _NAMES = {
+    "frontend": FRONTEND,
+    "relay": relay.NAME,
+    "is_direct": "version_atleast({}.{})".format(*relay.UNNEEDED_FROM),
+    "max_clients": MAX_CLIENTS,
+    "max_connections": 2 * MAX_CLIENTS,
+    "unshared": UNSHARED,
+    "task_rules": _TASK_RULES,
     "routes": ROUTES,
     "hosts": HOSTS,
     "confined": route_map.CONFINED,
@@ -200,7 +235,7 @@ _SCRIPT = resources.files(__package__).joinpath(SCRIPT).read_text()
 
 FINGERPRINT: Final = hashlib.sha256(
     f"{_CONFIG}{_COMMON_RULES}{_ROUTE_RULES}{_NAMES}{_SCRIPT}"
-    f"{RING_SECTION}{FRONTEND_RULES}{len(BACKENDS)}".encode()
+    f"{RING_SECTION}{FRONTEND_RULES}{RELAY_RULES}{relay.SECTIONS}{_BACKEND_RULES}{len(BACKENDS)}".encode()
 ).hexdigest()[:16]
 """Identifies what only a reload can change. HAProxy reports it as its description."""
 
@@ -228,8 +263,11 @@ def render_config(directory: Path, listeners: ProxyListeners, servers: Mapping[S
         log_ring=RING_SECTION,
         common_rules=(FRONTEND_RULES + _COMMON_RULES).format(directory=directory, **_NAMES),
         route_rules=_ROUTE_RULES.format(directory=directory, **_NAMES),
+        relay_sections=relay.SECTIONS.format(
+            directory=directory, log_rules=RELAY_RULES.format(directory=directory), **_NAMES
+        ),
         **_NAMES,
-    ) + "".join(f"backend {backend}\n{lines.get(backend, '')}" for backend in BACKENDS)
+    ) + "".join(f"backend {backend}\n{_BACKEND_RULES}{lines.get(backend, '')}" for backend in BACKENDS)
 
 
 def render_script(directory: Path) -> str:
@@ -238,7 +276,7 @@ def render_script(directory: Path) -> str:
 
 
 def format_server(target: ProxyTarget) -> str:
-    return f"{target.address}:{target.port} {SERVER_OPTIONS}{_PROTOCOL_OPTIONS[target.protocol]}"
+    return f"{target.address}:{target.port} pool-max-conn 0{_PROTOCOL_OPTIONS[target.protocol]}"
 
 
 def build_maps(view: ProxyView, backends: Mapping[str, str]) -> dict[str, list[str]]:

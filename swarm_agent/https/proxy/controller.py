@@ -24,6 +24,7 @@ from swarm_agent.core.system import service_manager
 from swarm_agent.core.system.waiting import wait_for_event
 from swarm_agent.https.access_log.collector import AccessLog
 from swarm_agent.https.proxy.configuration import CERTIFICATES, CONFIG, PASSWORD_SOCKET, ProxyListeners
+from swarm_agent.https.proxy.double_counts import DoubleCountFilter
 from swarm_agent.https.proxy.driver import ProxyDriver
 from swarm_agent.https.proxy.failing_routes import FailingRoutes
 from swarm_agent.https.proxy.mirror import delete_files
@@ -64,6 +65,7 @@ class ReverseProxy:
         self._reloaded_at: float | None = None  # while HAProxy is outdated
         self._reload_error = ""
         self._passwords = PasswordServer(directory / PASSWORD_SOCKET)
+        self._double_counts = DoubleCountFilter()
         self.meter = TrafficMeter()
         self.failing = FailingRoutes()
         self.access_log = AccessLog(directory, self._changed.set)
@@ -157,16 +159,19 @@ class ReverseProxy:
         """Read the tasks' counters between the samples too, because a release is judged within seconds."""
         tasks = self.failing.tasks
         if now >= self._sample_at:
-            statistics = await driver.api.send(STATISTICS_COMMAND, "# pxname,")
+            statistics = await self._read_statistics(driver, STATISTICS_COMMAND)
             self.meter.record(statistics, driver.pid, driver.backends, now)
             self._sample_at = now + SAMPLE_INTERVAL_S
         elif tasks.has_other_tasks(view) or (
             tasks.is_due(now, self._read_at) and now - self._read_at >= WATCH_INTERVAL_S
         ):
-            statistics = await driver.api.send(SERVER_STATISTICS_COMMAND, "# pxname,")
+            statistics = await self._read_statistics(driver, SERVER_STATISTICS_COMMAND)
         else:
             return
         self.record_outcomes(view, statistics, driver.backends, now)
+
+    async def _read_statistics(self, driver: ProxyDriver, command: str) -> str:
+        return self._double_counts.correct(await driver.api.send(command, "# pxname,"), driver.pid)
 
     def record_outcomes(
         self, view: ProxyView, statistics: str, backends: Mapping[str, str], now: float

@@ -11,18 +11,24 @@ A pass compares with what HAProxy reports, so it can be interrupted anywhere. It
 from __future__ import annotations
 
 import asyncio
+import logging
+import socket
 from collections.abc import Mapping
 from pathlib import Path
 
 from swarm_agent.core.network.host.avoidance import UnreachablePeers
+from swarm_agent.core.network.kernel import resets
 from swarm_agent.core.network.model.proxy_view import ProxyView
 from swarm_agent.https.access_log.directives import LOGGED
 from swarm_agent.https.proxy import configuration as files
+from swarm_agent.https.proxy import relay
 from swarm_agent.https.proxy.configuration import ProxyListeners, ServerKey
 from swarm_agent.https.proxy.mirror import ProxyMirror
 from swarm_agent.https.proxy.route_map import parse_backends
 from swarm_agent.https.proxy.rules import TargetState, assign_backends, classify_targets
 from swarm_agent.https.proxy.runtime_api import LiveServer, ProxyCommandRejected, RuntimeApi
+
+log = logging.getLogger(__name__)
 
 CERTIFICATES_PER_PASS = 25
 LINGER_S = 30.0  # for slow clients to receive the last responses of a task that has ended
@@ -36,6 +42,7 @@ class ProxyDriver:
         self._mirror = ProxyMirror(directory)
         self.pid = ""  # of the process that the following fields describe; "": they are in doubt
         self.is_outdated = False  # it was started with another release's configuration
+        self._uses_relay = False
         self.backends: dict[str, str] = {}  # by route id
         self._maps: dict[str, list[str]] = {}
         self._served: set[str] = set()  # host names in the certificate list
@@ -43,6 +50,7 @@ class ProxyDriver:
         self._offered: dict[str, bytes] = {}  # the last certificate sent for each host name
         self.rejected: dict[str, str] = {}  # why that one was rejected, by host name
         self._ended: dict[ServerKey, float] = {}  # since when servers without a task have had connections
+        self._aborted: set[ServerKey] = set()  # those of them whose connections have been aborted
         self._applied: tuple[ProxyView, UnreachablePeers] | None = None
 
     async def create_files(self) -> None:
@@ -69,7 +77,12 @@ class ProxyDriver:
     async def _read_state(self) -> None:
         """Certificates are all sent again, because HAProxy does not reveal their keys."""
         await self.api.abort_transaction()
-        self.is_outdated = await self.api.read_description() != files.FINGERPRINT
+        process = await self.api.describe_process()
+        self.is_outdated = process.description != files.FINGERPRINT
+        self._uses_relay = process.version < relay.UNNEEDED_FROM
+        if self._uses_relay and not self.is_outdated:
+            # The unit may have another limit than the file. Clients must leave half of it to the relay.
+            await self.api.send(f"set maxconn frontend {files.FRONTEND} {process.max_connections // 2}")
         self._maps = {files.ROUTES: await self.api.read_map(self._directory / files.ROUTES)}
         self.backends = parse_backends(self._maps[files.ROUTES])
         self._served = await self.api.list_certificates(self._directory / files.CERTIFICATE_LIST)
@@ -98,7 +111,10 @@ class ProxyDriver:
                 await self.api.replace_map(self._directory / name, lines)
         self._maps, self.backends = maps, backends
         await self._switch_servers({key: one for key, one in live.items() if key.backend not in in_use}, {})
-        await self._delete_servers(live, states)
+        addresses = {
+            f"{t.address}:{t.port}" for k, t in targets.items() if states[k] is not TargetState.ABORTED
+        }
+        await self._delete_servers(live, states, addresses)
         await self._mirror.write({n: _join(lines) for n, lines in maps.items()} | self._render_config(ready))
 
         finished = await self._apply_certificates({one.host: one.pem for one in view.certificates})
@@ -124,7 +140,9 @@ class ProxyDriver:
     async def _switch_servers(self, live: dict[ServerKey, LiveServer], ready: dict[ServerKey, str]) -> None:
         for key, settings in ready.items():
             if key not in live:
-                await self.api.add_server(key, settings)
+                await self.api.add_server(
+                    key, settings if self._uses_relay else f"{settings} {files.UNSHARED}"
+                )
             if key not in live or not live[key].enabled:
                 await self.api.send(f"enable server {key}")
         for key, server in live.items():
@@ -132,18 +150,37 @@ class ProxyDriver:
                 await self.api.send(f"disable server {key}")
 
     async def _delete_servers(
-        self, live: dict[ServerKey, LiveServer], states: dict[ServerKey, TargetState]
+        self, live: dict[ServerKey, LiveServer], states: dict[ServerKey, TargetState], in_use: set[str]
     ) -> None:
+        """``in_use``: the addresses, with ports, of the tasks that are ready or draining."""
         now, ended = asyncio.get_running_loop().time(), {}
-        for key in live:
+        for key, server in live.items():
             state, since = states.get(key), self._ended.get(key, now)
             if state in (TargetState.READY, TargetState.DRAINING):
                 continue
+            if await self.api.delete_server(key):
+                continue
+            ended[key] = since
             if state is TargetState.ABORTED or now - since >= LINGER_S:
-                await self.api.send(f"shutdown sessions server {key}")
-            if not await self.api.delete_server(key):
-                ended[key] = since
+                await self._abort_requests(key, server.address, is_shared=server.address in in_use)
         self._ended = ended
+        self._aborted.intersection_update(ended)
+
+    async def _abort_requests(self, key: ServerKey, address: str, *, is_shared: bool) -> None:
+        """Abort the server's connections in the kernel, and in a later pass what is left in HAProxy.
+
+        When HAProxy 3.0 ends a request itself, it sends no response, so the client would repeat the request.
+        ``is_shared``: another server has the address, and must keep its connections.
+        """
+        if is_shared or key in self._aborted:
+            await self.api.send(f"shutdown sessions server {key}")
+            return
+        self._aborted.add(key)
+        host, _, port = address.rpartition(":")
+        try:
+            await asyncio.to_thread(resets.abort_sockets, {socket.inet_aton(host)}, int(port))
+        except OSError as err:
+            log.warning("cannot abort the connections to task %s: %s", key.task_id, err)
 
     async def _apply_certificates(self, desired: dict[str, bytes]) -> bool:
         """Returns whether all have been sent."""

@@ -7,6 +7,7 @@ local MAX_CREDENTIALS = 1024
 local MAX_GUARDED_PATH = 8192
 local MAX_SEGMENTS = 256 -- each costs time in which no other request can run this script
 local MAX_DECODINGS = 4
+local MAX_TASK_ID = 64
 local MAX_CACHED = 10000
 local STEP_MS = 100
 local OK, STALE = 200, 409
@@ -142,14 +143,23 @@ local function check_request(txn, name, path, route)
   return route.users and check_password(txn, route.users) or OK
 end
 
-local function admit(txn, path, route)
-  if route.strip then
-    txn.http:req_set_path(#path > #route.strip and path:sub(#route.strip + 1) or "/")
-    txn.http:req_set_header("X-Forwarded-Prefix", route.strip)
+local function admit(txn, route, waited)
+  if route.strip then txn.http:req_set_header("X-Forwarded-Prefix", route.strip) end
+  if route.cookie then
+    local task = txn.sf:req_cook(route.cookie)
+    txn:set_var("txn.cookie", route.cookie)
+    if #task <= MAX_TASK_ID and task:find("^%w+$") then txn:set_var("txn.task", task) end
   end
+  txn:set_var("txn.held", waited)
   txn:set_var("txn.backend", route.backend)
   txn:set_var("txn.admitted", 1)
 end
+
+-- This is a step of its own, so that the relay receives and logs the client's path.
+core.register_action("strip", {"http-req"}, function(txn)
+  local path, prefix = txn.sf:path(), txn.sf:req_fhdr("x-forwarded-prefix")
+  txn.http:req_set_path(#path > #prefix and path:sub(#prefix + 1) or "/")
+end)
 
 core.register_action("route", {"http-req"}, function(txn)
   local host, path, waited = txn:get_var("txn.host") or "", txn.sf:path(), 0
@@ -168,7 +178,7 @@ core.register_action("route", {"http-req"}, function(txn)
       core.msleep(STEP_MS)
       waited = waited + STEP_MS
     elseif status == OK then
-      return admit(txn, path, route)
+      return admit(txn, route, waited)
     else
       txn:set_var("txn.redirect", route.redirect or "")
       return txn:set_var("txn.status", status)

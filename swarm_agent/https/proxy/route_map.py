@@ -67,6 +67,8 @@ def _list_entries(route: ProxyRoute, backend: str, guarded: set[str]) -> Iterato
         "allow": _digest(route.allow) if route.allow else "",
         "users": digest_users(route.users) if route.users else "",
         "strip": route.path if route.strip_path else "",
+        # Routes can share a host name, so each has its own cookie.
+        "cookie": f"swarm-task-{_digest(route.id)[:8]}" if route.sticky else "",
     }
     for host in route.hosts:
         settings["guard"] = folded if host in guarded else ""

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.system import slowness
+from swarm_agent.https.proxy import relay
 from swarm_agent.https.proxy.configuration import ServerKey
 
 TIMEOUT_S = 3.0
@@ -30,6 +31,12 @@ class ProxyCommandRejected(SwarmError):
 class LiveServer(NamedTuple):
     address: str  # with its port
     enabled: bool
+
+
+class ProxyProcess(NamedTuple):
+    description: str  # from the configuration that it has loaded; "" if that has none
+    version: tuple[int, ...]  # major and minor
+    max_connections: int
 
 
 class RuntimeApi:
@@ -64,12 +71,14 @@ class RuntimeApi:
         response = await self.send("show info", r".*\nPid: ")
         return response.partition("\nPid: ")[2].split()[0]
 
-    async def read_description(self) -> str:
-        """Return the one in the configuration that the process has loaded; "" if that has none."""
-        response = await self.send("show info", r".*\nPid: ")
-        return response.partition("\ndescription: ")[2].partition("\n")[0]
+    async def describe_process(self) -> ProxyProcess:
+        response = await self.send("show info", r".*\nVersion: \d+\.\d+.*\nMaxconn: \d+")
+        fields = dict(re.findall(r"^(\w+): (.*)", response, re.MULTILINE))
+        version = tuple(map(int, re.findall(r"\d+", fields["Version"])[:2]))
+        return ProxyProcess(fields.get("description", ""), version, int(fields["Maxconn"]))
 
     async def list_servers(self) -> dict[ServerKey, LiveServer]:
+        """Return the servers of tasks."""
         response = await self.send("show servers state", r"1\n#")
         _, header, *lines = response.splitlines()
         names = header.split()[1:]
@@ -78,6 +87,7 @@ class RuntimeApi:
         return {
             ServerKey(backend, name): LiveServer(f"{address}:{port}", state == "0")
             for backend, name, address, port, state in rows
+            if backend != relay.NAME
         }
 
     async def add_server(self, key: ServerKey, settings: str) -> None:

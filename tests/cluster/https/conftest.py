@@ -1,5 +1,8 @@
+import concurrent.futures
+
 import pytest
 
+from tests.cluster.https.loopback import Task, run_proxy_host
 from tests.cluster.programs import require
 
 
@@ -14,3 +17,25 @@ def haproxy_release(request, monkeypatch, tmp_path):
         script.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         script.chmod(0o755)
         monkeypatch.setenv("SWARM_TEST_HAPROXY", str(script))
+
+
+@pytest.fixture
+def host(haproxy_release):
+    with run_proxy_host() as proxy_host:
+        yield proxy_host
+
+
+@pytest.fixture
+def tasks():
+    started = [Task(name) for name in "ab"]
+    yield started
+    for task in started:
+        task.release.set()
+        task.shutdown()
+        task.server_close()
+
+
+@pytest.fixture
+def pool():
+    with concurrent.futures.ThreadPoolExecutor(8) as executor:
+        yield executor

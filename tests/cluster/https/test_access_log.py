@@ -1,9 +1,5 @@
 """The access log against the real HAProxy, on loopback."""
-# ruff: noqa: F811 - fixtures
 
-import asyncio
-import contextlib
-import json
 import os
 import signal
 import socket
@@ -13,37 +9,18 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.core.manager.log_reading import _frames
 from swarm_agent.core.network.model.proxy_view import ProxyRoute, ProxyTarget, RouteUsers
 from swarm_agent.core.objects.stored.certificate_records import TrustedFronts
-from swarm_agent.https.access_log.stream import send_access_log
-from tests.cluster.https.test_haproxy import HOST, build_view, host, tasks  # noqa: F401
+from tests.cluster.https.loopback import HOST, build_view, follow_log, freeze_agent, read_log
 from tests.cluster.network.lab import until
 
 pytestmark = [pytest.mark.part("https"), pytest.mark.usefixtures("haproxy_release")]
 ROUTES = (ProxyRoute("web", "web", (HOST,)), ProxyRoute("api", "api", (HOST,), "/api"))
 
 
-def start_reading(host, service, **query):
-    records = []
-
-    async def receive(data):
-        for stream, text in _frames(data)[0]:
-            records.append(json.loads(text.partition(b" ")[2]) if stream == 1 else {"Error": text.decode()})
-
-    reading = send_access_log(host.agent.access_log, service, query, receive)
-    return records, asyncio.run_coroutine_threadsafe(reading, host._loop)
-
-
-def read(host, service, **query):
-    records, reading = start_reading(host, service, **query)
-    reading.result(60)
-    return records
-
-
 def wait_for_error(host, service, reason):
     def find():
-        return [record for record in read(host, service) if reason in record["Error"]]
+        return [record for record in read_log(host, service) if reason in record["Error"]]
 
     until(find, f"{reason!r} in the log of {service}", 20)
     return find()[-1]
@@ -93,13 +70,13 @@ def test_proxy_errors_are_logged_with_their_reason(host, tasks):
     ):
         subprocess.run([*host.build_curl("1.1"), *options.split()], capture_output=True, check=False)
         wait_for_error(host, service, reason)
-    assert list_paths(read(host, "api")) == ["/api/x"]
+    assert list_paths(read_log(host, "api")) == ["/api/x"]
 
 
 def test_ordinary_requests_are_logged_only_while_followed(host, tasks):
     serve(host, tasks[0], tasks[1].target("api"))
     host.post("/unwanted")
-    records, reading = start_reading(host, "web", follow="1", tail="0")
+    records, reading = follow_log(host, "web", follow="1", tail="0")
     until(lambda: host.ask("read_map", host.directory / "logged.map"), "logging", 20)
     host.post("/api/unwanted")
     for protocol in ("1.1", "2"):
@@ -109,7 +86,7 @@ def test_ordinary_requests_are_logged_only_while_followed(host, tasks):
     host.post("/fail")
     until(lambda: "/fail" in list_paths(records), "the records", 20)
     assert list_paths(records)[:2] == ["/1.1", "/2"]
-    assert list_paths(read(host, "web", errors="1", tail="1")) == ["/fail"]
+    assert list_paths(read_log(host, "web", errors="1", tail="1")) == ["/fail"]
     reading.cancel()
     until(lambda: not host.ask("read_map", host.directory / "logged.map"), "the end of logging", 20)
     host.post("/unwanted")
@@ -125,13 +102,13 @@ def test_label_logs_every_request_and_refusals_name_the_client(host, tasks):
     fronts = TrustedFronts(headers=("127.0.0.1/32",))
     host.take(replace(build_view(tasks[0].target(), routes=routes), fronts=fronts))
     host.wait_for("a")
-    until(lambda: host.post("/ok") and "/ok" in list_paths(read(host, "web")), "a record", 20)
+    until(lambda: host.post("/ok") and "/ok" in list_paths(read_log(host, "web")), "a record", 20)
     host.post("/moved", "www.test")
     host.post(host="office.test", headers={"X-Forwarded-For": "192.0.2.7"})
     host.post(host="a.api.test")
     assert wait_for_error(host, "api", "allow list")["Client"] == "192.0.2.7"
     assert wait_for_error(host, "api", "password is missing")["Status"] == 401
-    assert list_paths(read(host, "web"))[-1] == "/moved"
+    assert list_paths(read_log(host, "web"))[-1] == "/moved"
 
 
 def test_records_survive_a_restart_of_the_agent_or_haproxy(host, tasks):
@@ -145,21 +122,13 @@ def test_records_survive_a_restart_of_the_agent_or_haproxy(host, tasks):
     os.kill(int(pid), signal.SIGKILL)
     until(lambda: host.agent.access_log._pid not in ("", pid), "a new process", 30)
     host.post("/api/2")
-    until(lambda: list_paths(read(host, "api")) == ["/api/1", "/api/2"], "both records", 20)
-
-
-@contextlib.contextmanager
-def freeze_agent(host):
-    ours, theirs = socket.socketpair()
-    host._loop.call_soon_threadsafe(lambda: (theirs.recv(1), theirs.close()))
-    with ours:
-        yield
+    until(lambda: list_paths(read_log(host, "api")) == ["/api/1", "/api/2"], "both records", 20)
 
 
 def test_frozen_agent_blocks_no_request_and_the_gap_is_reported(host, tasks):
     serve(host, tasks[0])
     host.post("/api/first")
-    records, reading = start_reading(host, "api", follow="1")
+    records, reading = follow_log(host, "api", follow="1")
     until(lambda: records, "the first record", 20)
     with freeze_agent(host), host.connect() as connection:
         for _ in range(5000):  # twice the ring
@@ -167,4 +136,4 @@ def test_frozen_agent_blocks_no_request_and_the_gap_is_reported(host, tasks):
         assert host.post(connection=connection)["task"] == "a"
     until(lambda: host.post("/api/last") and "dropped" in str(records), "a warning", 30)
     reading.cancel()
-    assert list_paths(read(host, "api"))[0] == "/api/first"
+    assert list_paths(read_log(host, "api"))[0] == "/api/first"

@@ -115,3 +115,12 @@ def test_requests_that_fail_decide_the_deployment(shop):
             assert shop.deploy(defaults).returncode == 0
         served = shop.statuses["200"]
         until(lambda: shop.statuses["200"] > served + 5, "requests to the good release", 60)  # noqa: B023
+
+
+def test_dying_release_is_rolled_back(shop, lab):
+    shop.start("recommended")
+    done = shop.deploy("recommended", ROLLBACK, environment={"DIES": "/cart"})
+    assert (done.returncode, "requests to https://dying.internal failed" in done.stderr) == (3, True), done
+    shop.wait_until_served()
+    errors = lab[1].ctl("route", "logs", "--errors", "dying.internal")
+    assert errors.count("closed the connection without a response") == shop.statuses["502"] > 0

@@ -1,213 +1,28 @@
 """The agent's side of the reverse proxy against the real HAProxy, on loopback."""
 
-import asyncio
-import concurrent.futures
-import contextlib
 import http.client
 import http.server
-import json
 import os
 import signal
-import socket
 import ssl
 import subprocess
-import tempfile
 import threading
 from pathlib import Path
 
 import pytest
-import uvloop
 
 from swarm_agent.core.network.host.avoidance import UnreachablePeers
-from swarm_agent.core.network.model.contract import NetworkView
 from swarm_agent.core.network.model.proxy_view import HostCertificate, ProxyRoute, ProxyTarget, ProxyView
 from swarm_agent.core.objects.examination import PROXY_ERRORS, TASK_ERRORS
 from swarm_agent.core.objects.labels.http_routes import MAX_ROUTES
 from swarm_agent.core.objects.samples import NodeSample, UsageSample
 from swarm_agent.diagnostics.metrics import metrics, usage_metrics
 from swarm_agent.https.proxy import configuration, controller, failing_routes
-from swarm_agent.https.proxy.configuration import ProxyListeners
-from swarm_agent.https.proxy.runtime_api import RuntimeApi
-from tests.cluster.https.haproxy import build_command, find_program
+from tests.cluster.https.haproxy import find_program
+from tests.cluster.https.loopback import HOST, SECOND, build_view, issue
 from tests.cluster.network.lab import run, until
 
 pytestmark = pytest.mark.part("https")
-SECOND = 10**9
-HOST = "shop.test"
-
-
-class Task(http.server.ThreadingHTTPServer):
-    """Responds with its name and the request's headers. Requests for /slow wait for ``release``."""
-
-    request_queue_size = 128
-
-    def __init__(self, name):
-        task = self
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            protocol_version, wbufsize = "HTTP/1.1", -1
-
-            def handle(self):
-                task.connections.append(self)
-                super().handle()
-
-            def finish(self):
-                with self.rfile:  # it would stay open if an aborted connection fails the last write
-                    super().finish()
-
-            def do_POST(self):
-                size = len(self.rfile.read(int(self.headers["Content-Length"])))
-                task.paths.append(self.path)
-                if self.path == "/slow":
-                    task.busy.set()
-                    task.release.wait(60)
-                body = json.dumps({"task": name, "size": size, "headers": self.headers.items()}).encode()
-                self.send_response(500 if self.path == "/fail" else 200)
-                self.send_header("Content-Length", len(body))
-                for cookie in self.headers.get_all("Cookie", ()):
-                    self.send_header("Set-Cookie", cookie)
-                self.end_headers()
-                self.wfile.write(body)
-
-            def log_message(self, *_):
-                pass
-
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.name, self.busy, self.release = name, threading.Event(), threading.Event()
-        self.connections, self.paths = [], []
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
-
-    def handle_error(self, *_):
-        pass  # aborted connections
-
-    def target(self, service="web", *, ready=True):
-        return ProxyTarget(service, self.name, f"node-{self.name}", "127.0.0.1", self.server_port, ready)
-
-
-class ProxyHost:
-    def __init__(self, directory, listeners=None):
-        self.directory, self.condition = directory, ""
-        with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as two:
-            ports = one.getsockname()[1], two.getsockname()[1]
-        self.listeners = listeners or ProxyListeners(("127.0.0.1",), *ports)
-        self.context = ssl.create_default_context()
-        self.context.check_hostname, self.context.verify_mode = False, ssl.CERT_NONE
-        self.start_agent()
-
-    def start_agent(self):
-        def set_condition(_, message):
-            self.condition = message
-
-        self.agent = controller.ReverseProxy(
-            self.directory, lambda: asyncio.sleep(0), set_condition, self.listeners
-        )
-        self._loop = uvloop.new_event_loop()  # as in the daemon
-        self._task = self._loop.create_task(self.agent.run())
-        self._thread = threading.Thread(target=self._run_loop)
-        self._thread.start()
-
-    def _run_loop(self):
-        self._loop.run_until_complete(asyncio.wait([self._task]))
-        self._loop.run_until_complete(self._loop.shutdown_default_executor())
-
-    def stop_agent(self):
-        if not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._task.cancel)
-            self._thread.join()
-            self._loop.close()
-
-    def take(self, view, peers=UnreachablePeers()):  # noqa: B008
-        self._loop.call_soon_threadsafe(self.agent.take, NetworkView("own", 1, "", proxy=view), peers)
-
-    def ask(self, method, *arguments):
-        return asyncio.run(getattr(RuntimeApi(self.directory / "sockets/runtime.sock"), method)(*arguments))
-
-    def connect(self, name=HOST):
-        connection = http.client.HTTPConnection("127.0.0.1", self.listeners.https_port, timeout=60)
-        plain = socket.create_connection((connection.host, connection.port), 60)
-        connection.sock, connection.auto_open = self.context.wrap_socket(plain, server_hostname=name), False
-        return contextlib.closing(connection)
-
-    def post(self, path="/", host=HOST, headers=None, body=b"x", connection=None):
-        """Return the task's response, or the status of a failure."""
-        with contextlib.nullcontext(connection) if connection else self.connect() as used:
-            used.request("POST", path, body, {"Host": host, **(headers or {})})
-            response = used.getresponse()
-            data = response.read()
-        return json.loads(data) if response.status == 200 else {"task": response.status}
-
-    def get_plain(self, path, host=HOST):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.listeners.http_port)) as plain:
-            plain.request("GET", path, headers={"Host": host})
-            response = plain.getresponse()
-            return response.status, response.getheader("Location") or response.read().decode()
-
-    def build_curl(self, protocol, path="/"):
-        port = self.listeners.https_port
-        options = f"-ks --noproxy * --http{protocol} --resolve {HOST}:{port}:127.0.0.1"
-        return ["curl", *options.split(), f"https://{HOST}:{port}{path}"]
-
-    def count_requests(self):
-        return self.ask("send", "show sess", "").count("fe=https")
-
-    def wait_for(self, *tasks, **request):
-        def is_served():
-            return {self.post(**request)["task"] for _ in range(2 * len(tasks))} == set(tasks)
-
-        until(is_served, f"responses of {tasks}", 60)
-
-    def serves(self, certificate):
-        try:
-            with self.connect(certificate.host) as connection:
-                return ssl.DER_cert_to_PEM_cert(connection.sock.getpeercert(True)).encode() in certificate.pem
-        except OSError:
-            return False
-
-
-@contextlib.contextmanager
-def run_proxy_host(listeners=None):
-    with tempfile.TemporaryDirectory() as name:  # the path of a socket must be short
-        unit = subprocess.Popen(build_command(name), start_new_session=True)
-        proxy_host = ProxyHost(Path(name), listeners)
-        try:
-            yield proxy_host
-        finally:
-            proxy_host.stop_agent()
-            os.killpg(unit.pid, signal.SIGKILL)
-            unit.wait()
-
-
-@pytest.fixture
-def host(haproxy_release):
-    with run_proxy_host() as proxy_host:
-        yield proxy_host
-
-
-@pytest.fixture
-def tasks():
-    started = [Task(name) for name in "ab"]
-    yield started
-    for task in started:
-        task.release.set()
-        task.shutdown()
-        task.server_close()
-
-
-@pytest.fixture
-def pool():
-    with concurrent.futures.ThreadPoolExecutor(8) as executor:
-        yield executor
-
-
-def issue(host=HOST):
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -keyout -"
-    key, separator, chain = run(*request.split()).partition("-----BEGIN CERT")
-    return HostCertificate(host, f"{separator}{chain}\n{key}".encode())
-
-
-def build_view(*targets, hold=0, certificates=(), routes=(), thumbprint=""):
-    routes = routes or (ProxyRoute("web", "shop_web", (HOST,), hold=hold),)
-    return ProxyView(routes, targets, certificates or (issue(),), thumbprint)
 
 
 def test_requests_are_routed_by_host_and_longest_path(host, tasks):
@@ -288,14 +103,13 @@ def test_client_cannot_forge_its_address(host, tasks):
     ]
 
 
-def test_connections_to_a_task_are_reused_and_closed_when_it_drains(host, tasks):
+def test_no_connection_to_a_task_outlasts_its_request(host, tasks):
     task = tasks[0]
     host.take(build_view(task.target()))
     host.wait_for("a")
     with host.connect() as connection:
         assert {host.post(connection=connection)["task"] for _ in range(100)} == {"a"}
-        assert len(task.connections) < 50
-        host.take(build_view(task.target(ready=False)))
+        assert len(task.connections) == len(task.paths)
         until(lambda: all(one.rfile.closed for one in task.connections), "no connection to the task")
 
 
@@ -327,18 +141,16 @@ def test_changes_and_an_agent_restart_lose_no_request(host, tasks, pool):
 def test_running_request_survives_a_drain_but_not_the_loss_of_its_host(host, tasks, pool):
     a, b = tasks
     lost = frozenset({"node-b"})
-    for old, new, peers, expected in ((a, b, (), "a"), (b, a, (lost, lost), "aborted")):
+    for old, new, peers, expected in ((a, b, (), "a"), (b, a, (lost, lost), 502)):
         host.take(build_view(old.target()))
         host.wait_for(old.name)
         slow = pool.submit(host.post, "/slow")
         assert old.busy.wait(60)
         host.take(build_view(old.target(ready=False), new.target()), UnreachablePeers(*peers))
         host.wait_for(new.name)
-        if expected == "aborted":
-            assert slow.exception(30) or slow.result()["task"] >= 500
-        else:
+        if not peers:
             old.release.set()
-            assert slow.result()["task"] == expected
+        assert slow.result(30)["task"] == expected
 
 
 def test_held_request_waits_for_its_own_service_only(host, tasks, pool):
@@ -349,7 +161,7 @@ def test_held_request_waits_for_its_own_service_only(host, tasks, pool):
         until(lambda: ":600000:" in str(host.ask("read_map", host.directory / "routes.map")), "the limit")
         until(lambda: not host.ask("list_servers"), "no servers")
         held = pool.submit(host.post, body=bytes(500_000))
-        until(lambda: "fe=https" in host.ask("send", "show sess", ""), "the request")
+        until(host.count_requests, "the request")
         return held
 
     host.take(build_view(hold=SECOND // 5))

@@ -1,11 +1,8 @@
 """Fronts, redirects, restrictions, further routes and protocols, through HAProxy 2.6 and 3.0 on loopback."""
 
-# ruff: noqa: F811 - fixtures
 import base64
 import contextlib
-import functools
 import itertools
-import json
 import os
 import shlex
 import signal
@@ -20,25 +17,18 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.network.model.proxy_view import (
-    HostCertificate,
-    ProxyRoute,
-    ProxyTarget,
-    ProxyView,
     RouteUsers,
 )
 from swarm_agent.core.objects.labels.htpasswd import parse_users
-from swarm_agent.core.objects.stored.certificate_records import TrustedFronts
 from swarm_agent.https.proxy import password_server
 from tests.cluster import programs
 from tests.cluster.https.haproxy import find_program
-from tests.cluster.https.test_haproxy import HOST, SECOND, pool, run_proxy_host, tasks  # noqa: F401
+from tests.cluster.https.loopback import CLIENT, FRONT, HOST, SECOND, STRANGER, curl, issue_once, route, serve
 from tests.cluster.network.lab import run, until
 
 pytestmark = pytest.mark.part("https")
-FRONT, CLIENT, STRANGER = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 FORGED = f"-HX-Forwarded-For: {CLIENT}", f"-HX-Real-IP: {CLIENT}", "-HX-Forwarded-Proto: https"
 CHALLENGE = "/.well-known/acme-challenge/token"
-_VIEWS = itertools.count()
 _ECHO_SERVER = """
 import asyncio, websockets
 async def echo(connection):
@@ -52,18 +42,6 @@ asyncio.run(main())
 """
 
 
-@pytest.fixture
-def host(haproxy_release):
-    with run_proxy_host() as proxy_host:
-        yield proxy_host
-
-
-@functools.cache
-def issue(name):
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -keyout -"
-    return HostCertificate(name, run(*request.split(), "-addext", f"subjectAltName=DNS:{name}").encode())
-
-
 def hash_password(user, password, option="-B"):
     return run(
         *programs.build_command("htpasswd", "usr/bin/htpasswd"), "-nb", *option.split(), user, password
@@ -72,50 +50,6 @@ def hash_password(user, password, option="-B"):
 
 def build_users(*lines):
     return RouteUsers(parse_users("\n".join(lines or [hash_password("ann", "right")]).encode()))
-
-
-def route(task, id_="web", hosts=(HOST,), protocol="http", **options):
-    """``task``: a Task, a port or None."""
-    name, port = getattr(task, "name", "task"), getattr(task, "server_port", task)
-    target = task and ProxyTarget(id_, name, "node", "127.0.0.1", port, protocol=protocol)
-    return ProxyRoute(id_, id_, hosts, **options), target
-
-
-def serve(host, *pairs, **fronts):
-    """Return the view once it is in force. A new thumbprint marks it."""
-    routes, targets = zip(*pairs, strict=True)
-    names = sorted({name for one in routes for name in one.hosts + one.redirect_from})
-    mark = f"view{next(_VIEWS)}"
-    view = ProxyView(
-        routes, tuple(filter(None, targets)), tuple(map(issue, names)), mark, TrustedFronts(**fronts)
-    )
-    host.take(view)
-
-    def is_applied():
-        hosts, listed = ((host.directory / name).read_text() for name in ("hosts.map", "certificates.list"))
-        return mark in hosts and listed.split()[1::2] == names
-
-    until(is_applied, "the view", 30)
-    return view
-
-
-def curl(host, path, *options, name=HOST, source=STRANGER, scheme="https", address="127.0.0.1"):
-    """Return the status, and the headers that the task received or else the location or body.
-
-    The request has no body, because HAProxy 2.6 resets an HTTP/2 stream to which it responds early.
-    """
-    port = getattr(host.listeners, f"{scheme}_port")
-    fixed = "-ksg -m30 -XPOST -HContent-Length:0 --path-as-is --noproxy * "
-    fixed += f"--interface {source} --connect-to ::{address}:{port}"
-    url, report = f"{scheme}://{name}{path}", "-w\n%{http_code}|%{redirect_url}"
-    body, _, last = run("curl", *fixed.split(), report, *options, url, check=False).rpartition("\n")
-    status, location = last.split("|")
-    if not body.startswith("{"):
-        return int(status), location or body
-    received = json.loads(body)
-    headers = {key.lower(): value for key, value in received["headers"]}
-    assert len(headers) == len(received["headers"])
-    return int(status), headers | {"task": received["task"]}
 
 
 @contextlib.contextmanager
@@ -140,7 +74,7 @@ def run_front(host, command, config, text):
 def test_front_that_ends_tls_passes_on_the_client(host, tasks, tmp_path):
     serve(host, route(tasks[0]), route(tasks[1], "ops", ("ops.test",), allow=(CLIENT,)), headers=(FRONT,))
     assert "[WARNING]" not in run("sh", "-c", f"{find_program()} -c -f {host.directory}/haproxy.cfg 2>&1")
-    (tmp_path / "pem").write_bytes(issue(HOST).pem)
+    (tmp_path / "pem").write_bytes(issue_once(HOST).pem)
     temporary = "".join(
         f"{kind}_temp_path .;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     )
@@ -410,7 +344,7 @@ def test_one_task_serves_two_ports_and_the_prefix_is_stripped(host, tasks):
 def test_wildcard_covers_one_label_without_routes_of_its_own(host, tasks, tmp_path):
     own = route(tasks[1], "own", ("own.apps.test",), path="/api")
     serve(host, route(tasks[0], hosts=("*.apps.test",)), own)
-    (tmp_path / "ca").write_bytes(issue("*.apps.test").pem)
+    (tmp_path / "ca").write_bytes(issue_once("*.apps.test").pem)
     _, seen = curl(host, "/", "--no-insecure", "--cacert", str(tmp_path / "ca"), name="X.apps.test")
     assert (seen["task"], seen["x-forwarded-host"]) == ("a", "x.apps.test")
     assert curl(host, "/", name="x.apps.test", scheme="http") == (308, "https://x.apps.test/")
@@ -429,7 +363,10 @@ def test_grpc_streams_and_trailers_pass(host, pool, protocol):
             lambda _, call: call.abort(grpc.StatusCode.ABORTED, "why")
         ),
     }
-    server, pem = grpc.server(pool, [grpc.method_handlers_generic_handler("t.T", handlers)]), issue(HOST).pem
+    server, pem = (
+        grpc.server(pool, [grpc.method_handlers_generic_handler("t.T", handlers)]),
+        issue_once(HOST).pem,
+    )
     if protocol == "h2c":
         port = server.add_insecure_port("127.0.0.1:0")
     else:
@@ -457,7 +394,7 @@ def test_grpc_streams_and_trailers_pass(host, pool, protocol):
 
 def test_update_from_http_to_https_tasks(host, tasks, tmp_path):
     (a, b), names = tasks, set()
-    (tmp_path / "pem").write_bytes(issue("self-signed.test").pem)
+    (tmp_path / "pem").write_bytes(issue_once("self-signed.test").pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "pem")
     context.sni_callback = lambda _, name, __: names.add(name)

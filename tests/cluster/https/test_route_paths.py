@@ -1,12 +1,10 @@
 """Which spellings of a path reach a task, and the window for uploads, through HAProxy 2.6 and 3.0."""
 
-# ruff: noqa: F811 - fixtures
 import struct
 
 import pytest
 
-from tests.cluster.https.test_haproxy import HOST, tasks  # noqa: F401
-from tests.cluster.https.test_route_options import CLIENT, curl, host, route, serve  # noqa: F401
+from tests.cluster.https.loopback import CLIENT, HOST, curl, route, serve
 
 pytestmark = pytest.mark.part("https")
 ESCAPES = r"""../x .. ..?a a/../../x /../x %2e%2E/x .%2e/x ..%2fx a%2f..%2f..%2fx %252e%252e%252fx

@@ -2,7 +2,8 @@
  * word only on its host name's address. It responds with its host name and the client's address after the
  * delay, echoes websocket messages after greeting with its name, and exits at once on SIGTERM.
  * With SECOND_PORT in the environment, it also listens there, and responds with the name "second".
- * With FAILS, it responds with status 500 to GET requests whose path begins with that value. */
+ * With FAILS, it responds with status 500 to GET requests whose path begins with that value.
+ * With DIES, it closes the connection of such a request without a response. */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -88,7 +89,8 @@ static void *serve(void *argument) {
         }
         if (delay_ms) usleep(1000 * delay_ms);
         read_header(request, "\nx-forwarded-for:", value);
-        const char *fails = getenv("FAILS");
+        const char *fails = getenv("FAILS"), *dies = getenv("DIES");
+        if (dies && !strncmp(request + 4, dies, strlen(dies))) break;
         const char *status = fails && !strncmp(request + 4, fails, strlen(fails)) ? "500 Error" : "200 OK";
         send_all(fd, response, sprintf(response, "HTTP/1.1 %s\r\nContent-Length: %zu\r\n\r\n%s %s\n",
                                        status, strlen(name) + strlen(value) + 2, name, value));

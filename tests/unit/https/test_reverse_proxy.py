@@ -11,6 +11,7 @@ from swarm_agent.core.objects.examination import PROXY_ERRORS, TASK_ERRORS
 from swarm_agent.core.objects.samples import TrafficSample, sum_traffic
 from swarm_agent.https.proxy import controller, route_map
 from swarm_agent.https.proxy.configuration import BACKENDS
+from swarm_agent.https.proxy.double_counts import DoubleCountFilter
 from swarm_agent.https.proxy.failing_routes import FailingRoutes
 from swarm_agent.https.proxy.rules import assign_backends, classify_targets
 from swarm_agent.https.proxy.runtime_api import ProxyUnavailable, RuntimeApi
@@ -82,6 +83,19 @@ def test_route_is_failing_while_nearly_all_requests_fail(readings, expected):
             view, f"{header}\nb0,a,1,0,{by_proxy},0,{good},0,0,{by_task},", {"web": "b0"}, 10.0 * number
         )
     assert [trouble.what for trouble in failing.troubles] == expected
+
+
+def test_failure_that_haproxy_counts_twice_counts_once():
+    def correct(pid, row):
+        header = "# pxname,svname,eresp,stot,scur,srv_abrt,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,"
+        return int(errors.correct(f"{header}\nb0,a,{row},0,0,0,", pid).splitlines()[1].split(",")[2])
+
+    errors = DoubleCountFilter()
+    assert correct("1", "6,10,0,0,7") == 3
+    assert correct("1", "6,15,5,0,7") == 3  # five requests wait
+    assert correct("1", "16,15,0,0,7") == 8  # and fail
+    assert correct("1", "17,16,0,1,8") == 9  # a response is cut off
+    assert correct("2", "1,20,0,0,19") == 1
 
 
 def test_latency_of_several_hosts_is_weighted_by_their_requests():

@@ -56,14 +56,18 @@ def _build_segment(flow: FlowTuple, sequence: int) -> bytes:
     return head + struct.pack("!HH", compute_checksum(pseudo_header + head), 0)
 
 
-def abort_sockets(peers: Collection[bytes]) -> None:
-    """Abort the connections of this thread's namespace with these packed addresses, as ``ss --kill`` does."""
+def abort_sockets(peers: Collection[bytes], port: int | None = None) -> None:
+    """Abort the connections of this thread's namespace with these packed addresses, as ``ss --kill`` does.
+
+    With ``port``, only those to that port of the peers.
+    """
     with Netlink(NETLINK_SOCK_DIAG) as kernel:
         for family in (socket.AF_INET, socket.AF_INET6):
             request = struct.pack("=BBxxI", family, socket.IPPROTO_TCP, _AWAITING_PEER)
             found = kernel.dump(_SOCK_DIAG_BY_FAMILY, request + bytes(48))
             owned = (one for one in found if any(one[68:72]))  # has an inode: a program waits on it
-            ids = [one[4:52] for one in owned if _read_peer(one) in peers]
+            to_port = (one for one in owned if port in (None, int.from_bytes(one[6:8])))
+            ids = [one[4:52] for one in to_port if _read_peer(one) in peers]
             gone = (errno.ENOENT, errno.ESTALE)
             kernel.do(
                 *(Message(_SOCK_DESTROY, 0, request + id_, "abort", "socket", ignore=gone) for id_ in ids)

@@ -28,6 +28,7 @@ class ProxyRoute(Struct, frozen=True, array_like=True):
     allow: tuple[str, ...] = ()
     users: RouteUsers | None = None  # None: no password is needed
     log_all: bool = False
+    sticky: bool = False
 
     @property
     def service_id(self) -> str:

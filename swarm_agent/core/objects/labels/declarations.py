@@ -184,6 +184,7 @@ _LIVE_BACKUPS = LabelLevel(
     applies=volume_options.is_live,
 )
 _LEVEL_12 = LabelLevel(12)
+_LEVEL_14 = LabelLevel(14)
 _LEASED_WRITERS = LabelLevel(
     12, "failover: auto without singleton: strict", applies=volume_options.leases_writers
 )
@@ -398,6 +399,9 @@ OPTIONS = {
         "Admits only clients with these addresses."),
     "http.log": ServiceLabel("http.log", one_of("errors", "all"), _ROUTE_OPTIONS, _FREE, _PUBLIC,
         "Chooses the requests that the access log keeps."),
+    "http.sticky": ServiceLabel("http.sticky", LabelValue(_parse_switch, "`true`, `false`"),
+        _LEVEL_14, _FREE, _PUBLIC,
+        "[Keeps each browser on one task](../https.md#sticky-sessions) with a cookie."),
     "ready-path": ServiceLabel("ready_path", LabelValue(readiness.parse_path, "`auto`, `none`, `/healthz`"),
         _LEVEL_11, _FREE, _PUBLIC,
         "A new task with a route [must respond](../https.md#check-a-new-task) with a status below 500."),

@@ -73,6 +73,7 @@ class HttpRoute(NamedTuple):
     auth: str = ""  # the name of a secret
     allow: tuple[str, ...] = ()  # subnets; empty: every client
     log: str = "errors"
+    sticky: bool = False
 
     @property
     def listener(self) -> TaskListener:

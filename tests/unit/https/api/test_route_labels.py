@@ -176,6 +176,35 @@ def test_open_route_to_a_restricted_path_is_reported(tmp_path, given, url):
     play(tmp_path, story)
 
 
+@pytest.mark.parametrize("given", [{"sticky": "true"}, {**API, "api.sticky": "false"}])
+def test_sticky_label_needs_level_14(given):
+    assert features.above(13, ServiceSpec(labels=labels(**given)))[0] == 14
+
+
+@pytest.mark.parametrize(
+    ("given", "level", "warning"),
+    [
+        ({}, 14, "set swarm-agent.http.sticky to"),
+        ({"sticky": "true", **API}, 14, "set swarm-agent.http.api.sticky to"),
+        ({"sticky": "true"}, 13, "are not sticky on host1"),
+        ({"sticky": "true"}, 14, ""),
+        ({"sticky": "false"}, 13, ""),
+    ],
+)
+def test_route_that_will_not_be_sticky_is_reported(tmp_path, given, level, warning):
+    async def story(home):
+        await label_node(home, "true")
+        home.backend.put(replace(home.backend.store.nodes.get(NODE_ID), feature_level=level))
+        spec = routed("web", **given)
+        spec["Labels"]["swarm-agent.balance"] = "source"
+        _, created = await home.ask("POST", "/services/create", spec)
+        found = [one for one in created.get("Warnings") or () if "sticky" in one]
+        assert [warning in one for one in found] == ([True] if warning else [])
+        assert (await home.get("/swarm-agent/routes"))[0]["Sticky"] == (given.get("sticky") == "true")
+
+    play(tmp_path, story)
+
+
 def test_only_a_new_port_or_protocol_replaces_tasks(tmp_path):
     async def story(home):
         await home.ask("POST", "/services/create", routed("web"))

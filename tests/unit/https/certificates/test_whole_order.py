@@ -17,7 +17,7 @@ from swarm_agent.https.certificates import jobs, outcomes, settings
 from swarm_agent.https.certificates.keeper import CertificateKeeper
 from swarm_agent.https.certificates.sources import get_kind
 from swarm_agent.https.proxy.configuration import ProxyListeners
-from tests.cluster.https.test_haproxy import run_proxy_host
+from tests.cluster.https.loopback import run_proxy_host
 from tests.cluster.programs import require
 from tests.lib.pebble import Pebble, QuietServer
 from tests.unit.https.certificates.test_keeper import Swarm

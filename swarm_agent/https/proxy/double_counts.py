@@ -1,0 +1,57 @@
+"""Removes the failures that HAProxy has counted twice from its statistics. Pure.
+
+When a task's connection breaks before the response, HAProxy can add two to ``eresp``. A release of which a
+third of the requests fail would then look as if half of them did. Between two readings, a server therefore
+keeps at most one error for each request that has no response, or whose response was cut off.
+A request that is still running, or whose client has left, can hide a double count.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from swarm_agent.https.proxy.configuration import ServerKey
+from swarm_agent.https.proxy.traffic import parse_rows
+
+_COLUMNS = ("stot", "scur", "eresp", "srv_abrt", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx")
+
+
+class _Reading(NamedTuple):
+    requests: int = 0
+    running: int = 0
+    errors: int = 0
+    complete: int = 0  # responses that were not cut off
+    surplus: int = 0  # of the errors
+
+
+class DoubleCountFilter:
+    def __init__(self) -> None:
+        self._pid = ""
+        self._last: dict[ServerKey, _Reading] = {}
+
+    def correct(self, statistics: str, pid: str) -> str:
+        """Return the response of the process ``pid`` with corrected rows of servers."""
+        last = self._last if pid == self._pid else {}
+        self._pid, self._last = pid, {}
+        for key, (requests, running, errors, aborts, *responses) in parse_rows(statistics, _COLUMNS):
+            before = last[key] if key in last and last[key].requests <= requests else _Reading()
+            now = _Reading(requests, running, errors, sum(responses) - aborts)
+            possible = before.running + now.requests - before.requests - (now.complete - before.complete)
+            surplus = max(0, errors - before.errors - max(0, possible))
+            self._last[key] = now._replace(surplus=before.surplus + surplus)
+        counts = {
+            f"{k.backend},{k.task_id}": r.errors - r.surplus for k, r in self._last.items() if r.surplus
+        }
+        return _replace_errors(statistics, counts) if counts else statistics
+
+
+def _replace_errors(statistics: str, counts: dict[str, int]) -> str:
+    """``counts``: by the first two fields of a row."""
+    header, *lines = statistics.splitlines()
+    column = header.split(",").index("eresp")
+    for number, line in enumerate(lines):
+        fields = line.split(",", column + 1)
+        if (count := counts.get(",".join(fields[:2]))) is not None:
+            fields[column] = str(count)
+            lines[number] = ",".join(fields)
+    return "\n".join((header, *lines))

@@ -1,0 +1,188 @@
+"""A request whose task sends no response runs once, and is logged and counted. Real HAProxy, on loopback."""
+
+import contextlib
+import socket
+import subprocess
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.core.network.host.avoidance import UnreachablePeers
+from swarm_agent.https.proxy import configuration, controller
+from tests.cluster.https.dying_task import PROTOCOLS, DyingTask
+from tests.cluster.https.loopback import (
+    CLIENT,
+    HOST,
+    SECOND,
+    curl,
+    freeze_agent,
+    issue_once,
+    read_log,
+    route,
+    run_proxy_host,
+    serve,
+)
+from tests.cluster.network.lab import run, until
+
+in_long_tier = pytest.mark.part("https")
+NO_RESPONSE = "the task closed the connection without a response"
+
+
+@contextlib.contextmanager
+def serve_dying_task(host, folder, kind):
+    (folder / "pem").write_bytes(issue_once(HOST).pem)
+    with DyingTask(kind, folder / "pem") as task:
+        serve(host, route(task, protocol=PROTOCOLS[kind]))
+        until(lambda: host.agent.meter.totals, "the first reading")
+        yield task
+
+
+def build_requests(host, protocol, paths, *options):
+    """Return a command that prints the statuses. curl reuses its connection, and retries as browsers do."""
+    *command, url = host.build_curl(protocol, "")
+    targets = (word for path in paths for word in ("-o/dev/null", url + path))
+    return [*command, "-m30", "-w%{http_code} ", *options, *targets]
+
+
+def send(host, protocol, paths, *options):
+    return run(*build_requests(host, protocol, paths, *options), check=False).split()
+
+
+def send_failing_requests(host, task):
+    """Return the paths of all requests, and the expected records of those that have failed."""
+    sent, failed = [], []
+    for protocol in ("1.1", "2"):
+        for method, *options in (["POST", "-dx"], ["PATCH", "-dx"], ["GET"]):
+            paths = [f"/{name}/{protocol}/{method}" for name in ("ok1", "close", "ok2", "ok3", "reset")]
+            statuses = send(host, protocol, paths, f"-X{method}", *options)
+            sent += paths
+            failed += [(method, path, 502, task.name, NO_RESPONSE) for path in paths if "/ok" not in path]
+            assert (statuses, task.paths) == (["200", "502", "200", "200", "502"], sent)
+    return sent, failed
+
+
+def check_failures(host, task):
+    with freeze_agent(host):  # a reading during a request can leave a double count
+        sent, failed = send_failing_requests(host, task)
+
+    def list_errors():
+        keys = "Method", "Path", "Status", "TaskID", "Error"
+        return [tuple(map(record.get, keys)) for record in read_log(host, "web")]
+
+    def count():
+        return [host.agent.meter.totals.get(("web", id_), ())[:2] for id_ in ("", task.name)]
+
+    until(lambda: len(list_errors()) >= len(failed), "the records")
+    assert list_errors() == failed
+    until(lambda: count() == [(len(sent), len(failed))] * 2, "the counters of the route and the task")
+
+
+@pytest.fixture(autouse=True)
+def _read_counters_often(monkeypatch):
+    monkeypatch.setattr(controller, "SAMPLE_INTERVAL_S", 0)
+
+
+def test_request_runs_once_on_the_oldest_release(tmp_path):
+    """This case is in every run of CI, because a repeated request damages the users' data."""
+    with run_proxy_host() as host, serve_dying_task(host, tmp_path, "http") as task:
+        check_failures(host, task)
+
+
+@in_long_tier
+@pytest.mark.parametrize("kind", PROTOCOLS)
+def test_request_runs_once_and_its_failure_is_logged_and_counted(host, tmp_path, kind):
+    with serve_dying_task(host, tmp_path, kind) as task:
+        check_failures(host, task)
+
+
+@in_long_tier
+@pytest.mark.parametrize("kind", PROTOCOLS)
+def test_concurrent_requests_of_one_client_fail_separately(host, tmp_path, kind):
+    with serve_dying_task(host, tmp_path, kind) as task:
+        paths = [f"/{name}/{number}" for number in range(20) for name in ("ok", "close")]
+        assert sorted(send(host, "2", paths, "-dx", "--parallel")) == ["200"] * 20 + ["502"] * 20
+        assert sorted(task.paths) == sorted(paths)
+
+
+@in_long_tier
+@pytest.mark.parametrize("protocol", ["1.1", "2"])
+def test_upload_that_its_task_abandons_is_logged_and_counted(host, tmp_path, protocol):
+    """Before 3.0, HAProxy may send no response, and the client then starts the upload again."""
+    (tmp_path / "body").write_bytes(bytes(5_000_000))
+    upload = build_requests(host, protocol, ["/early"], "-HExpect:", "--data-binary", f"@{tmp_path}/body")
+    with serve_dying_task(host, tmp_path, "http") as task:
+        run(*build_requests(host, protocol, ["/ok"]), "--next", *upload[1:], check=False)
+        attempts = task.paths.count("/early")
+        assert attempts == 1 or (attempts > 1 and host.ask("describe_process").version < (3, 0))
+        until(
+            lambda: [one["TaskID"] for one in read_log(host, "web")].count(task.name) == attempts, "records"
+        )
+        until(lambda: host.agent.meter.totals["web", task.name].errors >= attempts, "the counter")
+
+
+@in_long_tier
+@pytest.mark.parametrize("protocol", ["1.1", "2"])
+def test_request_on_a_lost_host_is_not_repeated_on_another(host, tasks, pool, tmp_path, protocol):
+    with serve_dying_task(host, tmp_path, "http") as task:
+        statuses = pool.submit(send, host, protocol, ["/ok", "/hang"], "-dx")
+        until(lambda: "/hang" in task.paths, "the request")
+        view, lost = host.agent.view, frozenset({"node"})
+        view = replace(view, targets=(*view.targets, tasks[0].target()))
+        host.take(view, UnreachablePeers(lost, lost, lost))
+        assert (statuses.result(30), tasks[0].paths) == (["200", "502"], [])
+
+
+@in_long_tier
+def test_client_that_leaves_is_logged_once_and_is_no_failure_of_the_task(host, tmp_path):
+    with serve_dying_task(host, tmp_path, "http") as task:
+        with subprocess.Popen(build_requests(host, "2", ["/hang"], "-dx")) as client:
+            until(lambda: task.paths, "the request")
+            client.kill()
+        until(lambda: "be=b" not in host.ask("send", "show sess", ""), "the end of the request")
+        until(lambda: host.agent.meter.totals["web", task.name][:2] == (1, 0), "the counters")
+        send(host, "2", ["/close"])
+        until(lambda: "/close" in str(read_log(host, "web")), "the last record")
+        found = [(record["TaskID"], record["Error"]) for record in read_log(host, "web")]
+        assert found == [(task.name, "the client closed the connection"), (task.name, NO_RESPONSE)]
+
+
+@in_long_tier
+def test_record_has_the_client_and_its_path_and_the_time_on_hold(host, tasks, pool):
+    options = {"path": "/api", "strip_path": True, "hold": 60 * SECOND, "log_all": True}
+    serve(host, route(None, **options), headers=("127.0.0.0/30",))
+    until(lambda: host.ask("read_map", host.directory / "logged.map"), "logging")
+    held = pool.submit(curl, host, "/api/x", "-HX-Forwarded-For: 2001:db8::7", source=CLIENT)
+    until(host.count_requests, "the request")
+    serve(host, route(tasks[0], **options), headers=("127.0.0.0/30",))
+    assert (held.result()[0], tasks[0].paths) == (200, ["/x"])
+    (record,) = until(lambda: read_log(host, "web"), "the record")
+    expected = {"Client": "2001:db8::7", "Host": HOST, "Path": "/api/x", "TaskID": "a", "Error": ""}
+    assert (record | expected, record["DurationSeconds"] >= 0.09) == (record, True)
+
+
+@in_long_tier
+def test_client_cannot_choose_a_backend_or_a_task(host, tasks):
+    a, b = tasks
+    serve(host, route(a), route(b, "ops", ("ops.test",), allow=(CLIENT,)))
+    header = "-HX-Swarm-Relay: b1:0:ops:cookie:b"
+    for options in ([header], [header, header], [header, "--http1.1", "-HConnection: x-swarm-relay"]):
+        assert '"task": "a"' in run(*host.build_curl("2"), "-dx", *options)
+    assert "x-swarm-relay" not in curl(host, "/")[1]
+    assert not b.paths
+
+
+@in_long_tier
+def test_clients_at_the_limit_are_served_and_further_ones_wait(haproxy_release, tasks, monkeypatch):
+    limits = configuration._NAMES | {"max_clients": 8, "max_connections": 16}
+    monkeypatch.setattr(configuration, "_NAMES", limits)
+    with run_proxy_host() as host, contextlib.ExitStack() as stack:
+        serve(host, route(tasks[0]))
+        connections = [stack.enter_context(host.connect()) for _ in range(8)]
+        further = stack.enter_context(socket.create_connection(("127.0.0.1", host.listeners.http_port), 0.5))
+        further.sendall(f"GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n".encode())
+        assert {host.post(connection=connection)["task"] for connection in connections} == {"a"}
+        with pytest.raises(TimeoutError):
+            further.recv(1)
+        connections[0].close()
+        further.settimeout(30)
+        assert further.recv(12) == b"HTTP/1.1 308"

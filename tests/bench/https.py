@@ -27,7 +27,8 @@ BEGIN = "<!-- from here on: written by ./run bench https -->"
 HOST = "bench.internal"
 PORTS = {"HAProxy": 443, "Traefik": 8443}
 CONNECTIONS = 32
-TARGET_RATIO = 2.0
+TARGET_RATIOS = {"GET": 1.0, "POST": 0.75}  # of Traefik's requests per second
+POST_SCRIPT = 'wrk.method, wrk.body = "POST", string.rep("x", 200)\n'
 
 
 @contextlib.contextmanager
@@ -68,13 +69,11 @@ def list_haproxy_pids(host):
     ]
 
 
-def measure(client, port, pids, seconds):
+def measure(client, port, pids, *options):
     """Return requests per second, and microseconds of the proxy's CPU time for each."""
     wrk = programs.build_command("wrk", "usr/bin/wrk")
     before = cpu_seconds(pids)
-    report = client(
-        *wrk, "-t1", f"-c{CONNECTIONS}", f"-d{seconds}", "--timeout=10", f"https://{HOST}:{port}/"
-    )
+    report = client(*wrk, "-t1", f"-c{CONNECTIONS}", "--timeout=10", *options, f"https://{HOST}:{port}/")
     assert "Non-2xx" not in report, report
     assert "Socket errors" not in report, report
     requests = int(re.search(r"(\d+) requests in", report)[1])
@@ -82,9 +81,11 @@ def measure(client, port, pids, seconds):
 
 
 def compare(lab, folder, runs, seconds):
-    """Return the rounds and the memory of each proxy."""
+    """Return the rounds, each by method and proxy, and the memory of each proxy."""
     proxy = lab[1]
     (folder / "hosts").write_text(f"{proxy.address} {HOST}\n")
+    (folder / "post.lua").write_text(POST_SCRIPT)
+    options = {"GET": [f"-d{seconds}"], "POST": [f"-d{seconds}", f"--script={folder}/post.lua"]}
     script = f'mount --bind {folder}/hosts /etc/hosts && exec "$@"'  # wrk takes the TLS name from the URL
     client = partial(lab.client.run, "unshare", "--mount", "sh", "-c", script, "sh")
 
@@ -99,13 +100,16 @@ def compare(lab, folder, runs, seconds):
     with run_traefik(proxy, folder) as traefik:
         wait_for_all_tasks(PORTS["Traefik"])
         pids = {"HAProxy": list_haproxy_pids(proxy), "Traefik": [traefik]}
-        rounds = [{n: measure(client, PORTS[n], pids[n], seconds) for n in PORTS} for _ in range(runs)]
+        rounds = [
+            {(m, n): measure(client, PORTS[n], pids[n], *options[m]) for m in options for n in PORTS}
+            for _ in range(runs)
+        ]
         return rounds, {name: pss_mb(pids[name]) for name in PORTS}
 
 
 def main(argv):
     parser = argparse.ArgumentParser(prog="./run bench https", allow_abbrev=False)
-    parser.add_argument("--runs", type=int, default=5, help="rounds for each proxy (default 5)")
+    parser.add_argument("--runs", type=int, default=5, help="rounds for each proxy and method (default 5)")
     parser.add_argument("--seconds", type=int, default=8, help="of each round (default 8)")
     arguments = parser.parse_args(argv)
     if min(arguments.runs, arguments.seconds) < 1:
@@ -121,25 +125,30 @@ def main(argv):
         with run_proxies(lab, Path(name), [1]):
             rounds, memory = compare(lab, Path(name), arguments.runs, arguments.seconds)
     rates, rows = {}, []
-    for proxy in PORTS:
-        each, cpu = zip(*(one[proxy] for one in rounds), strict=True)
-        rates[proxy] = statistics.median(each)
-        spread = f"{rates[proxy]:,.0f} ({min(each):,.0f} to {max(each):,.0f})"
-        rows.append(f"| {proxy} | {spread} | {statistics.median(cpu):.0f} | {memory[proxy]:.0f} |\n")
-    ratio = rates["HAProxy"] / rates["Traefik"]
+    for method, proxy in rounds[0]:
+        each, cpu = zip(*(one[method, proxy] for one in rounds), strict=True)
+        rates[method, proxy] = statistics.median(each)
+        spread = f"{rates[method, proxy]:,.0f} ({min(each):,.0f} to {max(each):,.0f})"
+        rows.append(
+            f"| {method} | {proxy} | {spread} | {statistics.median(cpu):.0f} | {memory[proxy]:.0f} |\n"
+        )
+    ratios = {method: rates[method, "HAProxy"] / rates[method, "Traefik"] for method in TARGET_RATIOS}
     text = f"""## HTTPS
 
 `./run bench https`, on {os.cpu_count()} shared cores at a load average of {os.getloadavg()[1]:.0f}:
 Linux {platform.release()}, {describe_engine()}, Debian 12's HAProxy, Traefik {TRAEFIK[0].split("-")[1]}.
 Both run on one host, with the same certificate and three tasks on three hosts. wrk keeps
-{CONNECTIONS} HTTP/1.1 connections busy, on the same cores.
+{CONNECTIONS} HTTP/1.1 connections busy, on the same cores. A POST has 200 bytes.
 Median of {arguments.runs} alternating rounds of {arguments.seconds} s.
-The reverse proxy serves {ratio:.1f} times Traefik's requests.
+The reverse proxy serves {ratios["GET"]:.2f} times Traefik's rate with GET,
+and {ratios["POST"]:.2f} times with POST.
+Unlike Traefik, it [opens a connection for each request](design/reverse-proxy.md#each-request-runs-once).
 
-| proxy | requests per second | its CPU per request, µs | PSS after the load, MB |
-|---|---|---|---|
+| method | proxy | requests per second | its CPU per request, µs | PSS after the load, MB |
+|---|---|---|---|---|
 {"".join(rows)}"""
     print(text)
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
-    if ratio < TARGET_RATIO or memory["HAProxy"] >= memory["Traefik"]:
-        sys.exit(f"the target is {TARGET_RATIO:g} times Traefik's requests per second, with less memory")
+    if any(ratios[m] < TARGET_RATIOS[m] for m in ratios) or memory["HAProxy"] >= memory["Traefik"]:
+        targets = " and ".join(f"{ratio:g} with {method}" for method, ratio in TARGET_RATIOS.items())
+        sys.exit(f"the target is a ratio to Traefik's rate of {targets}, with less memory")

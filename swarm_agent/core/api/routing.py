@@ -99,13 +99,13 @@ class RouteTable:
 
     def __init__(self, routes: tuple[ApiRoute, ...]) -> None:
         self.routes = routes
-        self._by_method: dict[str, list[ApiRoute]] = {}
+        self._by_start: dict[tuple[str, ...], list[ApiRoute]] = {}  # the method and the path's first segment
         for one in routes:
-            self._by_method.setdefault(one.method, []).append(one)
+            self._by_start.setdefault((one.method, *one.path.split("/", 2)[1:2]), []).append(one)
 
     def find(self, method: str, path: str) -> tuple[ApiRoute, dict[str, str]] | None:
         """Return the route, and the decoded parts of the path that it has in braces."""
-        for one in self._by_method.get(method, ()):
+        for one in self._by_start.get((method, *path.split("/", 2)[1:2]), ()):
             if match := one.pattern.fullmatch(path):
                 return one, {k: unquote(v) for k, v in match.groupdict().items()}
         return None

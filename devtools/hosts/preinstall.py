@@ -38,7 +38,8 @@ def is_wanted() -> bool:
 def digest_inputs() -> str:
     digest = hashlib.sha256()
     for name in sorted(list_files(ROOT, *_INPUTS)):
-        digest.update(name.encode() + b"\0" + (ROOT / name).read_bytes())
+        if not (ROOT / name).is_dir():  # the link to the manual is no part of a version
+            digest.update(name.encode() + b"\0" + (ROOT / name).read_bytes())
     return digest.hexdigest()[:16]
 
 

@@ -45,3 +45,17 @@ def test_refusal_precedes_the_build_and_unchanged_inputs_keep_the_image(run, doc
         assert prepare(swarmctl.socket, resolve_image="always") != first
 
     run(story)
+
+
+def test_only_the_named_service_is_built_and_checked(run, docker):  # noqa: F811
+    def story(swarmctl, _store):
+        Path("web").mkdir()
+        Path("web/Dockerfile").write_text("FROM scratch\n")
+        services = "{web: {build: web}, db: {build: absent, secrets: [key]}}"
+        Path("compose.yaml").write_text(f"{{services: {services}, secrets: {{key: {{external: true}}}}}}")
+        prepare(swarmctl.socket, only=["web"])
+        assert len(docker.calls("build")) == 1
+        swarmctl("stack", "deploy", "--detach", "--only", "web", "shop")
+        assert len(docker.calls("build")) == 2
+
+    run(story)

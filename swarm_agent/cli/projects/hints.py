@@ -139,7 +139,10 @@ _USAGE = {
         "To undo the project's last deployment:\n  swarmctl stack rollback\n"
         "To list the revisions of one service:\n  swarmctl revisions SERVICE"
     ),
-    "deploy": "Unchanged services are left alone, so name none. To name a file:\n  swarmctl deploy -c FILE",
+    "deploy": (
+        "To deploy only some services:\n  swarmctl deploy --only web --only worker\n"
+        "To name a file:\n  swarmctl deploy -c FILE"
+    ),
     "exec": _EXEC,
     "run": _WORDS["run"],
     "stack rm": "This command always needs the stack's name:\n  swarmctl stack rm {stack}",

@@ -100,8 +100,14 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         metavar="NAME",
         help="include the services of a profile; may be repeated",
     )
-    command.add_argument(
-        "--prune", action="store_true", help="remove services that are no longer in the files"
+    scope = command.add_mutually_exclusive_group()
+    scope.add_argument("--prune", action="store_true", help="remove services that are no longer in the files")
+    scope.add_argument(
+        "--only",
+        action="append",
+        default=[],
+        metavar="SERVICE",
+        help="deploy only this service, with the jobs that it waits for; may be repeated",
     )
     command.add_argument(
         "--allow-empty",

@@ -41,6 +41,8 @@ def print_changes(
                     if (line := f"    {reason['Code']}: {reason['Text']}") not in printed:
                         printed.add(line)
                         print(wrap(line, "  "))
+    if held := answer.get("HeldBack"):
+        print(wrap(f"held back: {', '.join(held)}", "    "))
     _print_retries(answer, would=would)
 
 

@@ -141,6 +141,8 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     reader = _StackReader(path, name)
     is_watched = arguments.rollback_on_failure and answer["Deployment"]
     done = f"stack {name} is as declared"
+    if answer.get("HeldBack"):
+        done = f"stack {name} has {', '.join(project['Only'])} as declared"
     try:
         if not _wait(reader, answer, "" if is_watched else done, arguments.timeout):
             if is_watched:
@@ -234,4 +236,5 @@ def _body(project: Json, arguments: argparse.Namespace) -> Json:
         "RegistryAuth": project["RegistryAuth"],
         "Prune": arguments.prune,
         "Retry": True,
+        **({"Only": project["Only"]} if arguments.only else {}),
     }

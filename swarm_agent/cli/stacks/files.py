@@ -48,8 +48,8 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
     is_read = arguments.env_file or any(file.is_file() for file in env_files)
     target += f"&env_file={'read' if is_read else 'missing'}"
-    consent = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files}
-    body |= {name: paths for name, paths in consent.items() if paths}  # older agents reject these fields
+    newer = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files, "Only": arguments.only}
+    body |= {name: values for name, values in newer.items() if values}  # older agents reject these fields
     if body["Digests"]:
         target += f"&resolve={arguments.resolve_image or 'default'}"
     try:
@@ -60,7 +60,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
             body["Registries"] = find_logins(images, warnings, Failed)
         answer = _read_files(path, target, body)
     except Failed as err:
-        err.args = (_format_remarks(str(err)),)
+        err.args = (_format_remarks(older_agents.explain_rejection(str(err))),)
         raise
     finally:  # an error may come from a file that the user did not name
         _print_files(body, env_files)
@@ -273,7 +273,7 @@ def confirm_second_stack(path: str, arguments: argparse.Namespace, project: Json
     warning = (
         f"warning: {name} is a service, but the argument names a stack. This makes a second stack, "
         f"{name}, with all services and new volumes. To update the service in stack {first}, run "
-        f"swarmctl deploy {first}, which leaves unchanged services alone"
+        f"swarmctl deploy {first} --only {name}"
     )
     print(plain(warning), file=sys.stderr)
     asks = arguments.verb == "deploy" and not arguments.yes and sys.stdin.isatty() and sys.stderr.isatty()

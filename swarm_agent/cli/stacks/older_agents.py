@@ -33,6 +33,12 @@ def check_standbys(answer: Json, contents: Iterable[str | None]) -> None:
         raise Failed("x-swarm-standbys needs swarm-agent 0.10.0 or later: upgrade the hosts")
 
 
+def explain_rejection(error: str) -> str:
+    """Replace the error with which an older agent rejects the field of ``--only`` as unknown."""
+    advice = "--only needs swarm-agent 0.12.0 or later: upgrade all managers"
+    return advice if error.endswith("`Only`") else error
+
+
 def wait_for_stack(look: Callable[[], Json], response: Json, done: str, timeout: float) -> None:
     """Wait for a deployment that does not roll back on failure. ``look`` inspects the stack."""
     changed = {change["Name"] for change in response["Changes"] if change["Kind"] == "service"}

@@ -213,6 +213,7 @@ class ApplyStack(Command, frozen=True):
     remove: tuple[str, ...] = ()  # services that go even without ``prune``; feature level 12
     retry: bool = False  # also recover unchanged services that have failed; feature level 12
     replaces: tuple[str, ...] = ()  # ids of services outside the stack that go; feature level 12
+    only: tuple[str, ...] = ()  # the services of ``spec`` to deploy, if not all; feature level 14
 
 
 class RollBackStack(Command, frozen=True):

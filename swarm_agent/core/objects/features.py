@@ -225,6 +225,7 @@ LEVELS: dict[int, Level] = {
             "the images and host paths that a standby has",
             "the return of a failover whose tasks cannot start",
             "the label http.sticky",
+            "deployments of only some services of a stack",
         )
     ),
 }

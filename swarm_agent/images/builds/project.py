@@ -52,7 +52,12 @@ def check_deployable(
     for service in spec["Services"]:
         if service["Name"] in built:
             service["TaskTemplate"]["ContainerSpec"]["Image"] += f"@{_UNBUILT}"
-    body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": prune}
+    body = {
+        "Spec": spec,
+        "RegistryAuth": project["RegistryAuth"],
+        "Prune": prune,
+        "Only": project.get("Only"),
+    }
     try:
         store.call("POST", f"/swarm-agent/stacks/{quote(project['Name'], safe='')}/plan", body)
     except ImageRequestFailed as err:

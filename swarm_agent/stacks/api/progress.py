@@ -43,6 +43,7 @@ from swarm_agent.stacks.deployments.outcome import (
     get_revision_number,
     judge_deployment,
     judge_revision,
+    judge_revisions,
     judge_run,
 )
 from swarm_agent.stacks.deployments.retries import await_retried
@@ -89,13 +90,16 @@ async def of_services(backend: Reader, request: Request) -> Response:
 
 async def describe_change(backend: Reader, request: Request, name: str) -> Json:
     """Return the ``answers.OutcomeView`` of the query's ``change`` of a stack."""
-    match = re.fullmatch(r"([0-9]{1,9})-([0-9]{1,20})", request.query["change"])
+    match = re.fullmatch(r"([0-9]{1,9})-([0-9]{1,20})((?:,[^,:]+:[0-9]{1,9})*)", request.query["change"])
     if match is None:
         raise HttpError(400, "change must be the value of Change in the response to a deployment or rollback")
     stack = backend.store.stacks.get(name)
     if stack is None or not stack.deployments:
         raise HttpError(404, f"stack {name} has no deployment {match[1]}: the stack was removed")
-    outcome = judge_deployment(backend.store, stack, int(match[1]), int(match[2]), backend.now())
+    if revisions := {service: int(number) for service, number in re.findall(r",([^:]+):(\d+)", match[3])}:
+        outcome = judge_revisions(backend.store, name, revisions, backend.now())
+    else:
+        outcome = judge_deployment(backend.store, stack, int(match[1]), int(match[2]), backend.now())
     only_own = request.query.get("retries") == "own"
     outcome = await_retried(backend.store, name, outcome, int(match[2]), backend.now(), only_own=only_own)
     if outcome.state != "pending":  # the leader may be about to store them

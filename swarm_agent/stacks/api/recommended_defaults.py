@@ -68,7 +68,7 @@ def find_stored(view: View, spec: ServiceSpec) -> ServiceSpec | None:
 
 
 async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
-    """Return the stack with the defaults that the labels of its services select."""
+    """Return the stack with the defaults that the labels of its services select. Held services get none."""
     stack = command.spec
     for spec in stack.services:  # the steps below read all services' labels, and could not name the service
         with name_errors("service", spec):
@@ -76,10 +76,14 @@ async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
     # Backups and standbys need named volumes, so they keep the volumes of images whatever the defaults.
     is_copied = stack.backup is not None or stack.standbys is not None
     keeping = {spec.name for spec in stack.services if is_copied and not defaults.is_job(spec)}
-    specs = [s for s in stack.services if s.name in keeping or _needs_image(s, find_stored(backend.store, s))]
+    deployed = [spec for spec in stack.services if not command.only or spec.name in command.only]
+    specs = [s for s in deployed if s.name in keeping or _needs_image(s, find_stored(backend.store, s))]
     facts = await gather_facts(backend, specs, command.registry_auth, command.name, is_plan=command.dry_run)
     awaited, services = restoration.list_awaited(command.name, stack.services), []
     for spec in stack.services:
+        if command.only and spec.name not in command.only:
+            services.append(spec)
+            continue
         with name_errors("service", spec):
             own = facts.get(spec.name) or ServiceFacts(find_stored(backend.store, spec))
             if _is_migration(spec, own.stored, awaited):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -68,9 +68,9 @@ from swarm_agent.data.placement.predecessors import record_predecessors
 from swarm_agent.diagnostics.findings import labels, unsaved_data, volumes
 from swarm_agent.diagnostics.findings.service_state import has_rolled_itself_back
 from swarm_agent.stacks.api import recovery_writes
-from swarm_agent.stacks.deployments import history, recording, restoration, retries, texts
+from swarm_agent.stacks.deployments import history, outcome, recording, restoration, retries, texts
 from swarm_agent.stacks.deployments.restoration import RestoredService, StackRestoration
-from swarm_agent.stacks.planning import change_details, databases, stack_warnings, standbys
+from swarm_agent.stacks.planning import change_details, databases, selection, stack_warnings, standbys
 from swarm_agent.stacks.planning.second_writers import check_second_writers
 from swarm_agent.stacks.recommended.defaulted import list_defaults
 from swarm_agent.stacks.recommended.successors import check_successors
@@ -108,12 +108,17 @@ class StackDraft:
         self.retried: list[Service] | None = None  # unchanged ones; None if no retry was requested
         self._conflicts: list[Conflict] = []  # that only cause warnings
         self._standbys: standbys.StandbyReport | None = None
+        self._only: tuple[str, ...] = ()  # the services of a partial deployment
+        self._held: set[str] = set()  # the other services in its files
         self._number = 0  # of the new deployment
         self._change = ""  # with which the client asks for the outcome
 
-    def deploy(self, command: ApplyStack, early: Iterable[Json] = ()) -> None:
-        """``early``: changes of this deployment that were made before."""
+    def deploy(
+        self, command: ApplyStack, early: Iterable[Json] = (), held: Sequence[ServiceSpec] = ()
+    ) -> None:
+        """``early``: changes of this deployment that were made before. ``held``: what ``only`` leaves out."""
         spec, store = command.spec, self._backend.store
+        self._only, self._held = command.only, {one.name or "" for one in held}
         wanted = {(service.name or "").lower() for service in spec.services}
         removed = self._list_removed(command, wanted)
         kept = [
@@ -135,11 +140,7 @@ class StackDraft:
             with name_errors("service", one):  # the first to parse its labels
                 awaited |= restoration.list_awaited(self._name, [one])
         # Before conflicts of ports and routes, which a client may resolve by removing the old service.
-        check_successors([one.spec for one in self.before.values()], spec.services)
-        added = [one for one in spec.services if one.name not in self.before]
-        for warning, conflicts in check_second_writers(kept, added).items():
-            self.warnings.append(warning)
-            self._conflicts += conflicts
+        self._check_data(spec, kept, held)
         given = []
         for one in spec.services:
             with name_errors("service", one), self._suggest_pruning(wanted):
@@ -166,7 +167,10 @@ class StackDraft:
             configs=tuple(msgspec.structs.replace(c, data=None) for c in spec.configs),
         )
         # Also if all was so already: the docker command may have made the stack.
-        stack = msgspec.structs.replace(stored or Stack(id=self._name, spec=bare), spec=bare)
+        stack = stored or Stack(id=self._name, spec=bare)
+        stack = msgspec.structs.replace(
+            stack, spec=self._hold_back(stack, bare, removed) if self._only else bare
+        )
         if self.changes or last is None:
             stack = self._append(stack, "running" if command.rollback_on_failure else "")
         elif command.rollback_on_failure and not last.state:
@@ -180,6 +184,29 @@ class StackDraft:
         self.services = [(self.view.services.get(one.id) or one, revision) for one, revision in self.services]
         if command.retry:
             self._retry_unchanged(wanted, asked_at)
+
+    def _check_data(self, spec: StackSpec, kept: list[ServiceSpec], held: Sequence[ServiceSpec]) -> None:
+        """Compare the services with those that stay. A held one has not left the files."""
+        before = {name: one.spec for name, one in self.before.items()}
+        selection.check_held(self.view, spec.services, held, before)
+        check_successors([one for name, one in before.items() if name not in self._held], spec.services)
+        added = [one for one in spec.services if one.name not in before]
+        dropped = [one for one in kept if one.name not in self._held]
+        for warning, conflicts in check_second_writers(dropped, added).items():
+            self.warnings.append(warning)
+            self._conflicts += conflicts
+
+    def _hold_back(self, stack: Stack, deployed: StackSpec, removed: set[str]) -> StackSpec:
+        """Keep the other services as they are, and return the spec that the stack remembers."""
+        self.warnings += selection.hold_versions(self.view, self._name, self._only, self._list_new_versions())
+        for last in stack.deployments[-1:] if self.changes else ():
+            if unwatched := sorted(last.before.keys() - {change["Name"] for change in self.changes}):
+                self.warnings.append(
+                    f"this supersedes deployment {last.number}, which is then no longer rolled back if "
+                    f"{' or '.join(unwatched)} fails"
+                )
+        present = (one.spec for name, one in self.before.items() if name in self._held)
+        return selection.merge_specs(stack.spec, deployed, present, removed)
 
     def _retry_unchanged(self, wanted: Container[str], asked_at: int) -> None:
         changed = {service.id for service, _ in self.services}
@@ -256,6 +283,7 @@ class StackDraft:
             "Warnings": list(dict.fromkeys(self.warnings)),
             "Deployment": self._number,
             **({} if self.retried is None else {"Retried": sorted(s.spec.name or "" for s in self.retried)}),
+            **({"HeldBack": sorted(self._held)} if self._only else {}),
             **({"Conflicts": msgspec.to_builtins(self._conflicts)} if self._conflicts else {}),
             **({"Backups": stores} if stores else {}),
             **standbys.describe(self._standbys),
@@ -316,6 +344,8 @@ class StackDraft:
             name = (holder.spec.name or "") if holder else ""
             if name in self.before and name.lower() not in wanted:
                 advice = "that service is no longer in the stack's files, so remove it with --prune"
+                if name in self._held:
+                    advice = "that service is held back, so deploy both together"
                 error.args = (f"{error.conflict}: {advice}",)
             raise
 
@@ -327,6 +357,12 @@ class StackDraft:
         last = stack.deployments[-1]
         asked_at = last.at if self._number else max(self._backend.now(), last.at + 1)
         self._change = f"{last.number}-{asked_at}"
+        if self._only and not (self.services or last.before.keys() & self._only):
+            # The latest deployment may be about other services.
+            own = (one for one in list_services(self.view, self._name) if one.spec.name in self._only)
+            self._change += "".join(
+                f",{s.spec.name}:{outcome.get_revision_number(self.view, s)}" for s in own
+            )
         return asked_at
 
     def _warn(self) -> None:
@@ -418,13 +454,18 @@ class StackDraft:
             once = restoration.runs_once(there.spec, awaited)
             rerun = repeats and once and dependencies.has_failed_for_good(self.view, there)
             rerun = rerun or self._repeats_migration(there) or self._ends_wait_for_image(there, given)
-        # A rollback has set newer versions of contents aside.
-        if there is not None and (after_rollback or has_rolled_itself_back(there)):
+        # A rollback or a partial deployment has set newer versions of contents aside.
+        if there is not None and (after_rollback or has_rolled_itself_back(there) or self._was_held(there)):
             versions = change_details.choose_declared_versions(
                 self.view, there, with_ids(self.view, given), command.spec
             )
         self._service(given, command.registry_auth.get(given.name or "", ""), versions, rerun=rerun)
         return given
+
+    def _was_held(self, service: Service) -> bool:
+        stack = self._backend.store.stacks.get(self._name)
+        only = stack.deployments[-1].only if stack is not None and stack.deployments else ()
+        return bool(only) and service.spec.name not in only
 
     def _repeats_migration(self, service: Service) -> bool:
         """Decide on the stored state, because the draft has released the services' dependencies."""
@@ -527,6 +568,7 @@ class StackDraft:
             number=self._number,
             at=self._backend.now(),
             changes=tuple(texts.format_change(c["Kind"], c["Name"], c["Action"]) for c in self.changes),
+            only=self._only,
         )
         if store.feature_level < features.LEVEL_8:
             return msgspec.structs.replace(
@@ -536,7 +578,8 @@ class StackDraft:
         if state == "running":
             marked = history.mark_held(store, history.prefer_serving(store, stack, self.before))
             before = {c["Name"]: marked.get(c["Name"]) for c in self.changes if c["Kind"] == "service"}
-            before |= earlier[-1].before if earlier else {}  # what that one changed is not yet proven either
+            unproven = earlier[-1].before if earlier else {}  # what that one changed is not yet proven either
+            before |= {name: one for name, one in unproven.items() if not self._only or name in before}
         deployment = msgspec.structs.replace(
             deployment,
             services=history.capture(self.view, self._name),

@@ -30,6 +30,7 @@ class StackRequest(msgspec.Struct, rename="pascal"):
     registry_auth: dict[str, str] = {}
     prune: bool = False
     rollback_on_failure: bool = False
+    only: list[str] | None = None  # the services to deploy, if not all; feature level 14
 
 
 class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):
@@ -85,6 +86,7 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     standbys: Maybe[int] = UNSET  # of x-swarm-standbys; agents that ignore that key do not send it
     spec: Maybe[StackSpec] = UNSET
     registry_auth: Maybe[dict[str, str]] = UNSET
+    only: Maybe[list[str]] = UNSET  # the full names of the requested services, and of their jobs
     warnings: Maybe[list[str]] = UNSET
     cautions: Maybe[list[str]] = UNSET  # warnings that do not fail --strict
     falls_back: Maybe[bool] = UNSET  # with cautions=1: for lack of a .env, defaults replace deployed values
@@ -293,6 +295,7 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     files: Maybe[list[LiveFileView]] = UNSET  # those that the change deletes, replaces or brings back
     conflicts: Maybe[list[Conflict]] = UNSET  # those that cause only a warning
     retried: Maybe[list[str]] = UNSET  # unchanged services; only with Retry, from feature level 12
+    held_back: Maybe[list[str]] = UNSET  # with Only: the other services of the spec
 
 
 class StackRemovedView(ApiAnswer, frozen=True, kw_only=True):

@@ -25,9 +25,7 @@ from swarm_agent.core.objects.errors import NotFound, SwarmError, UserError
 from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import options
-from swarm_agent.core.objects.spec.specs import (
-    StackSpec,
-)
+from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.core.objects.spec.stack_errors import locate_errors
 from swarm_agent.core.objects.stored.records import Config, Network, Secret, Service
 from swarm_agent.core.store import Delete, Group, PendingView, Put
@@ -40,6 +38,7 @@ from swarm_agent.stacks.api.service_images.discards import list_discards
 from swarm_agent.stacks.api.service_images.facts import read_image_facts
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.api.stack_draft import StackDraft, find_named, list_of_stack
+from swarm_agent.stacks.planning import selection
 from swarm_agent.stacks.planning.live_files import LiveFileCheck, LiveFiles
 
 MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry, below feature level 10
@@ -49,14 +48,22 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
     """The changes, made or, with ``dry_run``, forecast."""
     await backend.read_barrier()
     with locate_errors(command.spec.origins or {}):
+        names = (name.removeprefix(f"{command.name}_") for name in command.only)  # a short one is tried first
+        only = selection.select_services(command.name, command.spec, names)
+        command = msgspec.structs.replace(command, only=only)
         spec = await fill_stack(backend, command)
         labelled = stack_standbys.fill_labels(command.name, stack_labels.fill_labels(spec))
-        warnings = stack_labels.list_unused(spec) + stack_standbys.list_unused(spec)
+        # The entries may name volumes of images, which are not read for held services.
+        warnings = [] if only else stack_labels.list_unused(spec) + stack_standbys.list_unused(spec)
+        held = [one for one in labelled.services if only and one.name not in only]
+        labelled = selection.narrow(command.name, labelled, only) if only else labelled
         standby_needs.check_services(backend.store, labelled.services)
-        return await _apply(backend, msgspec.structs.replace(command, spec=labelled), warnings)
+        return await _apply(backend, msgspec.structs.replace(command, spec=labelled), warnings, held)
 
 
-async def _apply(backend: Leader, command: ApplyStack, warnings: list[str]) -> Response:
+async def _apply(
+    backend: Leader, command: ApplyStack, warnings: list[str], held: list[ServiceSpec]
+) -> Response:
     size = sum(len(content.data or "") for _, content in _contents(command.spec))
     is_divided = size > MAX_CONTENTS and backend.store.feature_level < features.LEVEL_10
     done: list[Json] = []
@@ -65,7 +72,7 @@ async def _apply(backend: Leader, command: ApplyStack, warnings: list[str]) -> R
     def prepare() -> StackDraft:
         draft = StackDraft(backend, command.name, before)
         draft.warnings += warnings
-        draft.deploy(command, done)
+        draft.deploy(command, done, held)
         draft.check(without_contents=is_divided)
         return draft
 

@@ -81,6 +81,7 @@ async def read(backend: Reader, request: Request) -> Response:
             "Standbys": project.spec.standbys.count if project.spec.standbys else 0,
             "Spec": msgspec.to_builtins(prepared.spec),
             "RegistryAuth": prepared.registry_auth,
+            **({"Only": project.only} if project.only else {}),
             "Warnings": prepared.warnings,
             "Notes": [*prepared.notes, *(() if is_apart else prepared.cautions)],
             **({"Cautions": prepared.cautions, "NoteServices": prepared.note_services} if is_apart else {}),
@@ -138,6 +139,7 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
 
     ``Remove`` names services of the stack that go even without ``Prune``. With ``Retry``, unchanged services
     that have failed are tried again, and the response has ``Retried``. Below feature level 12, it lacks that key.
+    ``Only`` names the services to deploy, and the response then has the others under ``HeldBack``.
     """
     command = await _parse_body(request, lambda body: _decode(body, name))
     command = msgspec.structs.replace(command, replaces=list_replaced(request, backend.store.feature_level))
@@ -158,6 +160,8 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
         )
     if command.spec.backup and backend.store.feature_level < features.LEVEL_11:  # the leader might ignore it
         raise HttpError(501, "x-swarm-backup needs feature level 11: upgrade all managers")
+    if command.only and backend.store.feature_level < features.LEVEL_14:  # the leader might deploy all
+        raise HttpError(501, f"deploying only some services needs feature level 14: {features.ADVICE}")
     if command.rollback_on_failure:
         _require_rollbacks(backend)
     return command
@@ -184,7 +188,18 @@ def _decode(body: bytes, name: str) -> ApplyStack:
         rollback_on_failure=guarded,
         remove=tuple(remove),
         retry=bool(raw.get("Retry")),
+        only=_decode_only(raw),
     )
+
+
+def _decode_only(raw: Json) -> tuple[str, ...]:
+    if (only := raw.get("Only")) is None:
+        return ()
+    if not (only and isinstance(only, list) and all(isinstance(name, str) for name in only)):
+        raise HttpError(400, "Only must be a list with the name of at least one service")
+    if raw.get("Prune") or raw.get("Remove"):
+        raise HttpError(400, "Only cannot be combined with Prune or Remove")
+    return tuple(only)
 
 
 class StackRollbackRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):

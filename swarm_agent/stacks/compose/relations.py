@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.labels.options import NAMES
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import RestartPolicy, ServiceSpec
+from swarm_agent.core.objects.wording import join_names
 from swarm_agent.stacks.compose.fields import ComposeFields
 
 # The host in "http://web/", "-h db", "--host=db" and "kafka:9092".
@@ -58,6 +59,7 @@ def apply_relations(
         for name, entry in given.entries("depends_on").items():
             if name in specs and entry.text("condition") == "service_completed_successfully":
                 related[name] = _run_once(related[name])
+        _note_links(given, specs)
         if container_name := given.text("container_name"):
             add_name(key, "container_name", key, container_name)
         for target, _, alias in (link.partition(":") for link in given.texts("links") or ()):
@@ -73,6 +75,13 @@ def apply_relations(
             if deployed is None or _get_hostname(deployed) != name or name in _list_names(deployed):
                 add_alias(key, key, name)
     return {key: _resolve_own_name(services[key], spec) for key, spec in related.items()}
+
+
+def _note_links(given: ComposeFields, services: Collection[str]) -> None:
+    """Compose starts a linked service first. Waiting for it here would change deployed stacks."""
+    linked = dict.fromkeys(link.partition(":")[0] for link in given.texts("links") or ())
+    if names := [name for name in linked if name in services and name not in given.entries("depends_on")]:
+        given.note("links", f"sets no start order: to wait for {join_names(names)}, use depends_on")
 
 
 def _get_hostname(spec: ServiceSpec) -> str:

@@ -9,7 +9,7 @@ import msgspec
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.recommended import RECOMMENDED
 from swarm_agent.core.objects.spec.project_files import DATA_KEY
-from swarm_agent.core.objects.spec.specs import StackSpec
+from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.stacks.compose import backups, own_keys, resources, services, stack_defaults, standbys
 from swarm_agent.stacks.compose.advice import add_advice, condense_warnings
 from swarm_agent.stacks.compose.budget import SERVICE_VALUES, ProjectTooLarge
@@ -45,6 +45,10 @@ class Project(msgspec.Struct, frozen=True, kw_only=True):
     data_paths: tuple[str, ...] = ()  # the relative paths that are declared as data, as they are written
     private_files: tuple[str, ...] = ()  # the paths of secrets and of files with variables
     build_variables: dict[str, str] = {}  # the values of the builds' secrets
+    only: tuple[str, ...] = ()  # the full names of the services to deploy, if not all
+
+    def list_deployed(self) -> tuple[ServiceSpec, ...]:
+        return tuple(one for one in self.spec.services if not self.only or one.name in self.only)
 
 
 class BadProject(InvalidSpec):

@@ -128,6 +128,19 @@ def judge_revision(view: View, service: Service, number: int, now: int) -> Chang
     return outcome._replace(services=(name,))
 
 
+def judge_revisions(view: View, stack: str, numbers: dict[str, int], now: int) -> ChangeOutcome:
+    """Judge the services that a partial deployment has found unchanged, by their revisions' ``numbers``."""
+    present = {service.spec.name: service for service in list_services(view, stack)}
+    outcomes = [
+        judge_revision(view, present[name], number, now)
+        if name in present
+        else _supersede(f"the deployment of {name}", "its removal")
+        for name, number in sorted(numbers.items())
+    ]
+    worst = min(outcomes, key=lambda one: (one.state == "succeeded", one.state == "pending"))
+    return worst._replace(services=tuple(numbers))
+
+
 def judge_run(view: View, service: Service, iteration: int, now: int) -> ChangeOutcome:
     """Judge the run of a job with this number."""
     assert service.job is not None

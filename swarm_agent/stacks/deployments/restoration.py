@@ -113,7 +113,8 @@ def _describe_other_data(present: ServiceSpec, restored: ServiceSpec) -> list[st
 def plan_undo(view: View, stack: Stack) -> StackRestoration:
     """Restore the services that the running deployment changed, as they were before it.
 
-    With ``returns_to``, all that was changed after that deployment is restored as it was there.
+    With ``returns_to``, all that was changed after that deployment is restored as it was there. A partial
+    deployment restores only its own services in that way.
     """
     deployment = stack.deployments[-1]
     present = {service.spec.name: service for service in list_services(view, stack.id)}
@@ -125,6 +126,7 @@ def plan_undo(view: View, stack: Stack) -> StackRestoration:
             for one in undone
             for name in list_changed(one)
             if name in good.services or has_change(one, name, "create")
+            if not deployment.only or name in deployment.before
         }
         warnings.append(f"it returns to deployment {good.number}, the last one that worked")
     wanted = {}

@@ -210,8 +210,9 @@ class Swarmctl:
             project["x-swarm-defaults"] = "recommended"
         Path(self.file).write_text(json.dumps(project))
 
-    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False) -> Result:
+    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False, only: str = "") -> Result:
         words = ["-c", self.file, "--resolve-image", "never", *["--prune"] * prune, STACK]
+        words += ["--only", only] * bool(only)
         if not is_plan:
             guard = ["--rollback-on-failure"] * is_guarded
             return self.run_command("stack", "deploy", "--timeout", str(TIMEOUT_S), *guard, *words)[0]
@@ -241,12 +242,17 @@ class Swarmctl:
 class StackModule(Swarmctl):
     name = "swarm_stack"
 
-    def build_options(self, *, prune: bool, is_guarded: bool) -> Json:
+    def build_options(self, *, prune: bool, is_guarded: bool, only: str) -> Json:
         options = {"name": STACK, "compose": [self.file], "resolve_image": "never", "wait_timeout": TIMEOUT_S}
-        return {**options, "prune": prune, "rollback_on_failure": is_guarded}
+        return {
+            **options,
+            "prune": prune,
+            "rollback_on_failure": is_guarded,
+            "only": [only] if only else None,
+        }
 
-    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False) -> Result:
-        options = self.build_options(prune=prune, is_guarded=is_guarded)
+    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False, only: str = "") -> Result:
+        options = self.build_options(prune=prune, is_guarded=is_guarded, only=only)
         return self.run_module("swarm_stack", check=is_plan, **options)
 
     def roll_back(self, number: int) -> Result:
@@ -273,9 +279,9 @@ class StackModule(Swarmctl):
 class ListedStack(StackModule):
     name = "swarm_stacks"
 
-    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False) -> Result:
-        prunes_all = prune and self.swarm.story.prunes_all_lists
-        entry = self.build_options(prune=prune and not prunes_all, is_guarded=is_guarded)
+    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False, only: str = "") -> Result:
+        prunes_all = bool(prune or only) and self.swarm.story.prunes_all_lists
+        entry = self.build_options(prune=prune and not prunes_all, is_guarded=is_guarded, only=only)
         options = {"owner": "inventory", "stacks": [entry], "prune": prunes_all}
         return self.run_module("swarm_workloads", check=is_plan, **options)
 
@@ -286,7 +292,7 @@ class ListedServices(StackModule):
     name = "swarm_services"
     is_stack = False
 
-    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False) -> Result:
+    def deploy(self, *, prune: bool, is_guarded: bool, is_plan: bool = False, only: str = "") -> Result:
         password = max(one.password for one in self.services.values())
         return self.run_module(
             "swarm_workloads",

@@ -79,6 +79,7 @@ class Model:
         self.project = Project()
         self.live: Services = {}  # what the swarm should have, with leftovers and changes by hand
         self.token = "first"
+        self.password = ""  # the newest content of the stack's secret
         self.history: dict[int, Deployment] = {}
         self.worked: list[Services] = []  # each state in which all services ran
         self.releases: set[tuple[str, Service]] = set()  # each service that ran
@@ -210,11 +211,15 @@ class Model:
     # Deployments
 
     def deploy(self, *options: str) -> Result:
-        declared, before = self.project.services, self.live
+        files, before = self.project.services, self.live
         is_guarded = "rollback-on-failure" in options and self.client.is_stack
-        flags = {"prune": "prune" in options, "is_guarded": is_guarded}
-        wanted, abandoned = self.predict(declared, prune=flags["prune"]), self.list_abandoned(declared)
-        self.client.write_files(declared)
+        named = (one.removeprefix("only=") for one in options if self.client.is_stack)
+        only = next((name for name in named if name in files), "")
+        flags = {"prune": "prune" in options, "is_guarded": is_guarded, "only": only}
+        declared = {only: files[only]} if only else files
+        wanted = before | declared if only else self.predict(declared, prune=flags["prune"])
+        abandoned = self.list_abandoned(declared)
+        self.client.write_files(files)
         stopped, self.stopped = self.stopped, self.stopped - declared.keys()
         completed = self.swarm.completed.copy()
         state, healthy, failing = self.read_state(), self.swarm.list_healthy(), self.list_failing(before)
@@ -234,17 +239,20 @@ class Model:
         relabelled = {name for name, one in declared.items() if labels.get(name) not in (None, one.image)}
         self.check_plan(plan, before, wanted, retried | relabelled)
         self.allow_writers(wanted)
-        self.live = wanted
+        self.live, self.password = wanted, max(one.password for one in declared.values()) or self.password
         is_stranded = is_guarded and self.is_stranded(before, wanted)
         if result.is_ok:
             was_running = any(one.service == GLOBAL for one in healthy.values())
             require(not (is_stranded and was_running), "a guarded release keeps a node", result.text)
-            self.check_success(result, {name for name in failing if before.get(name) == wanted.get(name)})
+            unchanged = {name for name in failing if before.get(name) == wanted.get(name)}
+            self.check_success(result, declared.keys(), unchanged)
         else:
-            has_cause = "outage" in options or is_stranded or any(map(self.is_broken, wanted))
+            has_cause = (
+                "outage" in options or is_stranded or any(map(self.is_broken, declared if only else wanted))
+            )
             require(has_cause, "a good release succeeds", self.describe(result))
         if not result.is_ok and is_guarded and state[0]:
-            self.check_undone(result, before, failing)
+            self.check_undone(result, before, failing, only)
         else:
             self.check_applied(result, before)
         unchanged = {name for name in before.keys() - failing if before[name] == wanted.get(name)}
@@ -258,7 +266,7 @@ class Model:
         self.check_results(result, {name for name, one in wanted.items() if before.get(name) != one})
         return result
 
-    def deploy_during(self, events: tuple[str, ...], flags: dict[str, bool]) -> Result:
+    def deploy_during(self, events: tuple[str, ...], flags: dict[str, Any]) -> Result:
         if "lose" in events:
             self.client.meanwhile = lambda: self.swarm.set_node("lost")
         elif "elect" in events:
@@ -316,16 +324,16 @@ class Model:
             left = {n: one for n, one in left.items() if is_list and self.swarm.has_anonymous_volume(n)}
             if left:
                 self.exception = "the lists never prune a service with an anonymous volume"
-        if self.client.is_stack and (password := max(one.password for one in declared.values())):
+        password = max(one.password for one in declared.values())
+        if self.client.is_stack and password not in ("", self.password):
             left = {name: one._replace(password=one.password and password) for name, one in left.items()}
         return left | declared
 
     def list_abandoned(self, declared: Services) -> set[str]:
         """Return the dropped services with an image's volume, if a new one would start without its data."""
         needs_one = any(one.image in STORE_IMAGES for name, one in declared.items() if name not in self.live)
-        return set(
-            filter(self.swarm.has_named_store, self.live.keys() - declared.keys() if needs_one else ())
-        )
+        dropped = self.live.keys() - self.project.services.keys()
+        return set(filter(self.swarm.has_named_store, dropped if needs_one else ()))
 
     def has_conflict(self, declared: Services, wanted: Services) -> bool:
         """Return whether a service needs what another one keeps."""
@@ -335,8 +343,13 @@ class Model:
         if not self.client.is_stack and self.has_exchange(wanted):
             self.exception = "separate services exchange ports or routes only in two runs"
             return True
+        files = self.project.services
+        for (name, new), held in product(declared.items(), (files.keys() & self.live) - declared.keys()):
+            is_intended = new.volume in (files[held].volume, self.live.get(name, Service()).volume)
+            if new.volume and new.volume == self.live[held].volume and not is_intended:
+                return True  # a service that is held back has not yet given up its volume
         added = [one for name, one in declared.items() if name not in self.live]
-        left = [one for name, one in wanted.items() if name not in declared and one.volume]
+        left = [one for name, one in wanted.items() if name not in files and one.volume]
         writers = [(old, new) for old, new in product(left, added) if old.volume == new.volume]
         if any(old.image.partition(":")[0] == new.image.partition(":")[0] for old, new in writers):
             return True  # a renamed service would write beside its predecessor
@@ -356,13 +369,11 @@ class Model:
             needs -= free
         return bool(needs)
 
-    def check_success(self, result: Result, failing_before: set[str]) -> None:
+    def check_success(self, result: Result, names: AbstractSet[str], failing_before: set[str]) -> None:
         """A failing service that the deployment does not change is only a warning."""
         warnings = "\n".join(re.findall(r"(?m)^warning: .*", result.text))
         excused = {name for name in failing_before if PREFIX + name in warnings}
-        self.check_running(
-            self.project.services.keys() - excused, "success means that the services run", result
-        )
+        self.check_running(names - excused, "success means that the services run", result)
 
     def check_running(self, names: AbstractSet[str], rule: str, result: Result) -> None:
         """The declared tasks run as soon as the client ends. Former ones may still be stopping."""
@@ -394,10 +405,11 @@ class Model:
         is_right = needed <= plan.changes <= needed | {("update", name) for name in reordered | retried}
         require(is_right, "the plan names the services that change", f"{sorted(needed)}\n{plan.text}")
 
-    def check_undone(self, result: Result, before: Services, failing: set[str]) -> None:
+    def check_undone(self, result: Result, before: Services, failing: set[str], only: str) -> None:
         """The services return to their state just before, unless some were failing in that.
 
         Then they may return to the last good deployment, or one by one to the release that still served.
+        A partial deployment returns only its own service.
         """
         rule, wanted, specs = "a failed deployment is undone", self.live, self.read_specs()
         good = self.find_recent_good(self.list_good())
@@ -410,9 +422,13 @@ class Model:
             # Evidence from another time may have proven these, or their unproven release may stay.
             choices += [one.services for number, one in self.history.items() if number >= good and one.is_ok]
         choices = [self.keep_finished(one, wanted) for one in choices]
+        if only:
+            held = {name: one for name, one in before.items() if name != only}
+            choices = [held | ({only: one[only]} if only in one else {}) for one in choices]
         self.live = {}
         for name in specs:
             earlier = [one.services for one in reversed(self.history.values()) if name in failing]
+            earlier = earlier if only in ("", name) else []
             fitting = [
                 one[name]
                 for one in choices + earlier

@@ -67,7 +67,8 @@ class Edit(NamedTuple):
 
     The options of ``deploy`` are ``prune``, ``rollback-on-failure``, ``elect`` or ``lose`` for a change of
     leader or a lost node while the client waits, and ``outage`` for an external cause that crashes the new
-    release until the client has ended. ``AGE`` counts the earlier deployments that worked, from the latest.
+    release until the client has ended. ``only=NAME`` deploys one service, without pruning.
+    ``AGE`` counts the earlier deployments that worked, from the latest.
     """
 
     verb: str
@@ -345,12 +346,41 @@ class FullAuthor(Author):
 
 
 class ExtendedAuthor(FullAuthor):
-    """Also writes global services without a node, releases that are stopped, and steps before a start."""
+    """Also writes partial deployments, global services without a node, stopped releases, and steps."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         more = (self.release_beside_idle, self.take_nodes_away, self.interrupt, self.plan_step)
         self.actions += self.choose_some(more)
+        self.partial_rate = self.rng.choice((0.0, 0.3, 0.6))
+        self.actions += [self.release_one_by_one] * 2 * bool(self.partial_rate)
+
+    def deploy(self) -> None:
+        """A partial deployment usually names the service that was edited last."""
+        if not self.happens(self.partial_rate):
+            super().deploy()
+            return
+        edited = next((one.arguments[0] for one in reversed(self.edits) if one.verb in ("add", "set")), "")
+        is_meant = edited in self.project.services and self.happens(0.7)
+        self.deploy_only(edited if is_meant else self.rng.choice(list(self.project.services)))
+
+    def deploy_only(self, name: str) -> None:
+        options = [one for one in ("rollback-on-failure", "elect") if self.happens(self.rates[one])]
+        self.write("deploy", *options, f"only={name}")
+
+    def release_one_by_one(self) -> None:
+        """The services often share the project's secret, which then changes too."""
+        names, shares = self.list_names(), self.happens(0.6)
+        if shares and not all(self.project.services[name].password for name in names):
+            for name in names:
+                self.write("set", name, "password", "yes")
+            super().deploy()
+        if shares:
+            self.write("password", f"{WRONG if self.happens(self.mistakes / 2) else 'right'}-{self.count()}")
+        for name in self.choose_some(tuple(names)):
+            self.write("set", name, "image", self.choose_image())
+        for name in self.rng.sample(names, self.rng.randint(1, len(names))):
+            self.deploy_only(name)
 
     def add_global(self, place: str) -> None:
         self.write("add", GLOBAL, Service(place=place))

@@ -93,6 +93,7 @@ class Deployment(Part, frozen=True, kw_only=True):
     )
     forgotten: tuple[str, ...] = ()  # the changes of services by later deployments that have left the history
     summary: str = ""  # level 13: ``history.summarize``, once ``services`` and their results are dropped
+    only: tuple[str, ...] = ()  # level 14: the services that it deployed, if it held the others back
 
     def list_states(self) -> list[DeployedService]:
         """Return every state that a rollback may restore from this entry."""

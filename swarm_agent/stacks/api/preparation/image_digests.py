@@ -40,7 +40,7 @@ async def pin_images(
 ) -> tuple[Project, list[str]]:
     """Return the project with the digests of the images that it pulls, and the warnings of the lookups."""
     built = {build.service for build in project.builds}
-    pulled = {one.name or "": one for one in project.spec.services if one.name not in built}
+    pulled = {one.name or "": one for one in project.list_deployed() if one.name not in built}
     fields = {name: project.fields[f"service {name}"] for name in pulled}
     kept = {
         name: service_rows.with_known_digest(one, deployed[name])[0]

@@ -16,7 +16,8 @@ class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal",
     such file. ``digests``: whether to ask registries for the digests of tags. ``registries``: logins in the
     form of Docker's ``X-Registry-Config``.
 
-    The paths in ``allow_empty`` and ``send_files`` begin at the folder of the first file.
+    The paths in ``allow_empty`` and ``send_files`` begin at the folder of the first file. ``only``: the
+    services to deploy, if not all.
     """
 
     files: tuple[str, ...]
@@ -30,6 +31,7 @@ class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal",
     mounts: dict[str, LocalPath] = {}
     allow_empty: tuple[str, ...] = ()
     send_files: tuple[str, ...] = ()
+    only: tuple[str, ...] = ()
 
     @property
     def folder(self) -> str:

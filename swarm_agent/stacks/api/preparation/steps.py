@@ -35,7 +35,7 @@ from swarm_agent.stacks.compose.relative.paths import NeededMounts
 from swarm_agent.stacks.compose.relative.sent_files import MountConsent
 from swarm_agent.stacks.compose.sources import FilesNeeded, Remark, Sources
 from swarm_agent.stacks.compose.stack import Project, read_defaults, read_stack
-from swarm_agent.stacks.planning import databases, renamed_stacks, stack_warnings, start_warnings
+from swarm_agent.stacks.planning import databases, renamed_stacks, selection, stack_warnings, start_warnings
 
 
 class PreparedStack(NamedTuple):
@@ -69,7 +69,7 @@ class StackPreparation:
         project = await self._read_project(sources)
         blanked = await self._check_variables(sources, project)
         await self._validate(project)
-        mounted = await self._resolve_mounts(project)
+        mounted = await self._resolve_mounts(self._select(project))
         if isinstance(mounted, NeededMounts):
             return mounted
         fallbacks = await self._list_fallbacks(sources, mounted)
@@ -136,6 +136,13 @@ class StackPreparation:
         await asyncio.to_thread(stack_checks.check_size, project.name, project.spec, {})
         await asyncio.to_thread(validation.check_project, project)
 
+    def _select(self, project: Project) -> Project:
+        """Leave out the builds of held services. Their specs stay, because others may depend on them."""
+        if not self._given.only:
+            return project
+        only = selection.select_services(project.name, project.spec, self._given.only)
+        return replace(project, only=only, builds=tuple(one for one in project.builds if one.service in only))
+
     async def _resolve_mounts(self, project: Project) -> Project | NeededMounts:
         if not self._options.describes_mounts:
             return project
@@ -181,7 +188,9 @@ class StackPreparation:
             warnings += stack_warnings.list_unmet(store, spec)
             cautions += renamed_stacks.list_warnings(store, project.name, spec)
             cautions += start_warnings.list_exited_workers(store, spec.services)
-            cautions += databases.list_replaced_volumes(store, spec)
+            cautions += databases.list_replaced_volumes(
+                store, replace(spec, services=project.list_deployed())
+            )
             warned = {
                 one.name
                 for one in spec.services

@@ -50,6 +50,12 @@ def test_container_name_and_links_become_aliases():
     assert not project.warnings
 
 
+def test_link_without_a_dependency_has_a_note_about_the_order():
+    project = read(db={}, cache={}, web={"links": ["db:sql", "db", "cache"], "depends_on": ["cache"]})
+    notes = [one.text for one in project.notes if one.path == "services.web.links"]
+    assert (notes, project.warnings) == (["sets no start order: to wait for db, use depends_on"], ())
+
+
 def test_hostname_becomes_an_alias_and_stays_one():
     first = read(db={"hostname": "backend"})
     assert get_template(first).networks[0].aliases == ("backend", "db")

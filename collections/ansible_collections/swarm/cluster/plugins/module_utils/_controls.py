@@ -36,9 +36,11 @@ def control_stack(module: Any) -> Json:
     return dict(result, services=services)
 
 
-def apply_scale(spec: Json, params: Json) -> Json:
-    """Return a stack's spec with the counts of the option ``scale``."""
+def apply_scale(spec: Json, params: Json, only: list[str] | None = None) -> Json:
+    """Return a stack's spec with the counts of the option ``scale``. ``only``: the services to deploy."""
     counts, services = _read_counts(params), []
+    if only and (held := counts.keys() - only):
+        raise Invalid("scale", f"names {min(held)}, which the option only does not deploy")
     for service in spec.get("Services") or ():
         count = counts.pop(service["Name"], None)
         if count is not None and set(service.get("Mode") or ()) - {"Replicated"}:

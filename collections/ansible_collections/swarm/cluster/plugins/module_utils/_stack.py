@@ -61,7 +61,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
         body["EnvFiles"] = [os.path.abspath(os.path.join(folder, os.path.expanduser(path))) for path in env_files]
         contents.update((path, _content(path)) for path in body["EnvFiles"])
     unread = _env_files.describe_unread(files, contents, environment) if env_files is None else []
-    with _notice_missing_files(body, on_host=not folder), _env_files.explain_errors(unread):
+    with _notice_missing_files(body, on_host=not folder), _env_files.explain_errors(unread), _explain_only():
         if with_logins:  # a credential store cannot list its registries, so the images come first
             services = _send(client, target, dict(body, Digests=False))["Spec"].get("Services", ())
             images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
@@ -93,6 +93,22 @@ def _notice_missing_files(body, on_host):
         if on_host and any(name in str(error) for name in absent):
             raise MissingFile("compose", str(error).removeprefix("compose: ")) from error
         raise
+
+
+@contextlib.contextmanager
+def _explain_only():
+    """An older agent rejects the field as unknown. The error's class depends on the client."""
+    try:
+        yield
+    except Exception as error:
+        if str(error).endswith("`Only`"):
+            raise Invalid("only", "needs swarm-agent 0.12.0 or later: upgrade all managers") from error
+        raise
+
+
+def list_deployed(project, spec):
+    """The services of ``spec`` that the option ``only`` does not hold back."""
+    return [one for one in spec.get("Services") or () if one["Name"] in project.get("Only", [one["Name"]])]
 
 
 def keep_digests(spec, live):

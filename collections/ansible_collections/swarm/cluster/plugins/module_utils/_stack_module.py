@@ -35,6 +35,7 @@ REQUIRED_IF = [("state", "present", ("compose",)), ("state", "rolled_back", ("de
 _STATES_OF = {
     "services": tuple(_controls.ACTIONS),
     "scale": ("present", "started"),
+    "only": ("present",),
     "force": _controls.FORCED_STATES,
     "remove_volumes": ("absent",),
 }
@@ -236,7 +237,7 @@ class StackModule:
             if self.params["project_dir"]:
                 raise Invalid("resolve_image", "must be always or never with project_dir")
             spec = _stack.keep_digests(spec, self.list_live())
-        spec = _controls.apply_scale(spec, self.params)
+        spec = _controls.apply_scale(spec, self.params, project.get("Only"))
         body = self.build_request(spec, project)
         try:
             answer = (
@@ -253,7 +254,8 @@ class StackModule:
             self.module.warn(MISSING % error)
             return {"changed": True, "changes": [], "services": [], "files": project["Files"]}
         if self.renewed:
-            answer["Changes"] = _content_versions.predict_changes(answer["Changes"], spec, versions)
+            deployed = {"Services": _stack.list_deployed(project, spec)}
+            answer["Changes"] = _content_versions.predict_changes(answer["Changes"], deployed, versions)
         self.retried = self.list_retried(spec, answer)
         return self.report(
             answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"]
@@ -275,6 +277,8 @@ class StackModule:
     def build_request(self, spec: Json, project: Json) -> Json:
         body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
         body.update(RollbackOnFailure=self.params["rollback_on_failure"], Retry=True)
+        if self.params["only"]:
+            body["Only"] = project["Only"]
         if self.params.get("remove"):  # only an entry of swarm_workloads has it
             body["Remove"] = self.params["remove"]
         return body
@@ -306,6 +310,7 @@ class StackModule:
                 has_secrets=bool(self.params["secret_variables"]),
             ),
             "changed_variables": _stack.list_variables(answer["Changes"]),
+            **({"held_back": answer["HeldBack"]} if "HeldBack" in answer else {}),
             **more,
         }
         if files := answer.get("Files"):
@@ -427,10 +432,19 @@ class StackModule:
         return services
 
 
+def check_only(params: Json) -> None:
+    """An empty list is refused, because a computed one must not deploy everything."""
+    if params["only"] == []:
+        raise Invalid("only", "must name at least one service; omit it to deploy all")
+    if params["only"] and params["prune"]:
+        raise Invalid("only", "cannot be combined with prune")
+
+
 def build_consent(params: Json) -> Json:
     """Return the request's fields for the options that are used, because older agents reject them."""
-    fields = {"AllowEmpty": params["allow_empty"], "SendFiles": params["send_files"]}
-    return {name: paths for name, paths in fields.items() if paths}
+    check_only(params)
+    fields = {"AllowEmpty": params["allow_empty"], "SendFiles": params["send_files"], "Only": params["only"]}
+    return {name: values for name, values in fields.items() if values}
 
 
 def build_resume(changed: Collection[str], deployment: int, change: str = "") -> Json:
@@ -469,6 +483,7 @@ def build_argument_spec() -> Json:
         request={"type": "dict"},
         profiles={"type": "list", "elements": "str", "default": []},
         prune={"type": "bool", "default": False},
+        only={"type": "list", "elements": "str"},
         allow_empty={"type": "list", "elements": "str", "default": []},
         send_files={"type": "list", "elements": "str", "default": []},
         follow_external={"type": "bool", "default": False},

@@ -24,6 +24,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _registry_login,
     _service,
     _service_module,
+    _stack,
     _stack_module,
     _typed_values,
 )
@@ -194,6 +195,7 @@ def _check_values(kind: str, params: Json) -> None:
         raise Invalid("registry" if kind == "login" else "name", "must not be empty")
     if kind == "stack":
         text_map(params["environment"], "environment")
+        _stack_module.check_only(params)
     if kind == "service" and params["state"] == "present" and not params["image"]:
         raise Invalid("image", "is required, because an entry is the whole specification")
 
@@ -295,7 +297,7 @@ class EntryRun:
         self.project = getattr(runner, "project", None)
         self.revision = getattr(runner, "revision", None)
         if self.project:
-            self.specs = self.project["Spec"].get("Services") or []
+            self.specs = _stack.list_deployed(self.project, self.project["Spec"])
         elif self.entry.kind == "service" and not self.entry.is_absent and (self.conflicts or not self.error):
             self.specs = [getattr(runner, "created", None) or _build_spec(self._module.params)]
         return self

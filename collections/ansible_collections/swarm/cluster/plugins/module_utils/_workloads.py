@@ -156,9 +156,8 @@ class Workloads:
         gone = {one.key for services in (plan.stops, *plan.replaced.values()) for one in services}
         gone.update(*(plan.members[run.entry.key] for run in plan.list_removals()))
         objects = {key: one for key, one in plan.objects.items() if key not in gone}
-        others = [
-            one.spec for key, one in objects.items() if one.kind == "service" and key not in plan.declared
-        ]
+        planned = {("service", spec["Name"].lower()) for spec in plan.list_specs()}
+        others = [one.spec for key, one in objects.items() if one.kind == "service" and key not in planned]
         self._clean_up(objects, {one.key for one in undeclared}, [*others, *plan.list_specs()])
 
     def _apply(self, planned: EntryRun, plan: Plan, state: Json) -> set[Key]:
@@ -213,7 +212,9 @@ class Workloads:
                 state["errors"].append(f"{entry.label}: {run.error}")
 
     def _is_pruned(self, one: SwarmObject) -> bool:
-        stacks = (entry for entry in self._entries if entry.kind == "stack" and entry.name == one.stack)
+        stacks = [entry for entry in self._entries if entry.kind == "stack" and entry.name == one.stack]
+        if any(entry.params["only"] for entry in stacks):
+            return False
         return bool(self._params["prune"]) or any(entry.params["prune"] for entry in stacks)
 
     def _prune(self, one: SwarmObject) -> bool:

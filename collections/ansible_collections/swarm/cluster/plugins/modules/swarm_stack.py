@@ -157,6 +157,14 @@ options:
       - Remove services that are no longer in O(compose).
     type: bool
     default: false
+  only:
+    description:
+      - Deploy only these services, by their names in the Compose file, with the jobs that they wait for and the networks, secrets and configs that they use.
+      - All other services keep their deployed definition, and their versions of the stack's secrets and configs.
+      - It cannot be empty or combined with O(prune), and needs feature level 14.
+    type: list
+    elements: str
+    version_added: 0.12.0
   allow_empty:
     description:
       - Relative mounts, such as V(./dist), that may be missing or an empty folder although their contents are deployed. The module fails otherwise.
@@ -321,6 +329,13 @@ EXAMPLES = r"""
       - /srv/shop/compose.yaml
     resolve_image: always
 
+- name: Deploy one service, and leave the others as they are
+  swarm.cluster.swarm_stack:
+    name: shop
+    compose:
+      - /srv/shop/compose.yaml
+    only: [web]
+
 - name: Return a stack to its third deployment
   swarm.cluster.swarm_stack:
     name: shop
@@ -373,6 +388,13 @@ files:
   elements: str
   sample: ["/srv/shop/compose.yaml", "/srv/shop/.env"]
   version_added: 0.8.0
+held_back:
+  description: The services of the Compose files that were not deployed.
+  returned: with O(only)
+  type: list
+  elements: str
+  sample: ["shop_db"]
+  version_added: 0.12.0
 live_files:
   description:
     - The files of writable relative mounts that the change deletes, replaces or brings back, or would in check mode. They also cause warnings.

@@ -1,0 +1,236 @@
+"""``deploy --only`` changes the named services, and holds all others back."""
+
+import base64
+import json
+
+import msgspec
+import pytest
+
+from swarm_agent.stacks.api import stacks
+from tests.lib.sim_project import open_project
+
+DEPLOY = "deploy --resolve-image never"
+STACK = "/swarm-agent/stacks/shop"
+KEY = {"secrets": {"key": {"file": "./key.txt"}}}
+OLD, NEW, CRASH = {"image": "web:1"}, {"image": "web:2"}, {"image": "crash:1"}
+
+
+@pytest.fixture
+def project(tmp_path):
+    with open_project(tmp_path) as opened:
+        yield opened
+
+
+def list_running(project):
+    """Return the image of each service's container, followed by its secrets and configs."""
+    host, found = project.cluster["m1"], {}
+    for one in host.engine.running():
+        files = (file.data.decode() for file in host.files.held.get(one.task_id, {}).values())
+        found[one.name.partition(".")[0].removeprefix("shop_")] = " ".join((one.body["Image"], *files))
+    return found
+
+
+def share_key(project, text, **services):
+    (project.folder / "key.txt").write_text(text)
+    project.write({name: {**one, "secrets": ["key"]} for name, one in services.items()}, **KEY)
+
+
+def apply(project, **options):
+    return project.apply("swarm_stack", name="shop", compose=[project.file], resolve_image="never", **options)
+
+
+def test_other_services_keep_their_definition_and_their_tasks(project):
+    project.up({"web": OLD, "db": OLD, "dropped": OLD})
+    held = project.list_containers("d")
+    added = {**OLD, "networks": ["back"], "secrets": ["key"]}
+    (project.folder / "key.txt").write_text("first")
+    project.write({"web": NEW, "db": NEW, "added": added}, networks={"back": {}}, **KEY)
+    plan = json.loads(project.succeed("stack plan --resolve-image never --only web --json").out)
+    assert [one["Name"] for one in plan["Changes"]] == ["shop_web"]
+    assert plan["HeldBack"] == ["shop_added", "shop_db"]
+    lines = project.succeed(f"{DEPLOY} --only web").out.splitlines()
+    assert "held back: shop_added, shop_db" in lines
+    assert lines[-1] == "stack shop has shop_web as declared"
+    project.sleep(5)
+    assert list_running(project) == {"web": "web:2", "db": "web:1", "dropped": "web:1"}
+    assert (project.list_containers("d"), project.call("GET", STACK)["Drift"]) == (held, [])
+    project.succeed(f"{DEPLOY} --only shop_db --only added")
+    project.succeed("stack rollback shop")
+    project.sleep(5)
+    assert list_running(project) == {"web": "web:2", "db": "web:1", "dropped": "web:1"}
+
+
+@pytest.mark.parametrize("last", ["", "--only worker"])
+@pytest.mark.parametrize("kind", ["secrets", "configs"])
+def test_held_service_keeps_its_version_until_it_is_deployed(project, kind, last):
+    services = {name: {**OLD, kind: ["key"]} for name in ("web", "api", "worker")}
+    (project.folder / "key.txt").write_text("first")
+    project.up(services, **{kind: KEY["secrets"]})
+    (project.folder / "key.txt").write_text("second")
+    warning = f"service shop_worker is held back, so it keeps its earlier version of {kind[:-1]} shop_key"
+    assert warning in project.succeed(f"{DEPLOY} --only web").err
+    project.succeed(f"{DEPLOY} --only api")
+    project.succeed("scale --stack shop worker=1")
+    project.swarm.change_leader()
+    project.sleep(20)
+    assert list_running(project) == {"web": "web:1 second", "api": "web:1 second", "worker": "web:1 first"}
+    project.succeed(f"{DEPLOY} {last}")
+    assert set(list_running(project).values()) == {"web:1 second"}
+    assert "nothing has changed" in project.succeed(DEPLOY).out
+
+
+def test_automatic_rollback_changes_only_the_named_service(project):
+    share_key(project, "first", web=OLD, db=OLD)
+    project.succeed(DEPLOY)
+    project.sleep(70)
+    share_key(project, "first", web=CRASH, db=NEW)
+    assert project.run(DEPLOY).code == 2  # the last good deployment now has an older db
+    share_key(project, "second", web={**CRASH, "command": "again"}, db=OLD)
+    held = project.list_containers("db")
+    assert project.run(f"{DEPLOY} --only web --rollback-on-failure").code == 3
+    project.sleep(10)
+    assert list_running(project) == {"web": "web:1 first", "db": "web:2 first"}
+    assert project.list_containers("db") == held
+
+
+def test_watched_deployment_of_another_service_is_not_undone(project):
+    project.up({"web": OLD, "db": OLD})
+    project.write({"web": CRASH, "db": NEW})
+    project.succeed(f"{DEPLOY} --only db --rollback-on-failure --detach")
+    output = project.run(f"{DEPLOY} --only web --rollback-on-failure")
+    assert (output.code, "no longer rolled back if shop_db fails" in output.err) == (3, True)
+    project.sleep(10)
+    assert list_running(project) == {"web": "web:1", "db": "web:2"}
+
+
+def test_jobs_are_included_but_other_dependencies_must_exist(project):
+    completed = {"condition": "service_completed_successfully"}
+    seed = {"image": "seed:1"}
+    services = {
+        "web": {**OLD, "depends_on": {"migrate": completed}, "pre_start": [seed]},
+        "migrate": {**seed, "depends_on": {"prepare": completed, "db": {"condition": "service_started"}}},
+        "prepare": seed,
+        "unrelated": {**seed, "restart": "no"},
+        "db": OLD,
+    }
+    project.write(services)
+    output = project.run(f"{DEPLOY} --only web")
+    assert (output.code, project.call("GET", "/swarm-agent/stacks")) == (2, [])
+    assert "shop_migrate depends on shop_db, which has not been deployed yet" in output.err
+    project.succeed(f"{DEPLOY} --only db")
+    project.succeed(f"{DEPLOY} --only web")
+    assert project.starts == ["shop_db", "shop_prepare", "shop_migrate", "shop_web-pre-start", "shop_web"]
+    project.write({**services, "web": {**NEW, "depends_on": {"migrate": completed}}})
+    assert "service shop_web-pre-start removed" in project.succeed(f"{DEPLOY} --only web").out
+    assert project.starts[5:] == ["shop_web"]
+
+
+def test_repetition_reports_on_the_named_service_and_starts_no_other(project):
+    project.up({"web": OLD, "db": OLD, "cache": OLD})
+    project.succeed("stop --stack shop cache")
+    project.write({"web": CRASH, "db": NEW, "cache": OLD})
+    codes = [project.run(f"{DEPLOY} --only {name}").code for name in ("db", "web", "db", "web")]
+    project.write({"web": CRASH, "db": OLD, "cache": OLD})
+    codes += [project.run(f"{DEPLOY} --only {name}").code for name in ("db", "web")]
+    assert (codes, project.list_containers("cache")) == ([0, 2, 0, 2, 0, 2], [])
+
+
+@pytest.mark.parametrize(
+    ("taken", "cause"),
+    [
+        ({"ports": ["8080:80"]}, "that service is held back, so deploy both together"),
+        ({"volumes": ["data:/data"]}, "would write to shop_data, which shop_db still uses"),
+    ],
+)
+def test_what_a_held_service_gives_up_cannot_be_taken(project, taken, cause):
+    project.up({"web": OLD, "db": OLD | taken}, volumes={"data": {}})
+    project.write({"web": OLD | taken, "db": OLD}, volumes={"data": {}})
+    output = project.run(f"{DEPLOY} --only web")
+    assert (output.code, cause in output.err) == (2, True)
+
+
+def test_new_service_may_share_the_volume_of_a_held_one(project):
+    writer = {**OLD, "volumes": ["data:/data"]}
+    project.up({"web": writer}, volumes={"data": {}})
+    project.write({"web": writer, "worker": writer}, volumes={"data": {}})
+    assert "not in these files" not in project.succeed(f"{DEPLOY} --only worker").err
+
+
+def test_only_the_named_images_are_built_or_looked_up(project):
+    services = {"web": {"build": "web"}, "api": {"build": "api"}, "db": {"image": "missing:1"}}
+    content = base64.b64encode(json.dumps({"services": services}).encode()).decode()
+    body = {
+        "Name": "shop",
+        "Files": ["/compose.yaml"],
+        "Contents": {"/compose.yaml": content},
+        "Only": ["web"],
+    }
+    found = project.call("POST", "/swarm-agent/compose?build=missing", body)
+    assert ([one["Service"] for one in found["Builds"]], found["Warnings"]) == (["shop_web"], [])
+
+
+def test_secret_of_a_route_is_included(project):
+    (project.folder / "key.txt").write_text("ann:$2y$05$" + "a" * 53)
+    route = {"hosts": "shop.internal", "port": "80", "auth": "secret:key"}
+    labels = {f"swarm-agent.http.{key}": value for key, value in route.items()}
+    project.write({"web": {**OLD, "deploy": {"labels": labels}}, "db": OLD}, **KEY)
+    assert (
+        "secret shop_key would be created"
+        in project.succeed("stack plan --resolve-image never --only web").out
+    )
+
+
+def test_wrong_requests_change_nothing(project):
+    project.write({"web": OLD, "db": OLD})
+    for options, cause in (("wbe", "no service 'wbe'"), ("web --prune", "not allowed with")):
+        output = project.run(f"{DEPLOY} --only {options}")
+        assert (bool(output.code), cause in output.err) == (True, True), output
+    for options, cause in (
+        ({"only": ["wbe"]}, "they have db, web"),
+        ({"only": []}, "at least one service"),
+        ({"only": ["web"], "prune": True}, "cannot be combined with prune"),
+        ({"only": ["web"], "scale": {"db": 2}}, "names shop_db"),
+        ({"only": ["web"], "state": "absent"}, "needs state: present"),
+    ):
+        assert cause in apply(project, **options)["msg"]
+    for more in ({"Only": []}, {"Only": "web"}, {"Only": ["web"], "Prune": True}, {"Only": ["web"]}):
+        body = json.dumps({"Spec": {}, **more}).encode()
+        assert project.swarm.exchange("POST", f"{STACK}/deploy", body)[0] == 400
+    assert project.call("GET", "/swarm-agent/stacks") == []
+
+
+def test_option_is_refused_while_a_manager_may_ignore_it(tmp_path):
+    with open_project(tmp_path, level=13) as project:
+        project.write({"web": OLD, "db": OLD})
+        assert "needs feature level 14" in project.run(f"{DEPLOY} --only web").err
+        assert "needs feature level 14" in apply(project, only=["web"])["msg"]
+        assert project.swarm.exchange("POST", f"{STACK}/deploy", b'{"Spec": {}, "Only": ["web"]}')[0] == 501
+        assert project.call("GET", "/swarm-agent/stacks") == []
+
+
+def test_older_agent_is_named_as_the_cause(project, monkeypatch):
+    known = [(one.encode_name, object, None) for one in msgspec.structs.fields(stacks.ComposeRequest)]
+    older = msgspec.defstruct("Older", [one for one in known if one[0] != "Only"], forbid_unknown_fields=True)
+    monkeypatch.setattr(stacks, "ComposeRequest", older)
+    project.write({"web": OLD, "db": OLD})
+    assert "--only needs swarm-agent 0.12.0" in project.run(f"{DEPLOY} --only web").err
+    assert "only: needs swarm-agent 0.12.0" in apply(project, only=["web"])["msg"]
+
+
+def test_module_is_idempotent_and_the_lists_do_not_prune_the_stack(project):
+    def apply_lists(**options):
+        entry = {"name": "shop", "compose": [project.file], "resolve_image": "never", **options}
+        return project.apply("swarm_workloads", owner="inventory", stacks=[entry], prune=True)
+
+    project.write({"web": OLD, "db": OLD, "dropped": OLD})
+    assert apply_lists()["changed"]
+    project.write({"web": NEW, "db": NEW})
+    results = [apply(project, only=["web"], check=check) for check in (True, False, False)]
+    assert [one["changes"] for one in results] == [["update service shop_web"]] * 2 + [[]]
+    assert results[0]["held_back"] == ["shop_db"]
+    assert "cannot be combined with prune" in apply_lists(only=["web"], prune=True)["msg"]
+    assert not apply_lists(only=["web"])["changed"]
+    assert list_running(project) == {"web": "web:2", "db": "web:1", "dropped": "web:1"}
+    assert apply_lists()["changed"]
+    project.sleep(5)
+    assert list_running(project) == {"web": "web:2", "db": "web:2"}

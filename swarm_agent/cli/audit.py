@@ -19,11 +19,12 @@ def audit(path: str, arguments: argparse.Namespace) -> None:
     for entry in entries:
         at = datetime.datetime.fromtimestamp(entry["At"] / 1e9, datetime.UTC).strftime("%Y-%m-%d %H:%M:%S")
         if "MissingFrom" in entry:
-            print(f"{at}  (this manager does not know who changed what before; another one may)")
+            print(f"{at}  (this manager has no record of earlier changes, but another manager may have one)")
             continue
         if "Skipped" in entry:
             print(
-                f"{at}  went on without entry {entry['Index']} of the log ({entry['Skipped']}), as skip_entries says"
+                f"{at}  skipped log entry {entry['Index']} ({entry['Skipped']}), because skip_entries lists "
+                "it"
             )
         if "Did" in entry:
             print(f"{at}  {entry['Did']}  by {entry['By']}")

@@ -42,7 +42,7 @@ RECOVER_S: Final = 120.0  # how long the agent may take to start a swarm from a 
 def backup(path: str, arguments: argparse.Namespace) -> None:
     if (arguments.file is None) != (arguments.key_file is None):
         raise Failed(
-            "FILE and --key-file belong together; without both, the backup goes to the backup target"
+            "pass both FILE and --key-file, or neither. Without them, the backup goes to the backup target"
         )
     if arguments.file is None:
         store_in_target(path)
@@ -136,7 +136,8 @@ def _write_file(path: str, arguments: argparse.Namespace) -> None:
         connection.close()
         partial.unlink(missing_ok=True)
     print(
-        f"{target}: {target.stat().st_size} bytes. It can only be recovered with the key in {arguments.key_file}: keep both, but apart"
+        f"{target}: {target.stat().st_size} bytes. It can only be recovered with the key in "
+        f"{arguments.key_file}. Keep both files, in separate places"
     )
 
 
@@ -175,8 +176,8 @@ def fetch(path: str, arguments: argparse.Namespace) -> None:
     if is_restored:
         sources = backup_choice.describe_sources(listing, snapshot.describe()) or "none"
         print(
-            "note: The fetched state comes from a restored swarm, which was a recovery or a rehearsal. "
-            f"The last state of each swarm before it: {sources}"
+            "note: The fetched state comes from a swarm that was itself restored, in a recovery or a "
+            f"rehearsal. These are the last backups of the swarms before it: {sources}"
         )
 
 
@@ -213,7 +214,7 @@ def recover(path: str, arguments: argparse.Namespace) -> None:
             lambda elapsed: _restoring(connection, elapsed),
             timeout=RECOVER_S,
             goal="recovered",
-            goes_on="the agent goes on with it, and swarmctl status shows the result",
+            goes_on="the agent continues the restore, and swarmctl status shows the result",
             pause=lambda seconds: select.select([connection.sock], [], [], seconds),
         )
     except (OSError, http.client.HTTPException) as err:
@@ -239,7 +240,7 @@ def _restoring(connection: ApiConnection, elapsed: float) -> Sight:
     rows, steps = [ProgressRow(f"{doing}, {elapsed:.0f} s")], {"": doing}
     if not select.select([connection.sock], [], [], 0)[0]:
         return Sight(
-            rows, steps, "it may still do so: swarmctl status and journalctl -u swarm-agent say more"
+            rows, steps, "the restore may still be running: see swarmctl status and journalctl -u swarm-agent"
         )
     answer = connection.getresponse()
     said = json.loads(answer.read())

@@ -28,7 +28,7 @@ PATIENCE_S = 30.0
 AGENT_SOCKET = "/run/swarm-agent/docker.sock"  # the default of AgentConfig, which is slow to import
 SSH = "ssh://"
 CONTEXT = "context://"
-OUTCOME_UNKNOWN = "The request may have arrived: check whether it took effect before you repeat it."
+OUTCOME_UNKNOWN = "The request may have arrived. Check whether it took effect before you repeat it."
 UNKNOWN_ROUTE = (
     "this server does not know the command: upgrade swarm-agent there, or connect to a host that runs it"
     " with -H ssh://USER@HOST or DOCKER_HOST"
@@ -316,7 +316,8 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
     if stale and not said_before:
         seconds = stale.partition(" ")[2]
         print(
-            f"warning: the swarm has no leader; this is its state of {seconds} s ago (docker info names the missing managers)",
+            f"warning: the swarm has no leader, so this is its state from {seconds} s ago (docker info "
+            "names the missing managers)",
             file=sys.stderr,
         )
     if answer.status >= 400:

@@ -25,7 +25,8 @@ def choose_endpoint(arguments: argparse.Namespace) -> str:
             return f"{SSH}{host.strip()}"
         if not host.startswith((SSH, _UNIX)):
             raise Failed(
-                f"--host {host}: only hosts like ssh://root@manager-1 can be reached; use --context for TCP"
+                f"--host {host} is not supported: use an SSH address such as ssh://root@manager-1, or "
+                "--context for TCP"
             )
         return str(host.removeprefix(_UNIX))
     if "SWARM_AGENT_SOCKET" in os.environ:

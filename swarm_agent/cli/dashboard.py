@@ -185,7 +185,7 @@ class Visit(BaseHTTPRequestHandler):
             unknown = (
                 ""
                 if form is None
-                else ". It may have done this all the same: look at the page before you try again"
+                else ". The action may have taken effect anyway, so check the page before you try again"
             )
             self._say(502, f"The manager does not answer: {err}{unknown}")
             return

@@ -22,9 +22,11 @@ GROUPS = {
 DAILY = "init use deploy ps logs restart stop start scale exec run cp why doctor top dashboard stack volume"
 # Where a name suggests more than the command does.
 POINTERS = {
-    "backup": "This saves no volume. To back up a project's data, run: swarmctl stack backup",
-    "drain": "This drains nothing. To begin a drain, run: docker node update --availability drain NODE",
-    "status": "This is about one node. For services, run swarmctl ps. For problems, run swarmctl doctor",
+    "backup": "This command backs up no volumes. For a project's data, run: swarmctl stack backup",
+    "drain": (
+        "This command does not start a drain. To start one, run: docker node update --availability drain NODE"
+    ),
+    "status": "This command shows one node. For services, run swarmctl ps. For problems, run swarmctl doctor",
 }
 ENDPOINT_OPTIONS = ("-H", "--host", "--context", "--socket")
 DEPRECATED = {"story": "history"}

@@ -47,7 +47,7 @@ def parse_logins(words: Sequence[str]) -> list[SshLogin]:
         found = _LOGIN.fullmatch(word.strip())
         if found is None:
             raise Failed(
-                f"server {number} is not like USER@HOST or USER@HOST:PORT, such as root@192.0.2.11. "
+                f"server {number} must have the form USER@HOST or USER@HOST:PORT, such as root@192.0.2.11. "
                 "HOST is an IPv4 address, or a name from DNS or ~/.ssh/config"
             )
         user, host, port = found.groups()

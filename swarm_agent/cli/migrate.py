@@ -18,7 +18,7 @@ _ENGINE_SOCKET = "/var/run/docker.sock"
 _STEPS = {
     "check": "list the groups of services, their state and what blocks them; changes neither swarm",
     "import": "copy networks, configs, secrets, node labels, settings and services, without starting tasks",
-    "switch": "move groups of services here",
+    "switch": "move groups of services from Docker Swarm to swarm-agent",
     "back": "return groups of services to Docker Swarm",
     "finish": "make all hosts leave Docker Swarm; this cannot be undone",
 }
@@ -95,7 +95,7 @@ def _parse_seconds(text: str) -> int:
 
 
 def register(commands: Any) -> None:
-    command = add_command(commands, "migrate", "move a running Docker Swarm here, or back")
+    command = add_command(commands, "migrate", "migrate a running Docker Swarm to swarm-agent, or back")
     steps = command.add_subparsers(dest="step", required=True, metavar="COMMAND", title="commands")
     for step, text in _STEPS.items():
         add = add_command(steps, step, text, migrate).add_argument
@@ -110,13 +110,22 @@ def register(commands: Any) -> None:
         if step != "finish":
             add_list("--overlap", metavar="SERVICE", help="let a stateless single replica run twice briefly")
             add_list("--stop-first", metavar="SERVICE", help="never run this service in both swarms at once")
-        add_list("--accept", metavar="CODE[:NAME]", help="proceed despite a blocker, or all with this code")
+        add_list(
+            "--accept",
+            metavar="CODE[:NAME]",
+            help="proceed despite this blocker, or despite all blockers with this code",
+        )
         add(
             "--from",
             dest="source",
             metavar="URL",
-            help=f"a Docker Swarm manager, as ssh:// or unix:// (default {_ENGINE_SOCKET} beside the agent)",
+            help=f"a Docker Swarm manager, as ssh:// or unix:// (default {_ENGINE_SOCKET} on the agent's "
+            "host)",
         )
-        add_seconds("--timeout", default=300, help="limit of each wait, as for healthy tasks (default 300)")
+        add_seconds(
+            "--timeout",
+            default=300,
+            help="the timeout of each wait, such as that for healthy tasks (default 300)",
+        )
         add("--check", action="store_true", help="show what would change, and change nothing")
         add("--json", action="store_true", help="print the result as JSON; progress goes to standard error")

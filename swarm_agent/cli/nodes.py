@@ -109,7 +109,10 @@ def _see_own_removal(swarm: Json, last: Json, own: str, hosts: dict[str, str]) -
     }
     removed = f"removed {', '.join(host for id_, host in hosts.items() if id_ not in unseen)}"
     if others := [host for id_, host in hosts.items() if id_ in unseen]:
-        text = f"{removed}, so this host cannot follow {', '.join(others)}: {_GOES_ON} on a manager"
+        text = (
+            f"{removed}, so this host cannot show the progress of {', '.join(others)}: {_GOES_ON} on a "
+            "manager"
+        )
         return Sight((), {}, ended=plain(text), code=EXIT_TIMED_OUT)
     return Sight((), {}, ended=plain(removed))
 
@@ -147,13 +150,17 @@ def cancel(path: str, arguments: argparse.Namespace) -> None:
 
 
 def register(commands: Any) -> None:
-    group = add_command(commands, "node", "take nodes out of the swarm, after their data")
+    group = add_command(commands, "node", "move the data off nodes, and remove them from the swarm")
     verbs = group.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
     text = "move the data of nodes to the others, then drain, demote and remove them"
     command = add_command(verbs, "remove", text, remove, alias="rm")
-    command.add_argument("nodes", nargs="+", metavar="NODE", help="name or id; name all that leave at once")
     command.add_argument(
-        "--lost", action="store_true", help="the hosts are off for good: use standbys, or else backups"
+        "nodes", nargs="+", metavar="NODE", help="name or id; name all leaving nodes in one command"
+    )
+    command.add_argument(
+        "--lost",
+        action="store_true",
+        help="the hosts are off for good; recover their data from standbys, or else from backups",
     )
     command.add_argument(
         "--leave-data",
@@ -172,5 +179,5 @@ def register(commands: Any) -> None:
     )
     command = add_command(verbs, "status", "show the progress of the nodes that are leaving", show_status)
     command.add_argument("--json", action="store_true", help="print the result as JSON")
-    command = add_command(verbs, "cancel", "keep leaving nodes in the swarm", cancel)
+    command = add_command(verbs, "cancel", "cancel the removal of nodes", cancel)
     command.add_argument("nodes", nargs="*", metavar="NODE", help="name or id; by default, all leaving nodes")

@@ -223,6 +223,10 @@ def register(commands: Any) -> None:
         action="store_true",
         help="stop and replace a job's active run, even if its schedule forbids that",
     )
-    command.add_argument("--rm", action="store_true", help="as in Compose; a one-off task is always removed")
+    command.add_argument(
+        "--rm",
+        action="store_true",
+        help="accepted for compatibility with Compose; a one-off task is always removed",
+    )
     command.add_argument("--entrypoint", metavar="COMMAND", help='replace the entrypoint; "" removes it')
     tasks.add_process_options(command)

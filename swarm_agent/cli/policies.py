@@ -80,7 +80,7 @@ def _read_document(name: str) -> dict[str, Any]:
     except YAML_ERRORS as error:
         raise Failed(f"{name} is not YAML: {error}") from error
     if not isinstance(document, dict):
-        raise Failed(f"{name} must have keys such as images and ports; write {{}} for a policy without any")
+        raise Failed(f"{name} must have keys such as images and ports; write {{}} for an empty policy")
     return {key: value or None for key, value in document.items()}
 
 

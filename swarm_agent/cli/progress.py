@@ -335,7 +335,10 @@ def emptying(answer: Json, most: int, elapsed: float) -> Sight:
         *(ProgressRow(line) for line in lines if line not in moving.values()),
     ]
     if answer["Availability"] != "drain":
-        said = f"{name} is {answer['Availability']}, so it keeps its tasks: docker node update --availability drain {name} moves them"
+        said = (
+            f"{name} keeps its tasks, because its availability is {answer['Availability']}. To move them, "
+            f"run docker node update --availability drain {name}"
+        )
         return Sight(rows, steps, ended=said, code=EXIT_FAILED)
     if not left and answer.get("MovingVolumes"):
         return Sight(rows, steps, "its volumes are still moving: see swarmctl volume ls")

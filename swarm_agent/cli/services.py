@@ -243,7 +243,8 @@ def pause(path: str, arguments: argparse.Namespace) -> None:
     """Have the update of a service replace no more tasks."""
     call(path, "POST", f"/swarm-agent/services/{quote(arguments.service, safe='')}/pause")
     print(
-        f"the update of {arguments.service} is paused; docker service update {arguments.service} goes on with it"
+        f"the update of {arguments.service} is paused; to resume it, run docker service update "
+        f"{arguments.service}"
     )
 
 

@@ -23,7 +23,7 @@ _HOUR_S = 3600
 
 def show_stats(path: str, arguments: argparse.Namespace) -> None:
     if arguments.nodes and arguments.service:
-        raise Failed("--nodes lists whole hosts: leave out either it or SERVICE")
+        raise Failed("--nodes cannot be combined with SERVICE, because it lists whole hosts")
     by_task = arguments.tasks or arguments.service or arguments.node
     kind = "Nodes" if arguments.nodes else "Tasks" if by_task else "Services"
     query = urlencode({"service": arguments.service, "node": arguments.node, "tasks": int(arguments.tasks)})

@@ -89,7 +89,7 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
     """Run a command in a task on any node, and exit with its code."""
     if arguments.allow or arguments.forbid:
         if arguments.task:
-            raise Failed("--allow and --forbid run no command: leave out the task, or the option")
+            raise Failed("--allow and --forbid only change a setting, so they cannot be combined with a task")
         _allow(path, allowed=arguments.allow)
         return
     words = arguments.words[1:] if arguments.words[:1] == ["--"] else arguments.words
@@ -97,9 +97,7 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
         raise Failed("name a task and a command: swarmctl exec web.1 -- ls /")
     running = [t for t in find_tasks(path, arguments.task) if t["Status"]["State"] == "running"]
     if not running:
-        raise Failed(
-            f"no task of {arguments.task} is running: docker service ps shows why, or swarmctl why SERVICE"
-        )
+        raise Failed(f"no task of {arguments.task} is running: swarmctl why SERVICE shows the cause")
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not arguments.no_tty
     wanted = {
         "Cmd": words,

@@ -19,9 +19,9 @@ EXIT_HARM = 3
 def lose(path: str, arguments: argparse.Namespace) -> None:
     """Say what would happen if hosts were lost: which tasks would run where, which would find no place, and what would be down. Exits with 3 if something would stay down."""
     if arguments.hosts and arguments.each:
-        raise Failed("name hosts, or a label with --each: not both")
+        raise Failed("name either hosts or a label with --each, but not both")
     if arguments.hosts and arguments.pairs:
-        raise Failed("name hosts that are lost together, or ask for all --pairs: not both")
+        raise Failed("either name the hosts that fail together or pass --pairs, but not both")
     query = (
         {"lose": ",".join(arguments.hosts)}
         if arguments.hosts
@@ -82,7 +82,11 @@ def told(outcome: dict[str, Any]) -> list[str]:
         lines.append(f"down    {one['Service']} {how_long}")
     if unrouted := outcome.get("Unrouted"):
         lines.append(f"down    the routes of {', '.join(unrouted)}, because no other proxy host is up")
-    can = "keeps quorum" if outcome["Quorum"] else "loses quorum; tasks keep running, but are not rescheduled"
+    can = (
+        "keeps quorum"
+        if outcome["Quorum"]
+        else "loses quorum; tasks are not rescheduled, and those with automatic failover are killed"
+    )
     lines.append(f"managers: {outcome['Managers']} of {outcome['ManagersOf']} available, so the swarm {can}")
     return lines
 
@@ -120,7 +124,7 @@ def _table(outcomes: list[dict[str, Any]]) -> None:
     for text in dict.fromkeys(volume["Text"] for one in outcomes for volume in one.get("Volumes", ())):
         print(wrap(f"data at risk: {text}", "  "))
     for one in (one for one in outcomes if one.get("Unrouted")):
-        print(f"routes at risk: no proxy host is left without {', '.join(one['Lost'])}")
+        print(f"routes at risk: the loss of {', '.join(one['Lost'])} leaves no proxy host")
 
 
 def _slot(one: dict[str, Any]) -> str:

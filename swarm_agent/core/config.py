@@ -196,7 +196,9 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             port = self.api_addr.rpartition(":")[2]
             others = (self.join_port, self.rpc_port, self.raft_port, self.metrics_addr.rpartition(":")[2])
             if port in map(str, others):
-                raise ValueError(f"api_addr {self.api_addr!r} has the port of another service of the agent")
+                raise ValueError(
+                    f"api_addr {self.api_addr!r} uses a port that the agent needs for something else"
+                )
         if self.log_level not in LOG_LEVELS:
             raise ValueError(f"log_level {self.log_level!r} is not one of {', '.join(LOG_LEVELS)}")
         if self.log_format not in ("journal", "text"):
@@ -223,7 +225,7 @@ def _check_volumes(config: AgentConfig) -> None:
         raise ValueError(f"volume_port {port} is not in the range 0 to 65535")
     others = (config.join_port, config.rpc_port, config.raft_port, config.metrics_addr, config.api_addr)
     if port and str(port) in (str(other).rpartition(":")[2] for other in others):
-        raise ValueError(f"volume_port {port} is the port of another service of the agent")
+        raise ValueError(f"volume_port {port} is a port that the agent needs for something else")
     if config.volume_pool and not (port and config.volume_pool.startswith("/")):
         raise ValueError("volume_pool must be an absolute path, and needs volume_port")
 
@@ -241,7 +243,8 @@ def _check_address(key: str, text: str) -> None:
 def _check_generic(path: str, kind: str, given: int | tuple[str, ...]) -> None:
     if not _KIND.fullmatch(kind):
         raise ValueError(
-            f"{path}: a kind starts with a letter or digit and contains only letters, digits, hyphens, dots and underscores"
+            f"{path}: the name of a resource kind must start with a letter or digit, and may contain only "
+            "letters, digits, hyphens, dots and underscores"
         )
     if isinstance(given, int):
         if given < 1:
@@ -254,7 +257,8 @@ def _check_generic(path: str, kind: str, given: int | tuple[str, ...]) -> None:
     for name in given:
         if not name or "," in name or name != name.strip():
             raise ValueError(
-                f"{path}: {name!r} is not a valid name: names are not empty and have no comma and no space around them"
+                f"{path}: {name!r} is not a valid name. A name must not be empty, contain a comma, or begin "
+                "or end with a space"
             )
 
 

@@ -50,9 +50,7 @@ def parse_name(name: str) -> tuple[str, str]:
             f"invalid image name {name[:300]!r}: expected {UPLOAD_DOMAIN}/PATH[:TAG], with a lower-case path",
         )
     if to_pinned_name(name) != name:
-        raise HttpError(
-            400, f"the tag {parsed.tag} is reserved: nodes give such tags to the images they pull"
-        )
+        raise HttpError(400, f"the tag {parsed.tag} is reserved for the images that nodes pull")
     return repository(name), parsed.tag or "latest"
 
 
@@ -132,7 +130,7 @@ def check_demotion(view: View, changed: Node) -> None:
     if node.is_working_manager and (images := list_sole_copies(view, node.id)):
         raise FailedPrecondition(
             f"node {node.description.hostname} has the only copy of image {images[0].id}: try again once "
-            "swarmctl image ls shows another holder, or remove the image"
+            "swarmctl image ls lists a second manager for it, or remove the image"
         )
 
 

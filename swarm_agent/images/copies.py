@@ -124,7 +124,7 @@ class BlobCopies:
             raise PermissionDenied(f"access denied: no task of node {caller} uses {reference[:500]}")
         image = catalog.get_image(self._store, reference)
         if digest and digest not in image.blobs:
-            raise PermissionDenied(f"access denied: {digest[:80]} is no blob of {reference}")
+            raise PermissionDenied(f"access denied: {digest[:80]} is not a blob of {reference}")
         return image
 
     async def _catch_up(self) -> None:

@@ -103,7 +103,7 @@ def check_document_size(digest: str, size: int) -> None:
     if size > limits.IMAGE_DOCUMENT:
         raise HttpError(
             400,
-            f"{digest} has {format_bytes(size)}, and a manifest or configuration may have "
+            f"{digest} has {format_bytes(size)}, but a manifest or configuration may have at most "
             f"{format_bytes(limits.IMAGE_DOCUMENT)}",
         )
 

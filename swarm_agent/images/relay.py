@@ -141,7 +141,7 @@ class OneImageRegistry:
         reader = self._find_reader(self, match[2]) if match and match[2] in self.image.blobs else None
         if match is None or reader is None:
             stored = ", ".join(map(str, self.image.platforms))
-            return _refuse(404, "MANIFEST_UNKNOWN", f"not found: the swarm has this image for {stored}")
+            return _refuse(404, "MANIFEST_UNKNOWN", f"not found: this image was uploaded only for {stored}")
         return await reader.respond(request, match[1], match[2])
 
     async def respond(self, request: Request, kind: str, digest: str) -> Response | Streamed:
@@ -150,7 +150,7 @@ class OneImageRegistry:
 
     async def _get_manifest(self, wanted: BlobRange) -> Response:
         if wanted.size > limits.IMAGE_DOCUMENT:
-            return _refuse(404, "MANIFEST_UNKNOWN", "this blob is no manifest")
+            return _refuse(404, "MANIFEST_UNKNOWN", "this blob is not a manifest")
         data = b"".join([piece async for piece in self._read(wanted)])
         if f"sha256:{hashlib.sha256(data).hexdigest()}" != wanted.digest:
             return _refuse(404, "MANIFEST_INVALID", "a manager sent a damaged manifest")

@@ -64,7 +64,9 @@ def find_switch_blockers(session: TakeoverSession, id_: str) -> Iterator[Takeove
         if session.journal.cluster:
             yield TakeoverBlocker("changed", name, "it has not been imported")
     elif runs_unexpectedly(session, id_):
-        yield TakeoverBlocker("running-twice", name, "it was deployed to the swarm in which it was stopped")
+        yield TakeoverBlocker(
+            "running-twice", name, "it was deployed again in the swarm where the migration had stopped it"
+        )
     elif entry.digest != specs.digest_spec(spec):
         hint = "" if entry.state == IMPORTED else "; run swarmctl migrate back first"
         yield TakeoverBlocker("changed", name, f"it was changed in Docker Swarm after the import{hint}")
@@ -89,7 +91,7 @@ def _find_other_copies(session: TakeoverSession, id_: str) -> Iterator[TakeoverB
             problem = "it was removed and created again in swarm-agent, and would run in both swarms"
             yield TakeoverBlocker("recreated-here", other["Name"], problem)
         elif shared := specs.list_written_volumes(other) & specs.list_written_volumes(spec):
-            problem = f"it writes to volume {min(shared)}, as {spec['Name']} will in Docker Swarm"
+            problem = f"it writes to volume {min(shared)}, and so would {spec['Name']} in Docker Swarm"
             yield TakeoverBlocker("only-here", other["Name"], problem)
 
 

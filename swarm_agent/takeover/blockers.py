@@ -25,26 +25,26 @@ from swarm_agent.takeover.snapshot import (
     locate_slots,
 )
 
-_LEAVE = "or accept to leave the service in Docker Swarm"
+_LEAVE = "or accept the blocker to leave the service in Docker Swarm"
 REMEDIES = {
     "registry-credentials": "run swarmctl registry login -u USER REGISTRY, or accept failing pulls",
     "templated-secret": f"create the secret in swarm-agent from its template and import again, {_LEAVE}",
     "secret-driver": f"create an ordinary secret of that name in swarm-agent and import again, {_LEAVE}",
     "cluster-volume": f"use a named volume, {_LEAVE}",
     "unsupported": f"change that in Docker Swarm and import again, {_LEAVE}",
-    "dropped-field": "remove the setting and import again, or accept to run without it",
+    "dropped-field": "remove the setting and import again, or accept that the service runs without it",
     "anonymous-volume": "copy the data to a named volume, or accept that it is deleted",
-    "attached-container": "disconnect it, or accept that it loses that network's services",
-    "slot-placement": "run replicas 1 to N on one host each, or accept that a slot may get another's data",
-    "running-job": "wait for it, or accept that it loses the group's services",
-    "not-running": "repair it, or accept to proceed without the missing tasks",
+    "attached-container": "disconnect the container, or accept that it loses that network's services",
+    "slot-placement": "run replicas 1 to N on separate hosts, or accept that one may get another's data",
+    "running-job": "wait for the job, or accept that it can no longer reach the group's services",
+    "not-running": "repair the service, or accept that it moves without the missing tasks",
     "updating": "complete or roll back the update, or accept that only the current spec is kept",
     "autolock": "run docker swarm update --autolock on swarm-agent, or accept unlocked managers",
-    "node-unavailable": "start it and its agent, remove its node, or accept if you are sure it runs no task",
+    "node-unavailable": "start the host and its agent, or remove its node. Accept only if it runs no task",
     "changed": "run swarmctl migrate import again",
     "running-twice": "run swarmctl migrate back, then import and switch again",
-    "changed-here": "accept to return to the spec that Docker Swarm has",
-    "only-here": "remove it, or accept that it keeps running here, without the group's services",
+    "changed-here": "accept that the service returns to the spec that Docker Swarm has",
+    "only-here": "remove it, or accept that it keeps running in swarm-agent without the group's services",
     "recreated-here": "remove it from swarm-agent, which keeps its volumes",
     "not-switched": "switch its group, or accept that it stops for good",
 }
@@ -98,7 +98,12 @@ def find_blockers(old: SwarmListing, id_: str, facts: TakeoverFacts) -> list[Tak
     ]
     image = specs.get_container(spec).get("Image", "")
     if facts.images.get(image) == "private" and not _has_login(image, facts.logins):
-        found.append(("registry-credentials", f"{image.partition('@')[0]} needs a login, which Docker hides"))
+        found.append(
+            (
+                "registry-credentials",
+                f"{image.partition('@')[0]} needs a registry login, which Docker does not reveal",
+            )
+        )
     blockers = [TakeoverBlocker(code, spec["Name"], problem) for code, problem in found]
     for task in list_unfinished(old.tasks.get("", [])):
         container = str(dig(task, "Spec", "NetworkAttachmentSpec", "ContainerID"))[:12]
@@ -153,7 +158,13 @@ def find_data_risks(side: SwarmListing, id_: str, containers: Sequence[Json]) ->
         consecutive = list(slots) == list(range(1, len(slots) + 1))
         if not consecutive or len(set(slots.values())) not in (1, len(slots)):
             layout = ", ".join(f"{slot} on {side.get_hostname(node)}" for slot, node in slots.items())
-            yield "slot-placement", f"its data depends on slots that cannot be reproduced: {layout}"
+            yield (
+                "slot-placement",
+                (
+                    "its data belongs to particular replicas, and that assignment cannot be reproduced: "
+                    f"{layout}"
+                ),
+            )
 
 
 def find_unsettled(old: SwarmListing, id_: str) -> Iterator[tuple[str, str]]:

@@ -97,6 +97,6 @@ def check_marks(old: SwarmListing, options: TakeoverOptions) -> None:
             raise TakeoverError(f"Docker Swarm has no service {name}")
     for name in options.overlap:
         if name in options.stop_first:
-            raise TakeoverError(f"{name} cannot both overlap and stop first")
+            raise TakeoverError(f"{name} cannot be given to both --overlap and --stop-first")
         if conflict := find_conflict(by_name[name], old.networks):
             raise TakeoverError(f"{name} cannot overlap, because it has a {conflict}")

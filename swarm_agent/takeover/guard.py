@@ -34,7 +34,7 @@ def check_change(view: View, change: ServiceTransition) -> None:
     if refused:
         raise FailedPrecondition(
             f"service {spec.name} still belongs to Docker Swarm, and a task here would write to the same "
-            "data: deploy it there, or run swarmctl migrate switch first"
+            "data. Deploy it in Docker Swarm, or run swarmctl migrate switch first"
         )
 
 

@@ -257,8 +257,8 @@ def recover_entries(session: TakeoverSession, ids: dict[str, str]) -> None:
     session.save()
     if lost:
         raise TakeoverError(
-            f"the journal was lost, and no task shows where the data of {', '.join(lost)} is: start it on "
-            "those hosts in swarm-agent, or remove it from Docker Swarm, and import again"
+            f"the journal was lost, and no task shows where the data of {', '.join(lost)} is. Start the "
+            "service on those hosts in swarm-agent, or remove it from Docker Swarm, and import again"
         )
 
 

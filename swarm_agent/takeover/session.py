@@ -70,7 +70,7 @@ class TakeoverSession:
             self.waiter.wait(self._pair_nodes, self.waiter.timeout * _RECONNECT_SHARE)
         self.old, self.new = read_docker_swarm(self.docker), read_swarm(self.agent)
         if not self.pairs or self.journal.cluster not in ("", self.old.swarm["ID"]):
-            raise TakeoverError("swarm-agent does not share its hosts with this Docker Swarm")
+            raise TakeoverError("swarm-agent does not run on the hosts of this Docker Swarm")
         self.facts = TakeoverFacts(
             containers=[c for node in self.pairs.values() for c in self.query_engine(node, "containers")],
             images=self.journal.images,

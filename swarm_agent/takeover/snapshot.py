@@ -54,7 +54,7 @@ def require_docker_manager(api: SwarmApi) -> None:
     swarm = api.send("GET", "/info")["Swarm"]
     if "FeatureLevel" in swarm:
         raise TakeoverError(
-            "the old swarm's socket leads to swarm-agent: name the Docker Engine's own socket"
+            "the socket given for Docker Swarm belongs to swarm-agent: name the Docker Engine's own socket"
         )
     if not swarm.get("ControlAvailable"):
         state = swarm.get("LocalNodeState")

@@ -42,7 +42,7 @@ def _require_agent(session: TakeoverSession) -> None:
         swarm = session.agent.send("GET", "/info")["Swarm"]
     except SwarmApiError as err:
         raise TakeoverError(
-            f"{err}. Start it, or run the playbook swarm.cluster.migrate with cluster_step=install"
+            f"{err}. Start it, or run the playbook swarm.cluster.migrate with -e cluster_step=install"
         ) from err
     if not swarm.get("ControlAvailable"):
         raise TakeoverError("this host is not a manager of swarm-agent: use a manager of both swarms")
@@ -119,7 +119,10 @@ def _check(session: TakeoverSession) -> None:
         session.node_blockers = [
             blockers.describe_unavailable(session.old, id_, session.docker.name) for id_ in down
         ]
-        notice = "without swarm-agent, volumes that images declare are found on this host only"
+        notice = (
+            "swarm-agent is not installed yet, so the volumes that images declare are checked only on this "
+            "host"
+        )
         session.result["Notices"].append(notice)
     else:
         session.journal.load()
@@ -184,7 +187,9 @@ def _move_group(session: TakeoverSession, name: str, ids: Sequence[str], *, forw
         mover.activate()
     except (StepTimeoutError, SwitchAbortedError, SwarmApiError) as err:
         if not forward:
-            raise TakeoverError(f"{err}. Run back again, or switch to keep {name} here") from err
+            raise TakeoverError(
+                f"{err}. Repeat the step back, or run the step switch to keep {name} in swarm-agent"
+            ) from err
         session.log(f"  {err}")
         try:
             session.announce(f"move {name} back to {session.docker.name}")

@@ -221,7 +221,7 @@ def test_version_returns_after_a_rollback_to_a_revision(swarm):
         declare(swarm, secrets=KEY)
     call(swarm, "POST", "/swarm-agent/services/web/rollback", query="to=1")
     swarm.sleep(20)
-    assert "when its own task runs" in store_key(swarm, "second")["warnings"][0]
+    assert "when the playbook's task for this service runs" in store_key(swarm, "second")["warnings"][0]
     assert (declare(swarm, secrets=KEY)["changed"], list_users(swarm)) == (True, {"web": 2})
 
 

@@ -18,7 +18,7 @@ from tests.unit.core.api.backend_double import a_node, play
 OLD, NEW, OTHER = "o" * 25, "w" * 25, "t" * 25
 ADDRESS = "10.0.0.3"
 HOST = {"node_id": NEW, "hostname": "host3", "addresses": [ADDRESS]}
-AT_RISK = "Only 3 of 4 managers are up, so the next failure of a manager stops the swarm's management"
+AT_RISK = "Only 3 of 4 managers are up, so the swarm cannot be changed if one more manager fails"
 
 
 def build_node(id_, name, role, state=NodeState.READY, addr=ADDRESS):

@@ -67,7 +67,7 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
     site = deploy({**APART, "web": service(f"{EXPORTS}:/e", **HEALTHY)})
     assert (swarmctl("restore", "--lost")[0], swarmctl.stdout) == (
         0,
-        "stack shop: no data with backups is lost\n",
+        "stack shop: none of its backed-up data is lost\n",
     )
     host = lose_cache(swarm, site)
 
@@ -76,7 +76,7 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
     assert f"keep the data of {FILES}, run swarmctl stack restore shop --lost\n" in output
     code, output = swarmctl("restore", "--lost")
     assert (code, list_restored(site)) == (2, [])
-    assert output.endswith("make sure that the host is off, then pass --lost --force\n")
+    assert output.endswith("Make sure that the host is off, then pass --lost --force\n")
     for option in ("--force", "--partial"):
         code, output = swarmctl("restore", "--all", option, "--partial", "--dry-run")
         assert code == 0
@@ -86,7 +86,7 @@ def test_advice_after_a_loss_restores_only_what_is_lost(swarm, deploy, swarmctl)
     code, output = swarmctl("restore", "--lost", "--force")
     assert (code, list_restored(site), "warning" in output) == (0, [CACHE], False)
     assert f"{CACHE}: the restore replaces the lost data on {host} with backup" in output
-    assert swarmctl("restore", "--lost", "--force")[1] == "stack shop: no data with backups is lost\n"
+    assert swarmctl("restore", "--lost", "--force")[1] == "stack shop: none of its backed-up data is lost\n"
 
 
 @pytest.mark.parametrize(("options", "restored"), [((), [CACHE]), (("--all",), [CACHE, FILES])])
@@ -96,7 +96,7 @@ def test_restore_keeps_healthy_data_while_a_node_is_lost(swarm, deploy, swarmctl
     assert (swarmctl("restore", "--partial")[0], list_restored(site)) == (2, [])
     code, output = swarmctl("restore", "--force", *options)
     assert (code, list_restored(site)) == (0, restored)
-    assert (f"the healthy data of {FILES} stays" in output) == (not options)
+    assert (f"the healthy data of {FILES} is not replaced" in output) == (not options)
 
 
 @pytest.mark.parametrize("deploy", [None, 12], indirect=True)

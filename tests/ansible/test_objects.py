@@ -76,7 +76,7 @@ def test_the_life_of_one(module: str, tmp_path: Path, capsys: pytest.CaptureFixt
         ("swarm_secret", {"name": "used", "template_driver": "golang"}, "template_driver: cannot be changed"),
         ("swarm_network", {"name": "net", "internal": True}, "Internal is not set"),
         ("swarm_network", {"name": "net", "internal": True, "force": True}, "in use by service"),
-        ("swarm_network", {"name": "x", "ipam_config": [{"subnet": "10.240.0.0/24"}]}, "which the hosts' own network uses"),
+        ("swarm_network", {"name": "x", "ipam_config": [{"subnet": "10.240.0.0/24"}]}, "which is the swarm's node network"),
         ("swarm_network", {"name": "x", "ipam_config": [{"subnet": "10.9.0.0/30"}]}, "swarm_network x: ipam_config[0]: "),
         ("swarm_settings", {"signing_ca_cert": "x"}, "swarm_settings: signing_ca_key: "),
         ("swarm_settings", {"signing_ca_cert": "x", "signing_ca_key": "a key"}, "swarm_settings: invalid CA certificate"),
@@ -86,8 +86,8 @@ def test_the_life_of_one(module: str, tmp_path: Path, capsys: pytest.CaptureFixt
         ("swarm_settings", {"labels": {"swarm-agent.nonsense": "1"}}, "swarm_settings: labels: "),
         ("swarm_stack", {"name": "x", "compose": ["/"]}, "compose: cannot read /"),
         ("swarm_stack", {"name": "x", "compose": [{"services": {"a": {"imag": "b"}}}]}, "imag"),
-        ("swarm_service", {"name": "web", "resume": {"x": 1}}, "swarm_service web: resume: is not what"),
-        ("swarm_stack", {"name": "x", "compose": [], "resume": {"x": 1}}, "swarm_stack x: resume: is not what"),
+        ("swarm_service", {"name": "web", "resume": {"x": 1}}, "swarm_service web: resume: must be a value"),
+        ("swarm_stack", {"name": "x", "compose": [], "resume": {"x": 1}}, "swarm_stack x: resume: must be a value"),
         ("swarm_stack", {"name": "x", "compose": [3]}, "compose[0]: must be the path of a file, its text or a mapping"),
         ("swarm_service", {"wait": False, "name": "web", "labels": {"swarm-agent.nonsense": "1"}}, "swarm_service web: labels: "),
         ("swarm_service", {"wait": False, "name": "new", "image": "B@D"}, "swarm_service new: image: "),
@@ -205,7 +205,7 @@ def test_labels_of_the_swarm_do_not_take_encryption_away(
     async def story(home: Any) -> None:
         modules = Modules(home, capsys)
         refused = await modules.run("swarm_settings", encrypt_networks=True)
-        assert "host1 cannot encrypt and would be cut off" in refused["msg"]
+        assert "host1 would be cut off" in refused["msg"]
         able = NodeDescription(hostname="host1", tunnel_key=b"k" * 32)
         home.backend.put(a_node(NODE_ID, "host1", role="manager", description=able))
         for is_first in (True, False):

@@ -254,7 +254,7 @@ def test_failed_run_of_a_scheduled_job_has_the_managers_cause_and_a_log(swarm):
     assert read(f"run={run}")["Log"]["TaskID"]
     assert [read(f"run={run + step}")["State"] for step in (-1, 0, 1)] == ["superseded", "failed", "pending"]
     for query in ("run=x", "run=1&revision=1"):
-        with pytest.raises(ApiError, match="run must be the number"):
+        with pytest.raises(ApiError, match="run must be a run number"):
             read(query)
 
 

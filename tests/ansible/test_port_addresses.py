@@ -39,7 +39,7 @@ def test_service_keeps_addresses_until_publish_changes(tmp_path, capsys):
         ([PRIVATE], "needs feature level 11"),
         ([PRIVATE | {"host_ip": "localhost"}], "publish[0].host_ip"),
         ([PRIVATE | {"host_ip": ""}], "publish[0].host_ip"),
-        ([PUBLIC, PUBLIC | {"host_ip": "::1"}], "each need a host_ip"),
+        ([PUBLIC, PUBLIC | {"host_ip": "::1"}], "each have a host_ip"),
     ],
 )
 def test_refused_address_leaves_the_service_in_place(tmp_path, capsys, publish, error):

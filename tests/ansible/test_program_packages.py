@@ -105,7 +105,7 @@ def send(handler, status, headers=(), body=b""):
 @pytest.mark.parametrize(
     ("response", "problem"),
     [
-        ((200, {}, b"other"), f"{BETA} does not have the SHA-256 of the lock file"),
+        ((200, {}, b"other"), f"the SHA-256 of {BETA} does not match the lock file"),
         ((200, {"Content-Length": "999"}, b"PK"), "a response was truncated"),
         ((200, {"Content-Encoding": "gzip"}, b"plain"), "the request failed (error)"),
         ((401,), "HTTP status 401"),
@@ -388,7 +388,7 @@ def test_controller_uploads_only_what_the_host_lacks(host, wheels):
         assert host.count(index.url) == (0, 1, 1)
     (line,) = host.shown
     assert line.startswith("upload: [one] could not fetch 1 of 2 packages")
-    assert line.endswith("does not have the SHA-256 of the lock file")
+    assert line.endswith("does not match the lock file")
 
 
 def test_check_mode_and_offline_installation_contact_no_index(host, wheels, monkeypatch):

@@ -118,7 +118,7 @@ def test_only_a_stated_order_survives_a_volume_from_docker(swarm, options, write
         return swarm.sim.run(swarm.cluster.api("POST", "/services/web/update", found["Spec"], query))
 
     warnings = update(Mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}])["Warnings"] or ()
-    assert any("start-first was a default" in text for text in warnings) == (writers == 1)
+    assert any("start-first was only a default" in text for text in warnings) == (writers == 1)
     swarm.sleep(30)
     update(Env=["A=1"])
     counts = []

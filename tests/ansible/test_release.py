@@ -56,7 +56,7 @@ def test_declared_guest_takes_the_release(tmp_path):
 def test_release_without_a_working_manager_fails_with_each_reason(tmp_path):
     run = release(tmp_path, ["dead", "blank", "guest"])
     assert (run.code, APPLY in dict(map(reversed, run.list_calls()))) == (2, False)
-    reasons = run.output.rpartition("no manager can take the release")[2]
+    reasons = run.output.rpartition("no manager is available for the deployment")[2]
     for reason in ("dead: ", "blank: it is not a manager", "Engine's own swarm mode is active"):
         assert reason in reasons
 

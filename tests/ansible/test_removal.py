@@ -112,7 +112,7 @@ def test_removal_warns_of_diverged_copies(site, tmp_path):
     for node in ("w1", "w2"):
         site.sim.run(site.cluster.api("POST", "/swarm-agent/volumes/shop_data/use", {"Node": node}))
         site.sleep(20)
-    assert "the current ones may lack: shop_data." in site.step("check_movable")["warnings"][0]
+    assert "the current copies may lack: shop_data." in site.step("check_movable")["warnings"][0]
 
 
 def test_obstacle_to_a_move_is_named(site, tmp_path):

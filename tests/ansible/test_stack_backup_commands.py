@@ -104,7 +104,7 @@ def test_shrunken_backup_is_named_and_the_other_volumes_can_be_restored(swarm, s
     swarmctl("backup", "--partial")
     backup, rows = site.backups["shop_cache"].pop()
     site.backups["shop_cache"].append((replace(backup, shrunk_from="5cbcea09", former_size=5 << 20), rows))
-    text = "has suddenly shrunk since backup 5cbcea09"
+    text = "is much smaller than the earlier backup 5cbcea09"
     assert text in swarm.run("swarm_volume_restore", name="shop_cache", replace=True, check=True)["msg"]
     code, output = swarmctl("restore", "--partial")
     assert (code, list_done(site, "restore")) == (0, [FILES])
@@ -146,7 +146,7 @@ def test_plan_shows_a_copy_of_one_instant_for_two_databases_in_a_volume(swarm, s
     for more in ({}, {"queue": redis}, {"queue": redis | {"command": "redis-server --appendonly yes"}}):
         (store,) = swarm.sim.run(site.deploy({"web": service()} | services | more, verb="plan"))["Backups"]
         methods.append(store["Method"])
-    assert methods == ["a dump of PostgreSQL"] * 2 + ["files, from a copy of one instant"]
+    assert methods == ["a dump of PostgreSQL"] * 2 + ["files, from a point-in-time copy"]
 
 
 def test_plan_keeps_the_dump_if_exclusions_may_cover_a_second_server(swarm, site):  # noqa: F811

@@ -123,7 +123,7 @@ def test_swarm_below_level_12_restores_each_volume_by_itself(swarm, deploy, swar
 def test_invalid_request_starts_nothing(swarm, deploy):
     site = deploy()
     for volumes, error in (
-        ({}, "Volumes is missing"),
+        ({}, "Volumes is required"),
         ({CACHE: "latest", FILES: "newest"}, "neither latest nor an id"),
         ({CACHE: "latest", "blog_data": "latest"}, "stack shop has no volume blog_data"),
     ):
@@ -136,7 +136,7 @@ def test_conflicting_backups_of_one_set_are_rejected(swarm, deploy):
     labels = {"swarm-agent.volume.backup.consistency": "stop"}
     site = deploy({"db": service("files:/u", "cache:/c", labels=labels)})
     wanted = {CACHE: "latest", FILES: "abcdef12"}
-    with pytest.raises(ApiError, match=f"volume {FILES} is restored with its companions from backup"):
+    with pytest.raises(ApiError, match=f"volume {FILES} would be restored from backup"):
         swarm.sim.run(swarm.cluster.api("POST", RESTORE, {"Volumes": wanted}))
     assert site.record(CACHE).operation is None
 

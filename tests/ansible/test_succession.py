@@ -67,7 +67,7 @@ def test_path_of_the_system_is_no_data_in_a_stack(swarm):
 def test_successors_never_write_beside_their_predecessor(swarm, lists, monkeypatch, names):
     lists.converge(services=[service("old", "slow:1", mounts=bind("/srv/data"))])
     renamed = [service(name, mounts=bind("/srv/data")) for name in names]
-    assert "would write to /srv/data beside the undeclared service old" in lists.refuse(services=renamed)
+    assert "would write to /srv/data at the same time as service old" in lists.refuse(services=renamed)
     seen = watch_running(swarm, monkeypatch)
     assert lists.converge(services=renamed, prune=True)["changes"][0] == "remove service old"
     assert {one for one in seen if "old" in one} == {frozenset(["old"])}
@@ -177,7 +177,7 @@ def test_rename_keeps_an_anonymous_volume(lists):
 @pytest.mark.parametrize(
     ("body", "error"),
     [
-        ({"Dropped": "web"}, "not a request for a plan"),
+        ({"Dropped": "web"}, "invalid request for a plan"),
         ({"Entries": [{"Name": "a", "Services": [{}]}]}, "needs a name"),
         (
             {"Entries": [{"Name": "a", "Services": [{"Name": "a", "Labels": {"swarm-agent.typo": ""}}]}]},

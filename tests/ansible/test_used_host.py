@@ -125,7 +125,7 @@ def test_unit_of_a_self_built_haproxy_is_not_replaced(tmp_path, monkeypatch):
     assert _haproxy.list_problems(_haproxy.inspect(_platforms.Platform(), [])) == []
     (tmp_path / "haproxy.service").touch()
     (problem,) = _haproxy.list_problems(_haproxy.inspect(_platforms.Platform(), []))
-    assert f"would replace {tmp_path}/haproxy.service" in problem
+    assert f"would overwrite {tmp_path}/haproxy.service" in problem
 
 
 @pytest.mark.parametrize("action", ["deny", "limit", "allow log"])

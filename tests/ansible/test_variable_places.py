@@ -305,7 +305,7 @@ def test_summary_names_new_hosts_that_got_defaults(repository):
     write_members(repository.folder, [build_node("m1", "manager")], swarm_installed_info=INSTALLED)
     repository.define("shop/group_vars/all.yml", {"swarm_agent_log_level": "debug"})
     run = repository.run("--tags=smoke_test", line="")
-    assert "These new hosts got default settings in their place: blank." in run.output
+    assert "These new hosts got the default settings instead: blank." in run.output
 
 
 @LONG

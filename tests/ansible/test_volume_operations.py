@@ -135,7 +135,7 @@ def test_shrunken_backup_is_reported_until_its_size_is_accepted(swarm):
     report_shrinking(swarm.world)
     result = back_up()
     assert result["shrunk"] == {"data": "5cbcea09"}
-    assert "has suddenly shrunk since backup 5cbcea09" in result["warnings"][0]
+    assert "is much smaller than the earlier backup 5cbcea09" in result["warnings"][0]
     assert back_up(accept_size=True)["shrunk"] == {}
 
 

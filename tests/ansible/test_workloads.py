@@ -376,7 +376,7 @@ def test_renamed_service_never_writes_beside_its_predecessor(lists):
     engine.registry = {**engine.registry, "db:1": Program(stop_s=8.0)}
     lists.converge(services=[service("old", "db:1", mounts=data)])
     renamed = [service("new", mounts=data)]
-    assert "would write to db beside the undeclared service old" in lists.refuse(services=renamed)
+    assert "would write to db at the same time as service old" in lists.refuse(services=renamed)
     assert lists.run(services=renamed, prune=True, step=1)["changed"]
     assert len(engine.running()) <= 1
 

@@ -1,4 +1,4 @@
-"""``./run bench volumes --only backups``: the pause and the memory that a copy of one instant costs."""
+"""``./run bench volumes --only backups``: the pause and the memory that a point-in-time copy costs."""
 
 import contextlib
 import os

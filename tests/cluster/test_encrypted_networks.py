@@ -59,7 +59,7 @@ def test_hosts_without_wireguard_are_named(lab: Lab) -> None:
     )
     status, answer = label_all(lab, ENCRYPTED)
     assert status == 400
-    assert f"{names} cannot encrypt and would be cut off" in str(answer)
+    assert f"{names} would be cut off" in str(answer)
 
 
 @pytest.fixture

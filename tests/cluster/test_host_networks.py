@@ -95,7 +95,7 @@ def test_it_is_shown_as_the_swarms(lab: Lab) -> None:
     more = ("network", "create", "-d", "macvlan", "--scope=swarm")
     assert "name it here with --config-from" in refusal(lab, *more, "bare")
     said = refusal(lab, *more, "--config-from=lan-config", "--subnet=10.1.0.0/24", "two")
-    assert "IPAM.Config belongs into lan-config" in said
+    assert "IPAM.Config must be set in lan-config" in said
 
 
 def test_a_host_without_the_configuration_says_what_it_lacks(lab: Lab) -> None:

@@ -145,5 +145,5 @@ def test_a_host_that_uses_the_swarms_subnets_is_told_when_it_joins(lab: Lab) -> 
     status, said = lab[3].call_api("POST", "/swarm/join", body)
     assert status == 200
     assert said["Warnings"] == [
-        f"this host is on {overlay} (eth0), which tasks on these networks cannot reach, as they overlap it: first"
+        f"this host is on {overlay} (eth0), which tasks cannot reach from these overlapping networks: first"
     ]

@@ -170,7 +170,7 @@ def test_a_label_changes_under_running_tasks(lab: Lab) -> None:
     label(lab, 3, "--label-add", "zone=b")
     advice = says(lab, "node.labels.zone", "rebalance", "wide")
     assert advice.splitlines()[0] == "would move 2 of 8"
-    assert "6 tasks of the service where node.labels.zone is b, 2 where it is a" in advice
+    assert "the service has 6 tasks where node.labels.zone is b, and 2 where it is a" in advice
     assert lab.containers("wide") == before
     lab[3].ctl("rebalance", "wide", "--apply", "--parallel", "1")
     most = [8]

@@ -222,7 +222,7 @@ def test_transfer_needs_a_matching_grant(nodes, granted, monkeypatch):
     monkeypatch.setattr(transfers, "CONNECT_DEADLINE_S", 0)
     step = new_step(False)
     nodes[0].create(step)
-    with pytest.raises(VolumeError, match="not authorized"):
+    with pytest.raises(VolumeError, match="no authorization"):
         transfer(*nodes, step, granted=granted)
     assert not nodes[1].list_volumes(step)
 

@@ -7,7 +7,7 @@ from typing import Any
 Fields = dict[str, Any]
 
 REFUSED: tuple[tuple[Fields, str], ...] = (
-    ({"Hostname": "h" * 65}, "it has 65 characters, and 64 are allowed"),
+    ({"Hostname": "h" * 65}, "it has 65 characters, but at most 64 are allowed"),
     ({"Dir": "srv"}, "the working directory 'srv' is not an absolute path"),
     ({"StopSignal": "FOO"}, "invalid stop signal: 'FOO'"),
     ({"StopSignal": "0"}, "invalid stop signal: '0'"),

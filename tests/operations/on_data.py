@@ -112,7 +112,7 @@ def _prune(user, command):
         ):  # a scheduled one hides that error
             user.wait_for_volume()
             result = user.attempt(command)
-        found = re.search(r"on \S+-(\d+): the Docker Engine has miscounted", result.output)
+        found = re.search("on \\S+-(\\d+): Docker Engine has lost count of", result.output)
         if not found:
             break
         number = int(found[1])

@@ -89,7 +89,10 @@ def _broken_settings(swarm: Swarm) -> Iterator[None]:
             ["the Docker Engine's own swarm mode is active", "docker --host unix:///var/run/docker.sock swarm leave --force"],
         ),
         (_old_engine, ["Docker Engine 19.03.15 is too old: 20.10 or newer is needed"]),
-        (_other_clock, ["the clock is 2.0 hours ahead of the controller's: set it (timedatectl set-ntp true)"]),
+        (_other_clock, [(
+"the clock is 2.0 hours ahead of the controller's. Certificates and leases depend on it, so "
+            "run timedatectl set-ntp true"
+)]),
         (
             _small_disk_and_taken_port,
             ["only 9 MB are free for /opt/swarm-agent, 500 are needed: free disk space", "port 2377/tcp is used by process"],

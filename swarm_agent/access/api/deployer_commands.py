@@ -48,7 +48,7 @@ def check_command(store: Store, identity: Identity, command: AnyCommand) -> None
     stack = find_stack(store, identity, command)
     if isinstance(command, commands.CommitImage | commands.RemoveImage) and stack not in identity.stacks:
         names = " or ".join(f"{UPLOAD_DOMAIN}/{name}/" for name in sorted(identity.stacks))
-        raise PermissionDenied(f"this deployer can change only images below {names}")
+        raise PermissionDenied(f"this deployer can change only images whose names begin with {names}")
     check_ownership(store, stack, identity.stacks)
     if permission := PERMISSION_OF.get(type(command)):
         require_permission(store, stack, permission)

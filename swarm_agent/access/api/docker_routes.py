@@ -118,7 +118,9 @@ async def inspect_network(backend: Reader, request: Request, wanted: str) -> Res
 
 async def parse_create_network(backend: Reader, request: Request) -> CreateNetwork:
     if not networks.is_for_the_swarm(parse_json(await request.body())):
-        raise AccessRefused("a network of the engine needs the role admin: use the driver overlay")
+        raise AccessRefused(
+            "only an admin can create a network that is local to a node: use the driver overlay"
+        )
     return await networks.parse_create(backend, request)
 
 

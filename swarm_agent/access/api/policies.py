@@ -143,7 +143,7 @@ def _parse_text(value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     if not isinstance(value, str | int | float):
-        raise ValueError("each entry must be a text or a number")  # noqa: TRY004 - the user's mistake
+        raise ValueError("each entry must be a string or a number")  # noqa: TRY004 - the user's mistake
     return str(value)
 
 

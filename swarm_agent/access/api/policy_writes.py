@@ -39,7 +39,10 @@ async def set_(backend: Leader, command: SetPolicies) -> Response:
     if new := [stack for stack in changed if stack not in before and get_policy(store, stack)]:
         audit.warnings.extend(await _audit_again(backend, new))
     audit.warnings.extend(
-        f"the deployer {identity.id} can no longer change stack {stack}, which needs a policy for that"
+        (
+            f"the deployer {identity.id} can no longer change stack {stack}, because deployers can change "
+            "only stacks that have a policy"
+        )
         for identity in store.tables[Identity].all()
         for stack in identity.stacks
         if identity.role == "deployer" and stack in changed and changed[stack] is None

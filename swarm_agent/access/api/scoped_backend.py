@@ -39,7 +39,9 @@ def open_for_image(backend: Reader, image: str) -> Reader:
 
 class _NoEngine:
     async def call(self, *_: Any, **__: Any) -> Any:
-        raise EngineError(403, "only images of the stack's policy can be looked up without the role admin")
+        raise EngineError(
+            403, "without the role admin, you can look up only the images in the stack's policy"
+        )
 
 
 class ScopedBackend(ScopedReader):
@@ -110,7 +112,9 @@ class ScopedBackend(ScopedReader):
 
     async def ask_leader(self, order: Order) -> CommandReply:
         if self._credential is None:
-            raise AccessRefused("this request asks the leader without a credential")
+            raise AccessRefused(
+                "this request cannot be forwarded to the leader, because it has no credential"
+            )
         return await self.unscoped.ask_leader(replace(order, credential=self._credential))
 
     async def logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:

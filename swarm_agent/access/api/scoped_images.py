@@ -110,7 +110,9 @@ class ScopedImages:
         stack, own = find_uploading_stack(repository), self._identity.stacks
         if stack not in own:
             names = " or ".join(f"{UPLOAD_DOMAIN}/{name}/" for name in own)
-            raise AccessRefused(f"identity {self._identity.id} can only upload images below {names}")
+            raise AccessRefused(
+                f"identity {self._identity.id} can upload only images whose names begin with {names}"
+            )
         check_ownership(self._store, stack, own)
 
     def _require_policy(self) -> None:

@@ -36,8 +36,8 @@ def authenticate(view: View, credential: ClientCredential, now: int, stale_s: fl
     name = credential.name
     if stale_s >= MAX_STALE_S:
         raise AccessRefused(
-            f"this manager has had no leader for {stale_s:.0f} s and cannot check identity {name}: "
-            "use another manager, or this one's socket as root"
+            f"this manager has had no leader for {stale_s:.0f} s and cannot check identity {name}. Use "
+            "another manager, or use this manager's socket as root"
         )
     if revoked_at := get_trust(view).revoked.get(credential.fingerprint):
         raise AccessRefused(f"this key of identity {name} was revoked on {format_time(revoked_at)}")

@@ -102,7 +102,10 @@ def add_certificate(
         raise UserError("this key was revoked: make a new one")
     if host not in trust.hosts:
         if len(trust.hosts) >= MAX_HOSTS:
-            raise UserError(f"certificates were issued for {MAX_HOSTS} addresses already: use one of these")
+            raise UserError(
+                f"certificates have already been issued for {MAX_HOSTS} addresses, which is the limit: use "
+                "one of those addresses"
+            )
         trust = replace(trust, hosts=(*trust.hosts, host))
     new = _add_keys(view, identity, [IdentityKey(fingerprint=fingerprint)], now)
     return IdentityChange((Put(new, new.version), Put(trust, trust.version)))
@@ -144,19 +147,23 @@ def _check_stacks(identity: Identity) -> None:
     stacks = identity.stacks
     if identity.is_admin:
         if stacks:
-            raise UserError("an admin is root on all hosts and cannot be limited to stacks")
+            raise UserError("an admin has root access to all hosts, and cannot be limited to stacks")
         return
     if not 1 <= len(stacks) <= MAX_STACKS:
         raise UserError(f"a {identity.role} needs between 1 and {MAX_STACKS} stacks")
     if ALL_STACKS in stacks:
         if identity.role != "viewer" or len(stacks) > 1:
-            raise UserError(f"the stack {ALL_STACKS} is only for viewers, and replaces all other names")
+            raise UserError(
+                f"the stack name {ALL_STACKS} is allowed only for viewers, and not together with other names"
+            )
         return
     for stack in stacks:
         if not _STACK.fullmatch(stack):
             raise UserError(f"{stack[:70]!r} is not the name of a stack; patterns are not supported")
         if identity.role == "deployer" and "_" in stack:
-            raise UserError(f"a deployer's stack cannot have an underscore in its name, as {stack} has")
+            raise UserError(
+                f"a deployer cannot be given the stack {stack}, because its name has an underscore"
+            )
 
 
 def _add_keys(view: View, identity: Identity, keys: Iterable[IdentityKey], now: int) -> Identity:

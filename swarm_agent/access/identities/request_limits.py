@@ -69,4 +69,6 @@ def _check_service(spec: ServiceSpec, budget: TemplateBudget) -> None:
         templates.sample(defaults.container(spec.task_template), spec.name or "", spec.labels, budget)
     except TemplateError as error:
         if budget.is_spent:  # validation reports all other errors
-            raise InvalidSpec(f"service {name}: {error}; a deployer's request shares this limit") from error
+            raise InvalidSpec(
+                f"service {name}: {error}. For a deployer, this limit applies to the whole request"
+            ) from error

@@ -202,7 +202,10 @@ def _list_foreign_hosts(view: View, old: Service | None, new: Service) -> Iterat
         if is_wildcard(host):
             yield f"service {new.spec.name}: another stack serves {host}, and a wildcard cannot be shared"
         elif host not in policy.spec.hosts:
-            yield f"service {new.spec.name}: another stack serves {host}, so the policy must list it in full"
+            yield (
+                f"service {new.spec.name} cannot use {host}, because another stack serves that name. To "
+                "share it, list the full name in the policy"
+            )
 
 
 def _apply(view: PendingView, group: Group) -> Iterator[tuple[Any, Any]]:

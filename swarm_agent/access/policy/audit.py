@@ -72,9 +72,7 @@ def _audit_history(view: View, policy: StackPolicy, service: Service, result: Po
         or is_refused(service.previous_revision_id)
     )
     if any(map(is_refused, live)) or (is_kept and status is not None and status.state not in _FINISHED):
-        result.violations.append(
-            f"service {name}: its update from a spec that the policy refuses has not completed"
-        )
+        result.violations.append(f"service {name} is still updating from a spec that the policy refuses")
     elif is_kept:
         result.services.append(msgspec.structs.replace(service, previous_spec=None, previous_revision_id=""))
         result.warnings.append(f"service {name} can no longer roll back to its previous spec")

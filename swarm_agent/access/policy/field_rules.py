@@ -54,7 +54,7 @@ def _check_template(scope: Scope, template: specs.TaskTemplate) -> Iterator[str]
 def _check_plain(scope: Scope, text: str) -> Iterator[str]:  # noqa: ARG001
     """The leader expands a host name for each task, and the engine a log tag without any limit."""
     if len(text) > MAX_TEMPLATE or "{{" in _PLAIN_ACTION.sub("", text):
-        yield f"it may have {MAX_TEMPLATE} characters, and only templates that insert a value"
+        yield f"it may have at most {MAX_TEMPLATE} characters, and its templates may only insert a value"
 
 
 def _check_mount(scope: Scope, mount: specs.Mount) -> Iterator[str]:
@@ -84,7 +84,7 @@ def _check_volume(scope: Scope, source: str) -> Iterator[str]:
     if not source.startswith(scope.prefix):
         yield f"volume {source} neither begins with {scope.prefix} nor is in the policy's volumes"
     elif len(parts) > 3 or not _VOLUME_NAME.fullmatch("1".join(parts)):  # more would make `pattern` slow
-        yield "the only template that a volume's name may have is {{.Task.Slot}}, at most twice"
+        yield "a volume's name may contain only the template {{.Task.Slot}}, at most twice"
     else:
         # The engine uses an existing volume as it is, and driver options can make it any host path.
         matches: Callable[[str], object] = source.__eq__  # compiling takes long for thousands of mounts
@@ -142,7 +142,7 @@ def _check_profile(scope: Scope, profile: dict[str, Any]) -> Iterator[str]:  # n
 
 def _check_logging(scope: Scope, driver: specs.DriverSpec) -> Iterator[str]:
     if driver.name not in (None, "", "json-file", "local", "none"):
-        yield f"{driver.name} would connect or write from the host: use json-file or local"
+        yield f"{driver.name} would open connections or files on the host: use json-file or local"
     for key in driver.options or ():
         if key not in _LOG_OPTIONS:
             yield f"option {key} is not allowed"

@@ -36,7 +36,7 @@ def check_labels(scope: Scope, labels: Mapping[str, str]) -> Iterator[str]:
             if value != scope.stack:
                 yield f"{key} must be {scope.stack}"
         elif key != IMAGE_LABEL and (key.lower().startswith(_OURS) or not _is_listed(scope, key, value)):
-            yield f"{key} is not in the policy's labels with this value"
+            yield f"the policy's labels do not allow {key} with this value"
 
 
 def check_service_labels(scope: Scope, labels: Mapping[str, str]) -> Iterator[str]:
@@ -44,11 +44,11 @@ def check_service_labels(scope: Scope, labels: Mapping[str, str]) -> Iterator[st
     for key in filter(_is_option, labels):
         label = find_label(key)
         if label is None:
-            yield f"{key}: there is no rule that allows it"
+            yield f"no policy can allow the label {key}"
         elif label.rule is not LabelRule.LISTED:
             yield from (f"{key}: {reason}" for reason in _apply_rule(scope, label, labels[key], labels))
         elif not _is_listed(scope, key, labels[key]):
-            yield f"{key} is not in the policy's labels with this value{_HINTS.get(key, '')}"
+            yield f"the policy's labels do not allow {key} with this value{_HINTS.get(key, '')}"
 
 
 def explain_unlistable(key: str, value: str) -> str:
@@ -58,7 +58,9 @@ def explain_unlistable(key: str, value: str) -> str:
     if key == SOCKET_LABEL and value != "discovery":
         return "can only be discovery, because the other sockets give root access"
     if key.startswith(_OURS) and not any(_matches(key, label) for label in _LISTABLE):
-        return f"cannot be listed. Those of {_OURS} that can are {', '.join(_LISTABLE)}"
+        return (
+            f"cannot be listed in a policy. The {_OURS} labels that can be listed are {', '.join(_LISTABLE)}"
+        )
     return ""
 
 

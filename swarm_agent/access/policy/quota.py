@@ -111,7 +111,10 @@ def list_missing_limits(allowed: PolicySpec, template: TaskTemplate) -> Iterator
     if allowed.max_memory_bytes and not limits.memory_bytes:
         yield "TaskTemplate.Resources.Limits.MemoryBytes: the policy's max_memory requires a memory limit"
     elif allowed.max_memory_bytes and (resources.swap_bytes or 0) > (limits.memory_bytes or 0):
-        yield "TaskTemplate.Resources.SwapBytes: with the policy's max_memory, it may not exceed the limit"
+        yield (
+            "TaskTemplate.Resources.SwapBytes: the policy sets max_memory, so swap may not exceed the "
+            "memory limit"
+        )
     if allowed.max_nano_cpus and not limits.nano_cpus:
         yield "TaskTemplate.Resources.Limits.NanoCPUs: the policy's max_cpus requires a CPU limit"
     if allowed.max_pids and (limits.pids or 0) <= 0:

@@ -65,8 +65,8 @@ def normalise(spec: PolicySpec) -> PolicySpec:
         raise InvalidSpec("max_tasks, max_memory and max_cpus must not be negative")
     if 0 < spec.max_memory_bytes < _MIN_MEMORY:
         raise InvalidSpec(
-            f"max_memory: {spec.max_memory_bytes} bytes are less than the 4M that one task needs: "
-            "a number without a unit counts bytes, so write a size such as 512M or 4G"
+            f"max_memory is {spec.max_memory_bytes} bytes, but one task needs at least 4M. A number without "
+            "a unit counts bytes, so write a size such as 512M or 4G"
         )
     return msgspec.structs.replace(spec, **lists)
 
@@ -113,7 +113,7 @@ def _parse_host(text: str) -> str:
 
 def _parse_name(text: str) -> str:
     if not _NAME.fullmatch(text):
-        raise ValueError(f"{text!r} is not a name: list each one in full")
+        raise ValueError(f"{text!r} is not a plain name: list each name in full, without patterns")
     return text
 
 

@@ -142,8 +142,8 @@ async def _open(
         kind = _TYPES.get(entry.type, "a special file")
         raise HttpError(
             400,
-            f"{shown} is {kind}: fetch a regular file, or restore the whole backup as another volume "
-            f"with: swarmctl volume restore NEW --backup-of {name} --backup {damage.backup_id}",
+            f"{shown} is {kind}, and only regular files can be fetched. To restore the whole backup as "
+            f"another volume, run swarmctl volume restore NEW --backup-of {name} --backup {damage.backup_id}",
         )
     await note(backend, request, f"{verb} {shown} in {backup}")
     return _Source(reader, entry, damage)
@@ -160,7 +160,7 @@ async def _report(backend: Reader, request: Request, damage: ReportBackupDamage,
         except SwarmError as failure:
             refusal = str(failure)
         if refusal:
-            text += f"; this was not recorded as damage, because {strip_rpc_prefix(refusal)}"
+            text += f"; the swarm did not mark the repository as damaged, because {strip_rpc_prefix(refusal)}"
     return text
 
 
@@ -172,7 +172,9 @@ def _parse_path(request: Request) -> bytes:
     if len(path) > MAX_PATH or b"\0" in path:
         raise HttpError(400, f"a path has at most {MAX_PATH} bytes, and no null byte")
     if b".." in parts:
-        raise HttpError(400, f"{_quote_path(path)} contains ..: give the path from the volume's root")
+        raise HttpError(
+            400, f'{_quote_path(path)} must not contain "..": write the path from the volume\'s root'
+        )
     return b"/".join(parts)
 
 

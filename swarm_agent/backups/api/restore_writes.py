@@ -162,8 +162,9 @@ async def _split(
             covered.update(requests[-1][1])
         elif backup_id not in ("", "latest") and not covered[name].id.startswith(backup_id[:8]):
             raise InvalidSpec(
-                f"volume {name} is restored with its companions from backup {covered[name].id}, not from "
-                f"{backup_id}: name only one of these volumes, or set Alone"
+                f"volume {name} would be restored from backup {covered[name].id} together with the volumes "
+                f"that it is backed up with, and not from {backup_id}. Name only one of these volumes, or "
+                "set the field Alone"
             )
     return requests
 

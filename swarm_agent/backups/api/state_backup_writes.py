@@ -25,7 +25,10 @@ async def request_backup(backend: Leader, _command: BackUpState) -> Response:
     def decide() -> list[Put | Delete]:
         cluster, policy = the_cluster(store), state_backups.resolve_policy(store)
         if policy is None:
-            raise FailedPrecondition("no backup target has state_secret: see docs/backups.md")
+            raise FailedPrecondition(
+                "no backup target has the setting state_secret, so the swarm's state has no target. Add it "
+                "to a target in swarm_backup_targets"
+            )
         status = state_backups.load_status(store, policy)
         status = msgspec.structs.replace(status, requested_index=max(index, status.requested_index))
         return [Put(msgspec.structs.replace(cluster, state_backup=status), cluster.version)]

@@ -62,7 +62,9 @@ def judge(view: View, service: Service, task: Task, now: int) -> BackupGate:
         return BackupGate()
     names, foreign = _list_backed_up(view, service)
     if not names:
-        cause = _describe_foreign(foreign) if foreign else "no volume that it depends on has backups"
+        cause = (
+            _describe_foreign(foreign) if foreign else "none of the volumes that it depends on has backups"
+        )
         return BackupGate(error=f"it has the label {LABEL}, but {cause}")
     created = task.created_at or now
     since = min([created, *(one.created_at or now for one in dependencies.list_current(view, service))])
@@ -99,8 +101,8 @@ def _list_backed_up(view: View, service: Service) -> tuple[list[str], list[str]]
 
 def _describe_foreign(names: list[str]) -> str:
     return (
-        f"starts no backup of {', '.join(names)}, which another stack uses: for that, the stack's policy "
-        f"must list {SHARED_VOLUMES} under allow"
+        f"does not back up {', '.join(names)} first, because another stack uses it. To allow that, list "
+        f"{SHARED_VOLUMES} under allow in the stack's policy"
     )
 
 

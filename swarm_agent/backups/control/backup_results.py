@@ -62,5 +62,5 @@ def describe_result(volume: ManagedVolume | None, policy: BackupPolicy | None, n
     if (copy := stored.instant) is not None and copy.is_skipped:
         text += f", but read its files while in use: {copy.reason}"
     elif copy is not None:
-        text += ", as a copy of one instant" + (f", because {copy.reason}" if copy.reason else "")
+        text += ", as a point-in-time copy" + (f", because {copy.reason}" if copy.reason else "")
     return BackupResult("succeeded", text + _describe_faults(volume, policy), stored.at, stored=stored)

@@ -229,7 +229,9 @@ def check_targets(view: View, swarm_labels: Mapping[str, str]) -> None:
     level = view.cluster.feature_level if view.cluster else 0
     for settings in targets.values():
         if "verify" in settings and level < features.LEVEL_10:
-            raise Unimplemented("a backup target's verify needs feature level 10: upgrade every manager")
+            raise Unimplemented(
+                "the setting verify of a backup target needs feature level 10: upgrade every manager"
+            )
         Timetable.parse(settings.get("schedule", "@daily").strip(), settings.get("timezone", "UTC").strip())
     for service in view.services.all():
         if name := service.spec.labels.get(TARGET_LABEL):
@@ -301,7 +303,7 @@ def find_problem(view: View, service: Service, backup: BackupPolicy, written: Ma
         except InvalidSpec as error:
             return f"{PER_VOLUME.removeprefix(PREFIX)} of {name}: {error}"
     if backup.command and sum(own.keys().isdisjoint(_METHOD) for own in settings.values()) > 1:
-        return f"a dump belongs to one volume: set backup.volumes to one of {', '.join(written)}"
+        return f"a dump can back up only one volume: set backup.volumes to one of {', '.join(written)}"
     return ""
 
 
@@ -325,8 +327,8 @@ def _check_commands(backup: BackupPolicy, owner: str) -> list[str]:
     for key, command in (("command", backup.command), ("restore-command", backup.restore_command)):
         if operator := next((word for word in command if word in _SHELL_OPERATORS), ""):
             warnings.append(
-                f"{PREFIX}backup.{key}{owner} runs without a shell, so {operator} is an argument: "
-                "write bash -o pipefail -c '...'"
+                f"{PREFIX}backup.{key}{owner} runs without a shell, so {operator} is passed as a plain "
+                "argument: write bash -o pipefail -c '...'"
             )
         elif has_unchecked_pipe(command):
             warnings.append(
@@ -361,7 +363,7 @@ def can_verify(view: View, node_id: str) -> bool:
 
 
 def may_freeze(view: View, node_id: str) -> bool:
-    """Whether a node makes copies of one instant. For an unknown node, the swarm's level decides."""
+    """Whether a node makes point-in-time copies. For an unknown node, the swarm's level decides."""
     levels = [one.feature_level for one in (view.cluster, view.nodes.get(node_id)) if one is not None]
     return min(levels, default=0) >= features.LEVEL_12
 

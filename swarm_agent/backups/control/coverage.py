@@ -27,8 +27,8 @@ _ADD_PATH = (
     "list the directory under host_paths in x-swarm-backup, use a named volume, or set it to false there"
 )
 _ADD_READ_PATH = (
-    "a restore on another host needs it: list the directory under host_paths in x-swarm-backup, declare a "
-    "single file under configs:, or set it to false in x-swarm-backup and provide it yourself"
+    "a restore on another host needs it. List the directory under host_paths in x-swarm-backup, or declare "
+    "a single file as a config. If you will provide it yourself, set it to false in x-swarm-backup"
 )
 _ON_EVERY_HOST = ("/etc/os-release", "/etc/pki", "/etc/ssl/certs", "/usr/share")
 
@@ -85,7 +85,9 @@ def _add_method(view: View, store: DataStore, images: Mapping[str, ImageFacts]) 
     if image is None and last and not last.error and last.started_at > user.service.updated_at:
         return store._replace(method="as the node has chosen")  # it knows the image, whose name has misled
     remedy = f"set consistency: stop for it in x-swarm-backup, or with the label {PREFIX}backup.consistency"
-    return store._replace(method="", problem=f"{method.reason}, so no live method is safe: {remedy}")
+    return store._replace(
+        method="", problem=f"{method.reason}, so it cannot be backed up safely while it runs: {remedy}"
+    )
 
 
 def _list_methods(
@@ -122,7 +124,8 @@ def _list_unkept(view: View, service: Service, images: Mapping[str, ImageFacts])
             yield store._replace(is_excluded=True)
         else:
             yield store._replace(
-                problem="each task gets a new one: add x-swarm-backup: TARGET, or mount a named volume"
+                problem="each task gets a new, empty volume: add x-swarm-backup: TARGET, or mount a named "
+                "volume"
             )
 
 
@@ -226,5 +229,8 @@ def _explain_labels(view: View, service: Service) -> str:
     if backups.resolve_policy(view, service) is not None:
         return "backup.volumes does not list it"
     if service.spec.labels.get("swarm-agent.volume-affinity", "require") != "require":
-        return f"backups need the service's volume-affinity to be require: remove that label, and {_ADD_LINE}"
+        return (
+            "backups need the label volume-affinity to be require, which is its default. Remove that label, "
+            f"and {_ADD_LINE}"
+        )
     return f"no backup is configured: {_ADD_LINE}"

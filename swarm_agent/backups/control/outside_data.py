@@ -77,7 +77,7 @@ def apply_check(
         places = [place for place in places if place.kind != "host" or operation.backup is None]
     refusing = (p for p in places if p.kind in ("anonymous", "host") and p.relation == "inside")
     if report.outside and "stop" in operation.steps and (place := next(refusing, None)):
-        error = f"refused before the task was stopped, because {describe(volume, place)}"
+        error = f"the operation was refused and the task was not stopped, because {describe(volume, place)}"
         return volume, replace(operation, error=error)
     if operation.backup is not None and operation.backup.consistency == "dump":
         return volume, operation
@@ -107,8 +107,8 @@ def _find_restore_error(view: View, volume: ManagedVolume, *, force: bool) -> st
         return ""
     remedy = "pass --force to discard it, or " if allows_force(view, place) else ""
     return (
-        f"refused before the task was stopped, because {describe(volume, place)}. If that data is of no "
-        f"value, {remedy}list the path in the label {PREFIX}ephemeral-volumes"
+        f"the operation was refused and the task was not stopped, because {describe(volume, place)}. If "
+        f"that data is of no value, {remedy}list the path in the label {PREFIX}ephemeral-volumes"
     )
 
 
@@ -157,24 +157,24 @@ def describe(volume: ManagedVolume, place: OutsideData) -> str:
     name, path = f'volume "{volume.id}"', place.path
     if place.kind == "host":
         return (
-            f"{path} is not part of the snapshots and moves of {name}: {place.source} is a mount point on "
-            f"{volume.hostname}; copy its files into the volume, and unmount it"
+            f"{path} is missing from the snapshots and moves of {name}, because {place.source} is a mount "
+            f"point on {volume.hostname}. Copy its files into the volume, and unmount it"
         )
     if place.kind == "bind":
         return (
-            f"{path} is not part of {name}: it is a bind mount of {place.source}; copy its files into a "
-            "named volume and mount that (docs/volumes.md), or mount it read-only"
+            f"{path} is not part of {name}, because it is a bind mount of {place.source}. Copy its files "
+            "into a named volume and mount that, or mount it read-only"
         )
     if place.kind == "volume":
         return (
-            f"{path} is not part of {name}: it is volume {place.source}, which is not backed up or moved "
-            "with it; use a local volume there, and list it in backup.volumes"
+            f"{path} is not part of {name}, because it is volume {place.source}, which is not backed up or "
+            "moved with it. Use a local volume there, and list it in backup.volumes"
         )
     state = "has data" if place.has_data else "was empty when last inspected"
     state += f", while {name} is empty" if place.replaces and place.relation != "inside" else ""
     return (
-        f"{path} is not part of {name}: it is an anonymous volume, as an image's VOLUME creates, and "
-        f"{state}. Copies of the volume lack it, and each restart of the task empties it: mount a named "
-        f"volume at {path}, after copying the data from Docker volume {place.source} on {volume.hostname} "
-        f"({MANUAL})"
+        f"{path} is not part of {name}, because it is an anonymous volume, such as an image's VOLUME "
+        f"creates. It {state}. Copies of the volume lack it, and each restart of the task empties it. Copy "
+        f"the data from Docker volume {place.source} on {volume.hostname} into a named volume, and mount "
+        f"that at {path} ({MANUAL})"
     )

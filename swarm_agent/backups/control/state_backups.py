@@ -181,7 +181,11 @@ def check_key_removal(view: View, policy: BackupPolicy, services: Iterable[Servi
     indexes = [view.cluster.spec_version, *(service.spec_version for service in services)]
     indexes += [content.version for content in backups.list_versions(view, policy.secret)]
     if status.stored_index < max(indexes):
-        cause = f"its last backup failed ({status.error}). Fix that, and run" if status.failures else "run"
+        cause = (
+            f"its last backup failed ({status.error}). Correct that error, and run"
+            if status.failures
+            else "run"
+        )
         raise FailedPrecondition(
             "the old keys are still needed, because the swarm's state in the backup target may lack the "
             f"newest version of secret {policy.secret}: {cause} swarmctl backup first"
@@ -217,7 +221,10 @@ def find_password_problem(view: View, policy: BackupPolicy) -> str:
     shared = _find_target(view)["secret"].strip()
     password = backups.list_versions(view, policy.secret)[0].data.strip()
     if any(version.data.strip() == password for version in backups.list_versions(view, shared)):
-        return f"secret {policy.secret} has the same password as {shared}, which workers receive: set another"
+        return (
+            f"secret {policy.secret} has the same password as {shared}, which is sent to workers: choose a "
+            "different password"
+        )
     return ""
 
 

@@ -81,8 +81,8 @@ def begin(view: View, volume: ManagedVolume, operation: VolumeOperation, now: in
     nodes = [node for node in nodes if not operation.load or dump_loads.may_run(view, volume, node)]
     if not nodes:
         raise FailedPrecondition(
-            f"the node of {volume.id} is unavailable, and no other one meets its service's placement "
-            "constraints: verify it without a load"
+            f"the node of {volume.id} is unavailable, and no other node meets its service's placement "
+            "constraints: verify it without --load"
         )
     # as for a listing: the owner already has the credentials
     node = min(nodes, key=lambda n: (n.id != volume.owner, n.role != "manager", n.id))
@@ -283,7 +283,7 @@ def apply_backup_report(
     elif step == "verify" and report.backups:
         volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
         if health.error or health.repaired_at < operation.started_at:
-            cause = health.error or "its damage was found only now"
+            cause = health.error or "the damage was found during this backup"
             error = f"the backup was stored and verified, but the repository was not repaired: {cause}"
             operation = replace(operation, error=error)
             health = backup_health.record_verified(health, report.backups[0], now)

@@ -22,7 +22,7 @@ class DatabaseProduct(NamedTuple):
     directory: str = ""  # in the official image; "": the working directory, or unknown
     option: str = ""  # a pattern for the server's options that name another directory
     paths: str = ""  # a mount there has its data, whatever the image
-    needs_stop: bool = False  # its vendor rules out a copy of one instant; see docs/reference/backup-rules.md
+    needs_stop: bool = False  # its vendor rules out a point-in-time copy; see docs/reference/backup-rules.md
 
     # A backup does not copy these files while they can change.
     signatures: tuple[str, ...] = ()  # a directory has all names of one of these lists

@@ -1,4 +1,4 @@
-"""Decides whether a copy of one instant approaches a limit at which backups would fail. Pure."""
+"""Decides whether a point-in-time copy approaches a limit at which backups would fail. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def describe_approach(copy: InstantCopy) -> str:
     near = []
     if copy.pause > PAUSE_SHARE * copy.pause_limit:
         pause, limit = copy.pause / SECOND, copy.pause_limit / SECOND
-        near.append(f"froze its writers for {pause:.1f} s of at most {limit:.1f} s")
+        near.append(f"paused its writers for {pause:.1f} s, and the limit is {limit:.1f} s")
     if not copy.is_snapshot and copy.size > ROOM_SHARE * copy.room:
-        near.append(f"needed {format_bytes(copy.size)} of the {format_bytes(copy.room)} that were free")
+        near.append(f"needed {format_bytes(copy.size)} of the {format_bytes(copy.room)} of free disk space")
     return ", and ".join(near)

@@ -3,14 +3,14 @@
 1. The consistencies ``stop``, ``snapshot`` and ``dump`` are taken as they are.
 2. With ``live``, or with the database ``sqlite`` or ``none``, the files are copied while they are in use.
 3. The server is the one that the label ``database`` names, or else the one that the container runs.
-4. A server that has no recipe, or a setup that its recipe cannot dump, gets a copy of one instant. It needs
+4. A server that has no recipe, or a setup that its recipe cannot dump, gets a point-in-time copy. It needs
    ``stop`` if its vendor rules that out, or if its data is spread over several mounts.
 5. The volume with the server's data directory gets the recipe's dump. So does the only volume of a server
    that the label names.
 6. All other volumes are copied while they are in use.
 
 A plan applies these rules to the service's spec, and the node applies them to the running container. Only the
-node sees the files, so it can still find that they need a copy of one instant.
+node sees the files, so it can still find that they need a point-in-time copy.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from swarm_agent.core.objects.spec.specs import ContainerSpec
 
 STOP = f"set the label {PREFIX}backup.consistency to stop"
 LIMIT_REMEDY = (
-    "give the volume a standby, which moves it into a pool, whose snapshots need neither a pause nor a copy; "
-    f"{STOP}; or leave paths out with backup.exclude"
+    f"give the volume a standby, so that its backups use snapshots and need no pause or copy; {STOP}; or "
+    "leave paths out with backup.exclude"
 )
 WITH_SNAPSHOT = ("redis", "valkey")
 _WITHOUT_DATA = ("/var/log", "/logs", "/data/configdb")  # only MongoDB's config servers use the last one
@@ -79,8 +79,8 @@ def choose_method(
     if _may_have_data(server, settings, volume, image or {}):
         layout = " in this image" if server.product in DATABASES else ""
         if PRODUCTS[server.product].needs_stop:
-            return _refuse(f"the documentation of {title} rules out a copy of its files while it runs")
-        return _copy_instant(f"there is no recipe for {title}{layout}")
+            return _refuse(f"the documentation of {title} forbids copying its files while it runs")
+        return _copy_instant(f"there is no built-in backup method for {title}{layout}")
     return _copy_live(f"{title} keeps its data elsewhere")
 
 
@@ -110,11 +110,11 @@ def _copy_live(reason: str) -> BackupMethod:
 
 
 def _copy_instant(reason: str) -> BackupMethod:
-    return BackupMethod("instant", "files, from a copy of one instant", reason)
+    return BackupMethod("instant", "files, from a point-in-time copy", reason)
 
 
 def _refuse(reason: str) -> BackupMethod:
-    return BackupMethod("unsafe", f"no live method is safe: {STOP}", reason)
+    return BackupMethod("unsafe", f"it cannot be backed up safely while it runs: {STOP}", reason)
 
 
 def _may_have_data(

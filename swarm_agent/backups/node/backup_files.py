@@ -68,7 +68,7 @@ class BackupReader:
                         await anext(plain, b"")
                     exact, skipped = b"\n".join([await anext(plain, b"") for _ in range(count)]), 0
                     if exact.decode("ascii", "ignore") != full.decode("ascii", "ignore"):
-                        raise VolumeError(f"restic does not list the exact name of {node['path']!a}")
+                        raise VolumeError(f"restic cannot list the exact name of {node['path']!a}")
                     full = exact
                 else:
                     skipped += count

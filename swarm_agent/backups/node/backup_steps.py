@@ -170,8 +170,9 @@ class _Runner:
             await self.repository.prepare(create=not self._step.repository_exists)
         except RepositoryMissing as error:
             raise VolumeError(
-                f"{error}, but the volume has been backed up before: check that the storage is mounted, or "
-                f"start a new repository with: swarmctl volume backup {self._step.volume} --new-repository"
+                f"{error}, but the volume has been backed up before. Check that the storage is mounted. To "
+                f"start a new repository instead, run swarmctl volume backup {self._step.volume} "
+                "--new-repository"
             ) from None
 
     async def look_up(self) -> VolumeReport:
@@ -354,8 +355,8 @@ class _Runner:
         if size > EMPTY or (size and await self._accepts_tiny_dump()):
             return
         too_small = (
-            f"the dump has only {size} bytes, like compressed empty output, and was not stored. If that size "
-            f"is right, run: swarmctl volume backup {self._step.volume} --accept-size"
+            f"the dump was not stored, because it has only {size} bytes and is probably empty. If that size "
+            f"is right, run swarmctl volume backup {self._step.volume} --accept-size"
         )
         output = f"; the dump command's error output: {await self._hide_secrets(errors)}" if errors else ""
         raise VolumeError((too_small if size else _NO_OUTPUT) + output)
@@ -439,7 +440,7 @@ class _Runner:
         except RepositoryDamaged:
             raise
         except TimeoutError:
-            return f"that takes more than half of {PREFIX}backup.timeout"
+            return f"the check takes more than half of {PREFIX}backup.timeout"
         except VolumeError as error:
             return str(error)
         return ""

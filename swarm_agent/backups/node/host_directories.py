@@ -36,9 +36,9 @@ def _resolve(step: VolumeStep, folder: Path) -> Path:
     known = os.fsdecode(record.read_bytes()) if record.exists() else ""
     if known not in ("", str(path)):
         raise VolumeError(
-            f"host path {step.host_path} now leads to {str(path)!r} instead of {known!r}, because a symbolic "
-            "link has changed: undo that change. If you have moved the directory yourself, run on this node: "
-            f"sudo rm {shlex.quote(str(record))}"
+            f"host path {step.host_path} now leads to {str(path)!r} instead of {known!r}, because a "
+            "symbolic link has changed. Undo that change. If you have moved the directory on purpose, run "
+            f"this on that node: sudo rm {shlex.quote(str(record))}"
         )
     return path
 
@@ -135,7 +135,7 @@ class HostDirectoryStorage(VolumeStorage):
             return
         staged = await self._find_staged(step.volume, False) if journal.staged == step.operation_id else None
         if staged is None:
-            raise VolumeError(f"this node has no complete copy of host path {step.host_path} to activate")
+            raise VolumeError(f"this node has no complete copy of host path {step.host_path} to switch to")
         if previous := await self.check_replaceable(step):
             reject_users(previous, [u for u in await self.volumes.list_users(previous) if u.running], "stop")
         path = await asyncio.to_thread(_resolve, step, self.folder)

@@ -146,7 +146,7 @@ class ImageStaging:
         self._create_folder()
         self._locate(digest).unlink(missing_ok=True)  # a link shares its data with the manager's file
         if shutil.disk_usage(self._folder).free - size < limits.IMAGE_RESERVE:
-            raise VolumeError(f"the leader lacks it, and has no space for it in {self._store}")
+            raise VolumeError(f"the leader has no copy of it, and no space for one in {self._store}")
         return open(os.open(self._locate(digest), os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
 
 

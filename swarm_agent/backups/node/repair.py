@@ -83,7 +83,7 @@ async def _find_damaged_packs(repository: ResticRepository, *, read_data: bool) 
 async def _salvage(repository: ResticRepository, packs: Collection[str], scratch: Path) -> None:
     def reject_retry(line: str) -> None:
         if "retrying after" in line:  # restic would go on to delete what it cannot read now
-            raise VolumeError(f"the repair was interrupted by the storage{repository.format_last_errors()}")
+            raise VolumeError(f"a storage error interrupted the repair{repository.format_last_errors()}")
 
     ordered = sorted(packs)
     for start in range(0, len(ordered), PACKS_AT_ONCE):

@@ -42,7 +42,7 @@ async def back_up(
         await repository.prepare(create=not step.repository_exists)
     except RepositoryMissing as error:
         raise VolumeError(
-            f"{error}, but has stored a backup before: check that the storage is mounted on every "
+            f"{error}, but it has been used for a backup before. Check that the storage is mounted on every "
             "manager, or create a new repository with restic init"
         ) from None
     report = await _store(step, repository, socket_path, image_store)
@@ -104,7 +104,7 @@ async def _store_images(
         async with asyncio.timeout(limit / SECOND):
             content, errors = await staging.save(repository, step.get_owner(), again=step.after_damage)
     except TimeoutError:
-        cause = f"they take more than {duration_text(limit)}, half of the target's timeout"
+        cause = f"storing them takes more than {duration_text(limit)}, which is half of the target's timeout"
         failure = VolumeError(cause + repository.format_last_errors())
     except VolumeError as error:
         failure = error

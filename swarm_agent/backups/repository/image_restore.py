@@ -108,7 +108,7 @@ class ImageRestore:
             waiting := [i for i in self._list_images() if (i.repository, i.digest) in names and not i.holders]
         ):
             if time.monotonic() > deadline:
-                raise VolumeError(f"no manager has taken over {waiting[0]}: see swarmctl doctor")
+                raise VolumeError(f"no manager has stored {waiting[0]} yet: see swarmctl doctor")
             time.sleep(POLL_S)
         for service in sorted({service for image in images for service in image.current}):
             try:

@@ -541,8 +541,9 @@ class ResticRepository:
             return RepositoryMissing(f"repository {self.location} does not exist")
         if "already contains keys" in text:
             return VolumeError(
-                f"repository {self.location} has keys but no config file. If it has no snapshots either, its "
-                "creation was interrupted: delete its directory keys. Otherwise restore the config file"
+                f"repository {self.location} has keys but no config file. If it has no snapshots either, "
+                'its creation was interrupted, so delete its directory "keys". Otherwise restore the config '
+                "file"
             )
         detail = redact(str(error), self._environment)
         if self._damage:

@@ -36,7 +36,7 @@ from swarm_agent.data.node.processes import VolumeError
 
 FILES = ("swarm.backup", "swarm.key")
 MAX_SUGGESTED = 5
-_IN_PLAYBOOK = "or with cluster_backup_id=ID for swarm.cluster.restore"
+_IN_PLAYBOOK = "or with cluster_backup_id=ID in the playbook swarm.cluster.restore"
 
 
 def open_buffer() -> IO[bytes]:

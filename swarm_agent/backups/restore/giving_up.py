@@ -68,7 +68,9 @@ def _choose_node(view: PendingView, usage: ClusterUsage, services: list[Service]
     nodes = [n for n in store.nodes.all() if takes_tasks(n) and all(_suits(store, one, n) for one in placed)]
     if not nodes:
         users = ", ".join(sorted(one.spec.name or "" for one in placed))
-        raise FailedPrecondition(f"no active node suits all users of {subject} ({users}): see swarmctl why")
+        raise FailedPrecondition(
+            f"no active node can run all users of {subject} ({users}): see swarmctl why SERVICE"
+        )
     return node_ranking.rank_nodes(
         view, usage, nodes, services=placed, penalty=lambda n: (n.id not in holders,)
     )[0]

@@ -30,7 +30,7 @@ def find_obstacle(view: View, revision_id: str) -> str:
     """Return why the tasks of a revision cannot be isolated; "" if they can, or need not be."""
     revision = view.revisions.get(revision_id) if is_isolated(view) else None
     way_out = next(_list_ways_out(view, revision), "") if revision else ""
-    return way_out and f"a rehearsal without outside calls runs no task with {way_out}"
+    return way_out and f"this rehearsal blocks outside connections, so it runs no task with {way_out}"
 
 
 def _list_ways_out(view: View, revision: Revision) -> Iterator[str]:

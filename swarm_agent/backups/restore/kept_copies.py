@@ -33,7 +33,7 @@ def match_copies(
         if partner is None:
             host = managed.get_hostname(view, copy.node_id)
             raise FailedPrecondition(
-                f"node {host} has no copy of volume {name} from the same instant as {wanted}: {ALONE}"
+                f"node {host} has no copy of volume {name} from the same time as {wanted}: {ALONE}"
             )
         matched[name] = partner
     return matched

@@ -165,8 +165,9 @@ def describe(volume: ManagedVolume) -> str:
         return ""
     if lookup.state == "failed":
         return (
-            f'volume "{name}" starts empty, although its repository could not be checked for earlier backups '
-            f"({lookup.error}): its first backup checks again, as does swarmctl volume backup {name}"
+            f'volume "{name}" starts empty, although its repository could not be checked for earlier '
+            f"backups ({lookup.error}). Its first backup checks again. To check now, run swarmctl volume "
+            f"backup {name}"
         )
     start_empty = f"to start empty, run swarmctl volume use {name} {volume.hostname} --allow-empty"
     if lookup.state == "unmounted":
@@ -179,9 +180,9 @@ def describe(volume: ManagedVolume) -> str:
     restore = f"to continue from the last backup, run swarmctl volume restore {name}"
     if lookup.backup_of.endswith(FILE_SUFFIX):
         restore = (
-            "they are of a single file, so to continue from the last one, create that file in the checkout, "
-            "remove the stack but not its volumes, deploy it again, and run swarmctl volume restore "
-            f"{lookup.backup_of}"
+            "they are backups of a single file. To continue from the last one, create that file in the "
+            "checkout, and remove the stack but not its volumes. Then deploy it again, and run swarmctl "
+            f"volume restore {lookup.backup_of}"
         )
     if lookup.state == "late":
         return (

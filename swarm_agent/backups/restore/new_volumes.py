@@ -98,7 +98,7 @@ def _look_up_if_due(
 
 def _begin(tx: Transaction, volume: ManagedVolume, backup: BackupPolicy) -> ManagedVolume:
     if not lookups.is_supported(tx.view.nodes.get(volume.owner)):
-        return lookups.set_state(volume, "failed", f"no node of this release has restic: {ENABLE}")
+        return lookups.set_state(volume, "failed", f"no node with this agent version has restic: {ENABLE}")
     try:
         check_secrets(tx.view, backup)
     except UserError as error:

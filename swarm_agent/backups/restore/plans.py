@@ -43,7 +43,7 @@ from swarm_agent.data.operations import advice
 
 SCOPES = ("auto", "lost", "all")
 _FALLBACKS = {
-    "instant": "a copy of one instant in place of a dump, so the database starts as after a crash",
+    "instant": "a point-in-time copy instead of a dump, so the database starts as after a crash",
     "files": "a copy of files that were in use, so its database may be inconsistent",
 }
 Presence = Literal["none", "lost", "healthy"]
@@ -176,7 +176,7 @@ def _note_read_only(store: DataStore) -> RestoreRemark:
 
 
 def _note_excluded(store: DataStore, present: ReplacedData, service: str) -> RestoreRemark:
-    text = f"{store.name} was on {present.host} and has no backup, as declared"
+    text = f"{store.name} was on {present.host} and is declared to need no backup"
     return RestoreRemark(
         "excluded", store.name, text, f"if its tasks wait for it, see swarmctl why {service}"
     )
@@ -208,8 +208,8 @@ def find_refusal(view: View, names: Sequence[str], *, despite_kept: bool) -> Res
         "healthy-companion",
         name,
         f"it is backed up together with {', '.join(healthy)}, which is available",
-        f"swarmctl volume restore {name} --alone restores only the lost volume, and without --alone "
-        "it replaces both",
+        f"to restore only the lost volume, run swarmctl volume restore {name} --alone. Without --alone, the "
+        "available data is replaced too",
     )
 
 
@@ -243,8 +243,8 @@ def list_warnings(view: View, names: Sequence[str], *, force: bool, is_copy: boo
         endangered = outside_data.list_endangered(view, volume) if volume and force else []
         for place in (one for one in endangered if outside_data.allows_force(view, one)):
             text = (
-                f"{name}: the restore discards what is in {place.path}, and keeps no copy of it: that is the "
-                f"anonymous volume {place.source} on {present[name].host}"
+                f"{name}: the restore discards what is in {place.path}, and keeps no copy of it. That path "
+                f"is the anonymous volume {place.source} on {present[name].host}"
             )
             yield RestoreRemark("anonymous-volume", name, text)
 
@@ -270,7 +270,7 @@ def choose_backup(
         cause = "several swarms have made backups"
     else:
         if latest.shrunk_from:
-            cause = f"the latest backup has suddenly shrunk since backup {latest.shrunk_from}"
+            cause = f"the latest backup is much smaller than the earlier backup {latest.shrunk_from}"
         elif latest.is_empty:
             cause = f"the latest backup is a dump of only {latest.size} bytes"
         else:

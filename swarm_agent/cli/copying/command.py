@@ -36,7 +36,9 @@ def copy(path: str, arguments: argparse.Namespace) -> None:
     if bool(sender) == bool(receiver):
         raise Failed("exactly one of the paths must begin with a service, as in swarmctl cp web:/data .")
     if destination == STREAM and sys.stdout.isatty():
-        raise Failed("- writes a tar archive: redirect the output, or name a path")
+        raise Failed(
+            "the destination - writes a tar archive to standard output: redirect the output, or name a path"
+        )
     arguments.service = (sender or receiver) + (f".{arguments.index}" if arguments.index else "")
     complete_services(path, arguments)
     chosen = _choose_tasks(path, arguments.service, needs_all=bool(receiver))
@@ -73,16 +75,21 @@ def _choose_tasks(path: str, wanted: str, *, needs_all: bool) -> list[CopyTask]:
     )
     if needs_all and not slot and status.get("Total", 0) > max(1, len(running)):
         advice = (
-            f"name one, such as {name}.1" if "Replicated" in service["Spec"]["Mode"] else "Try again later"
+            f"To copy to one of them, name it, as in {name}.1"
+            if "Replicated" in service["Spec"]["Mode"]
+            else "Try again later"
         )
         raise Failed(
-            f"a copy goes to all {status['Total']} tasks of {name}, but {len(running)} run: {advice}"
+            f"cannot copy: only {len(running)} of {status['Total']} replicas of {name} are running. {advice}"
         )
     if running:
         return running if needs_all else running[:1]
     _report(f"note: {wanted} is not running, so a one-off task with its volumes is used")
     if needs_all and any(mode.startswith("Global") for mode in service["Spec"]["Mode"]):
-        _report(f"warning: {name} is global, but the copy goes to only one node: repeat it once {name} runs")
+        _report(
+            f"warning: {name} is global, but the files are copied to only one node. Copy them again once "
+            f"{name} runs"
+        )
     return [CopyTask(name, slot, "", volumes)]
 
 
@@ -108,7 +115,7 @@ def _download(
         members = archives.read_members(archives.ChunkReader(chunks), has_root=True)
         if (root := next(members, None)) is None:
             session.finish()  # raises tar's error, if there was one
-            raise Failed(f"{source} is of a kind that cannot be copied")
+            raise Failed(f"cannot copy {source}, because it is a special file")
         place = local_files.inspect_destination(destination, paths.get_name(source))
         target = paths.choose_target(source, destination, place, is_folder=root[0].isdir())
         with local_files.stage(target) as staged:
@@ -133,7 +140,9 @@ def _upload(path: str, task: CopyTask, source: str, destination: str, arguments:
         session.finish()
     _report(f"copied {source} to {task}:{target.path}")
     if not mounts.is_lasting(target.path):
-        _report(f"note: {target.path} is in no named volume, so it lasts only as long as this task")
+        _report(
+            f"note: {target.path} is not in a named volume, so the copy is lost when this task is replaced"
+        )
 
 
 def _open_source(source: str, *, follows: bool) -> tuple[Iterator[archives.Member], bool]:

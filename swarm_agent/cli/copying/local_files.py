@@ -64,7 +64,9 @@ def _list_moves(source: Path, destination: Path) -> Iterator[tuple[Path, Path]]:
         for child in source.iterdir():
             yield from _list_moves(child, destination / child.name)
     elif os.path.lexists(destination) and is_folder(source) != is_folder(destination):
-        raise Failed(f"{destination} is a folder on only one side, so nothing was copied")
+        raise Failed(
+            f"nothing was copied, because {destination} is a folder on one side and a file on the other"
+        )
     else:
         yield source, destination
 

@@ -25,8 +25,8 @@ class TaskMounts:
         if is_one_off and not self.is_lasting(path):
             choice = f", or copy into {', '.join(self._volumes)}" if self._volumes else ""
             raise Failed(
-                f"{path} is in no named volume or host path, so the copy would vanish with the one-off task: "
-                f"wait until the service runs{choice}"
+                f"{path} is not in a named volume or host path, so the copy would be lost with the "
+                f"temporary task. Wait until the service runs{choice}"
             )
         if "ro" in self._options.get(self._find_mount(path), ()):
             advice = "if it comes from the project, edit it and deploy"
@@ -38,7 +38,7 @@ class TaskMounts:
         """Raise Failed for a mount point, because a file can be renamed only within one mount."""
         if path in self._options:
             advice = "copy into it separately" if is_folder else "change the file that is mounted there"
-            raise Failed(f"{path} is a mount of its own, so nothing was copied: {advice}")
+            raise Failed(f"{path} is a mount point, so nothing was copied: {advice}")
 
     def _find_mount(self, path: str) -> str:
         return next(

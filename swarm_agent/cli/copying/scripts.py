@@ -58,7 +58,7 @@ merge() {
     if is_folder "$one" && is_folder "$old"; then
       merge "$1" "$one" "$old"
     elif is_folder "$old" || { is_folder "$one" && exists "$old"; }; then
-      fail "$old is a folder on only one side, so nothing was copied"
+      fail "nothing was copied, because $old is a folder on one side and a file on the other"
     elif [ "$1" = move ]; then
       mv -f "$one" "$3/" || fail "some files may have been copied"
     fi

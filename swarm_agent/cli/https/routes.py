@@ -80,6 +80,6 @@ def register(commands: Any) -> None:
     access_log.register(verbs)
     verb = add_command(verbs, "fronts", "show or set the trusted CDNs and load balancers", configure_fronts)
     for option, what in (("--headers", "X-Forwarded-For"), ("--proxy-protocol", "the PROXY protocol")):
-        text = f'replace the fronts that send {what}: subnets with commas, or "" for none'
+        text = f'replace the list of load balancers that send {what}; comma-separated subnets, or "" for none'
         verb.add_argument(option, metavar="RANGES", help=text)
     verb.add_argument("--json", action="store_true", help="print JSON")

@@ -115,7 +115,7 @@ def register(commands: Any) -> None:
         "--stack",
         action="append",
         metavar="STACK",
-        help="its stacks; can be repeated. '*' is all, for a viewer",
+        help="a stack that it may use; can be repeated. For a viewer, '*' means all stacks",
     )
     setting.add_argument(
         "--expires",

@@ -48,7 +48,10 @@ def _parse_address(text: str) -> tuple[str, int | None]:
             return parts.hostname, parts.port
     except ValueError:
         pass
-    raise Failed(f"--address {text} is not like swarm.example.com, 192.0.2.11:2376 or [2001:db8::1]:2376")
+    raise Failed(
+        f"--address {text} is not valid: write it like swarm.example.com, 192.0.2.11:2376 or "
+        "[2001:db8::1]:2376"
+    )
 
 
 @contextlib.contextmanager

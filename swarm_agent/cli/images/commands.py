@@ -76,7 +76,9 @@ def _select_images(saved: list[SavedImage], wanted: str | None, name: str) -> di
     if wanted:
         saved = [image for image in saved if complete_image(wanted) in image.names]
         if not saved:
-            raise ImageError(f"the archive has no image {wanted}, only: {', '.join(names) or 'unnamed ones'}")
+            raise ImageError(
+                f"the archive has no image {wanted}; it has {', '.join(names) or 'unnamed ones'}"
+            )
     if name:
         images = {name: saved}
     elif all(image.names for image in saved):
@@ -155,6 +157,6 @@ def register(commands: Any) -> None:
         verbs, "ls", "list the stored images, their managers and their services", list_images
     )
     command.add_argument("--json", action="store_true", help="print JSON")
-    command = add_command(verbs, "rm", "remove names of images, or give up an unnamed or lost one", remove)
+    command = add_command(verbs, "rm", "remove an image's name, or delete an unnamed or lost image", remove)
     command.add_argument("images", metavar="IMAGE", nargs="+", help="NAME[:TAG] or NAME@DIGEST")
     restore.register(verbs)

@@ -68,7 +68,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
     for image in restored:
         print(f"restored {image}")
     if not restored and not incomplete:
-        print("the managers lack no image, so none was restored")
+        print("no image is missing, so none was restored")
     if needed := [f"{image}: {cause}" for image, cause in incomplete if image.current]:
         raise Failed(f"cannot restore {'; '.join(needed)}")
 

@@ -31,8 +31,8 @@ def add_engine_option(command: argparse.ArgumentParser) -> None:
     command.add_argument(
         "--engine",
         metavar="CONTEXT",
-        help="the Docker context or URL of the engine that has or builds the images "
-        "(default: your own, also if DOCKER_HOST or the current context names a swarm)",
+        help="the Docker context or URL of the engine that has or builds the images (default: your local "
+        "engine, even if DOCKER_HOST or the current context names a swarm)",
     )
 
 

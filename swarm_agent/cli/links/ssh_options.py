@@ -33,9 +33,9 @@ def parse_destination(url: str) -> list[str]:
     except ValueError as err:
         raise ValueError(f"{url}: {err}") from err
     if parts.password is not None:
-        raise ValueError("the address is not like ssh://USER@HOST: it cannot contain a password")
+        raise ValueError("the address must have the form ssh://USER@HOST, without a password")
     if not name or parts.path.strip("/"):
-        raise ValueError(f"{url} is not like ssh://USER@HOST or ssh://HOST:PORT")
+        raise ValueError(f"{url} must have the form ssh://USER@HOST or ssh://HOST:PORT")
     if ":" not in name:  # urlsplit lowers the name, but the Host patterns of ssh are case-sensitive
         name = parts.netloc.rpartition("@")[2].partition(":")[0]
     user = ("-l", parts.username) if parts.username else ()

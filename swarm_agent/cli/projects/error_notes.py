@@ -84,9 +84,9 @@ def _offer_services(message: str, arguments: argparse.Namespace, path: str) -> l
     if arguments.command in ("run", "cp"):
         notes.insert(
             0,
-            f"{arguments.command} needs a deployed service, which need not work yet: "
-            f"run swarmctl deploy --detach, then swarmctl stop SERVICE, and repeat this "
-            "command. The next deployment starts the service",
+            f"{arguments.command} needs a deployed service, even one that does not work yet. Run swarmctl "
+            "deploy --detach, then swarmctl stop SERVICE, and repeat this command. The next deployment "
+            "starts the service",
         )
     return notes
 

@@ -22,7 +22,8 @@ _REMOVE = (
     "To remove them, and keep their volumes:\n  swarmctl stack rm {stack}"
 )
 _DELETE = (
-    "To remove the services and delete their data, after a question:\n  swarmctl stack rm --volumes {stack}"
+    "To remove the services and delete their data, after a confirmation:\n  swarmctl stack rm --volumes "
+    "{stack}"
 )
 _PLAN = (
     "To check the Compose files and preview their effect:\n  swarmctl stack plan\n"

@@ -131,7 +131,7 @@ def _expand(pattern: str, room: int) -> list[str]:
         first, last, step = found[1] or "0", found[2], int(found[3] or 1)
         is_numeric, letters = (first + last).isdecimal(), string.ascii_letters
         if not step or not (is_numeric or {first, last} <= set(letters)):
-            raise ValueError("a range is not like [1:9], [a:f] or [1:9:2]")
+            raise ValueError("a range must have the form [1:9], [a:f] or [1:9:2]")
         start, end = (int(one) if is_numeric else letters.index(one) for one in (first, last))
         numbers = range(start, end + 1, step)
         if len(hosts) * len(numbers) > room:

@@ -42,7 +42,7 @@ def parse_address(text: object, subject: str) -> str:
     """Return a manager's URL. Raises Failed, without repeating the text, which may contain a password."""
     found = _ADDRESS.fullmatch(text) if isinstance(text, str) else None
     if found is None or (found[2] and not 0 < int(found[2]) < 65536):
-        raise Failed(f"{subject} is not like [USER@]HOST[:PORT], such as root@192.0.2.11")
+        raise Failed(f"{subject} must have the form [USER@]HOST[:PORT], such as root@192.0.2.11")
     return SSH + found[1]
 
 

@@ -114,8 +114,8 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         action="append",
         default=[],
         metavar="PATH",
-        help="deploy although this relative mount, or .env, is missing or empty and its contents are "
-        "deployed; may be repeated",
+        help="deploy even if this relative mount, or .env, is missing or empty here but has deployed "
+        "contents; may be repeated",
     )
     command.add_argument(
         "--send-files",
@@ -127,13 +127,14 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
     command.add_argument(
         "--strict",
         action="store_true",
-        help="change nothing if the swarm would not do all that the files declare",
+        help="change nothing if the swarm would ignore or change anything that the files declare",
     )
     command.add_argument(
         "--resolve-image",
         choices=("always", "changed", "never"),
-        help="resolve image tags to digests at the registry; changed: only tags that differ from the "
-        "deployed ones (default: always, but changed for services with data and the recommended defaults)",
+        help="when to resolve image tags to digests at the registry; changed resolves only tags that "
+        "differ from the deployed ones (default: always; with the recommended defaults, changed for "
+        "services with data)",
     )
     command.add_argument(
         "--with-registry-auth", action="store_true", help="send registry credentials to the nodes"

@@ -101,9 +101,9 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
     arguments = argparse.Namespace(**{**vars(arguments), "lost": selection["OnlyLost"]})
     names, uncovered = selection["Volumes"], [one["Name"] for one in selection["Uncovered"]]
     if not names and not arguments.lost:
-        raise Failed(f"nothing was restored: stack {stack} has backups only of paths that it does not write")
+        raise Failed(f"nothing was restored, because stack {stack} has backups only of read-only paths")
     if not names and not uncovered:
-        print(f"stack {stack}: no data with backups is lost")
+        print(f"stack {stack}: none of its backed-up data is lost")
         return
     plans, errors = _plan_restores(planner, arguments, names)
     if (errors or uncovered) and not (arguments.partial and plans):
@@ -124,7 +124,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
 def _print_selection(arguments: argparse.Namespace, selection: Json) -> None:
     if selection["OnlyLost"] and not arguments.lost:
         kept = ", ".join(selection["Healthy"])
-        text = f"a node is lost, so the healthy data of {kept} stays; --all replaces it too"
+        text = f"a node is lost, so the healthy data of {kept} is not replaced. To replace it too, pass --all"
         print(f"note: {text}", file=sys.stderr)
     for remark in selection["Skipped"]:
         print(replacement.format_remark(remark))
@@ -281,6 +281,7 @@ def register(verbs: Any) -> None:
             command.add_argument(
                 "--force",
                 action="store_true",
-                help="confirm that unreachable owners are off, and discard anonymous caches inside volumes",
+                help="confirm that unreachable nodes with the data are off, and discard anonymous "
+                "volumes that are mounted inside the restored ones",
             )
             replacement.add_consent(command)

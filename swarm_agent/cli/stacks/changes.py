@@ -104,7 +104,7 @@ def print_data(answer: Json) -> None:
         )
         if is_forecast and sys.stderr.isatty():
             print(
-                "note: for new data this is a forecast, and the deployment may choose other nodes",
+                "note: the nodes for new data are a forecast, and the deployment may choose others",
                 file=sys.stderr,
             )
 

@@ -61,7 +61,7 @@ class _StackReader:
         steps = []
         if outcome["Service"] and outcome["TaskID"] and outcome["Log"]:
             steps.append(f"to read the logs, run swarmctl logs {outcome['Service']}")
-        steps.append("after a repair, deploy again")
+        steps.append("deploy a corrected version")
         if outcome["State"] == "failed" and (target := self._describe_way_back()):
             steps.append(f"to return to {target}, run swarmctl stack rollback {self._name}")
         sys.stdout.flush()

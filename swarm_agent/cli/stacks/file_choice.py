@@ -40,7 +40,7 @@ def describe_unread(variables: Mapping[str, str]) -> str:
         options = " ".join(f"-c {name}" for name in files)
         return f"COMPOSE_FILE is read only with the recommended defaults: pass {options}"
     advice = f"rename it to {_name_override(files[0])}, or pass -c {files[0]} to leave it out"
-    return f"{files[-1]} is not read, unlike by docker compose: {advice}"
+    return f"{files[-1]} is not read, although docker compose would read it: {advice}"
 
 
 def _name_override(main: str) -> str:

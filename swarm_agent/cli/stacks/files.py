@@ -69,8 +69,8 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
         raise Failed("--resolve-image changed needs swarm-agent 0.9.0 or later on the managers")
     if unread and answer.get("Defaults") == "recommended":  # the next deployment would read other files
         raise Failed(
-            "the recommended defaults need the files that docker compose reads here: "
-            "check that they are readable and that x-swarm-defaults is in one of them, or pass -c"
+            "the recommended defaults must be set in the files that docker compose reads here. Check that "
+            "those files are readable and that one has x-swarm-defaults, or pass -c"
         )
     _check_name(answer["Name"], arguments)
     confirm_second_stack(path, arguments, answer)
@@ -175,7 +175,10 @@ def _choose_files(path: str, arguments: argparse.Namespace) -> tuple[list[str], 
     variables = _environment(arguments, Path.cwd(), [])
     plain, of_compose = file_choice.list_plain_files(), file_choice.list_compose_files(variables)
     if not of_compose:
-        raise Failed(f"there is none of {', '.join(file_choice.DEFAULT_FILES)} here: name a file with -c")
+        raise Failed(
+            f"no Compose file was found here (tried {', '.join(file_choice.DEFAULT_FILES)}): name a file "
+            "with -c"
+        )
     if list(map(os.path.abspath, plain)) == list(map(os.path.abspath, of_compose)):
         return plain, ""
     try:

@@ -175,7 +175,7 @@ def select_volumes(request: Request, stores: list[Json], scope: str) -> Json:
         return _remark(code, store["Name"], text.format_map(store), advice.format_map(store))
 
     excluded = (
-        "{Name} was on {Host} and has no backup, as declared",
+        "{Name} was on {Host} and is declared to need no backup",
         "if its tasks wait for it, see swarmctl why {Services[0]}",
     )
     read_only = ("{Name} is read-only and stays as it is", "see swarmctl volume restore {Volume}")
@@ -259,7 +259,7 @@ def _explain_no_default(name: str, listed: list[Json]) -> str:
         return "it has no backup yet"
     cause = "several swarms have made backups"
     if normal := listed[-1].get("ShrunkFrom"):
-        cause = f"the latest backup has suddenly shrunk since backup {normal}"
+        cause = f"the latest backup is much smaller than the earlier backup {normal}"
     elif listed[-1].get("Empty"):
         cause = f"the latest backup is a dump of only {listed[-1]['Size']} bytes"
     return f"{cause}: choose one from swarmctl volume backups {name}, and restore it with --backup"
@@ -283,8 +283,9 @@ def _check_no_newer_copy(present: _PresentData, name: str) -> None:
 def _check_companions(present: _PresentData, name: str, names: list[str]) -> None:
     if healthy := ", ".join(filter(present.is_healthy, names)):
         raise Failed(
-            f"it is backed up together with {healthy}, which is not lost: swarmctl volume restore {name} "
-            "--alone restores only the lost volume, and without --alone it replaces both"
+            f"it is backed up together with {healthy}, which is not lost. To restore only the lost volume, "
+            f"run swarmctl volume restore {name} --alone. Without --alone, the available data is replaced "
+            "too"
         )
     for other in filter(present.describe_newer_copy, names):
         raise Failed(f"it is backed up together with {other}, which may have a newer copy")

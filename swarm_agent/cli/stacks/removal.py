@@ -21,7 +21,8 @@ def add_options(command: argparse.ArgumentParser) -> None:
         "-v",
         "--volumes",
         action="store_true",
-        help="also delete its volumes; backups, host paths, external volumes and those of other stacks stay",
+        help="also delete its volumes; backups, host paths, external volumes and other stacks' volumes "
+        "are kept",
     )
     command.add_argument("-y", "--yes", action="store_true", help="delete the volumes without asking")
     command.add_argument(

@@ -186,8 +186,8 @@ def server_context(folder: Path) -> ssl.SSLContext:
     certificate = certificate_in((folder / CERT).read_bytes())
     if _is_for_clients(certificate) and _is_signed_by(certificate, folder / CA):
         raise ValueError(
-            f"{CERT} would be accepted as a client's certificate, so whoever takes over one host could command all others. "
-            "Make one with extendedKeyUsage=serverAuth"
+            f"{CERT} is also valid as a client certificate, so anyone who takes over one host could control "
+            "all others. Create one with extendedKeyUsage=serverAuth"
         )
     context = _require_certificates()
     context.load_verify_locations(folder / CA)
@@ -218,7 +218,10 @@ def _is_signed_by(certificate: x509.Certificate, authorities: Path) -> bool:
 
 
 async def _refuse(request: Request) -> object:  # noqa: ARG001
-    raise HttpError(403, "a node's certificate gives no access to the API: use one of a CA made for clients")
+    raise HttpError(
+        403,
+        "a node's certificate gives no access to the API: use a certificate from a separate CA for clients",
+    )
 
 
 class _Tunnel:

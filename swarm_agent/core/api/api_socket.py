@@ -149,7 +149,7 @@ class ApiSocket:
             said, descriptors, _, _ = socket.recv_fds(self._link, len(KEPT), 1)
             self._link.setblocking(False)
         except OSError as err:
-            log.debug("swarm-agent-net does not take the API's socket: %s", err)
+            log.debug("cannot hand the API's socket to swarm-agent-net: %s", err)
             self._drop_link()
             return None
         if said != KEPT:

@@ -23,7 +23,7 @@ def given_id(request: Request) -> str:
     send it."""
     text = request.query.get("id", "")
     if text and not is_id(text):
-        raise HttpError(400, f"invalid id '{text[:40]}': an id has 25 digits and small letters")
+        raise HttpError(400, f"invalid id '{text[:40]}': an id has 25 digits and lower-case letters")
     return text
 
 
@@ -31,7 +31,7 @@ def list_replaced(request: Request, level: int) -> tuple[str, ...]:
     """Return the ``replace`` parameter: the ids of services that are removed in the same write."""
     ids = tuple(dict.fromkeys(filter(None, request.query.get("replace", "").split(","))))
     if not all(map(is_id, ids)):
-        raise HttpError(400, "replace must have the full ids of services, separated by commas")
+        raise HttpError(400, "the parameter replace must list full service ids, separated by commas")
     if ids and level < features.LEVEL_12:  # the leader might ignore it
         raise HttpError(501, "replace needs feature level 12: upgrade all managers")
     return ids

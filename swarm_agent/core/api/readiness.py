@@ -79,5 +79,6 @@ def without_leader(err: SwarmError) -> SwarmError:
         return err
     return HttpError(
         404,
-        f"{err}, as far as this manager knows, which may be out of date. Try again later, or ask another manager",
+        f"{err}. However, this manager's state may be out of date, so try again later, or use another "
+        "manager",
     )

@@ -30,7 +30,7 @@ def _refuse_other_sites(request: Request) -> None:
     )
     followed = request.method == "GET" and request.header("Sec-Fetch-Dest") == "document"
     if foreign and not (followed and request.path.startswith("/swarm-agent/dashboard/")):
-        raise HttpError(403, "requests that another web site makes are refused")
+        raise HttpError(403, "cross-site requests are refused")
 
 
 async def _execute(backend: Reader, request: Request, command: Any) -> Any:

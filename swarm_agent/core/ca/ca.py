@@ -69,7 +69,7 @@ def private_key(pem: bytes) -> CertificateKey:
     """The key of a root. Raises ValueError, TypeError if it is encrypted."""
     key = serialization.load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
     if isinstance(key, rsa.RSAPrivateKey) and not is_consistent(key.private_numbers()):
-        raise ValueError("the numbers of the RSA key do not match each other")
+        raise ValueError("the parameters of the RSA key are inconsistent")
     if not isinstance(key, CertificateKey):
         raise ValueError("it is neither an ECDSA nor an RSA key")  # noqa: TRY004 - of the text, like all other faults
     return key

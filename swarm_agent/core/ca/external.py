@@ -184,7 +184,11 @@ class ExternalSigner:
             found = ca.presented(cert)
             if found.subject != subject or found.key != key:
                 return f"the certificate is for {found.subject}, not for {subject}"
-            return "" if ca.issued_by(cert, used.cert) else "the certificate is not of the swarm's root"
+            return (
+                ""
+                if ca.issued_by(cert, used.cert)
+                else "the certificate was not signed by the swarm's root CA"
+            )
 
         cert = await self._ask(used, urls, wanted, fault)
         return cert + used.cross_signed, ca.life_of(cert).ends
@@ -201,10 +205,17 @@ class ExternalSigner:
 
         def fault(cert: bytes) -> str:
             if ca.key_digest(cert) != key:
-                return "the certificate has another key"
+                return "the certificate is for a different key than was requested"
             if not ca.is_of_ca(cert):
-                return f'the certificate is not one of a CA: the profile "{CROSS_SIGNING}" has to sign such'
-            return "" if ca.issued_by(cert, used.cert) else "the certificate is not of the swarm's root"
+                return (
+                    f'the certificate is not a CA certificate: the profile "{CROSS_SIGNING}" must sign CA '
+                    "certificates"
+                )
+            return (
+                ""
+                if ca.issued_by(cert, used.cert)
+                else "the certificate was not signed by the swarm's root CA"
+            )
 
         pem = request.public_bytes(serialization.Encoding.PEM)
         return await self._ask(used, urls, _SignRequest(pem.decode(), profile=CROSS_SIGNING), fault)

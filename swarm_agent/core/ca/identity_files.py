@@ -120,8 +120,9 @@ def _seal(identity: NodeIdentity, used: StoredKey, nonce: bytes) -> bytes:
 
 def _open(state_dir: Path, block: bytes, cert: bytes, keys: tuple[StoredKey, ...]) -> bytes:
     wrong = ValueError(
-        f"{state_dir}/certificates/swarm-node.pem: the private key is encrypted with a key that {state_dir}/keys.json does not hold: "
-        f"restore the state directory as a whole from a backup, or remove {state_dir} to leave the swarm"
+        f"{state_dir}/certificates/swarm-node.pem: the private key is encrypted with a key that "
+        f"{state_dir}/keys.json does not contain. Restore the whole state directory from a backup, or "
+        f"remove {state_dir} to leave the swarm"
     )
     try:
         sealed = base64.b64decode(block.removeprefix(_SEALED_BEGIN).partition(_SEALED_END)[0])

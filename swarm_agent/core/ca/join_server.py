@@ -280,9 +280,10 @@ async def fetch_root(transport: JoinTransport, addr: str, token: str) -> bytes:
     if not hmac.compare_digest(root_digest(root), digest):
         expected = hashlib.sha256(root).hexdigest()
         raise JoinRefused(
-            f"remote CA does not match fingerprint. The manager at {addr} has a root certificate with digest {expected}, "
-            "which is not the one this token was made for: the token belongs to another cluster, or its root CA was rotated. "
-            'Get a new token with "docker swarm join-token" on a manager of the cluster you want to join'
+            f"remote CA does not match fingerprint. The root certificate of the manager at {addr} has the "
+            f"digest {expected}, which does not match this token. The token belongs to another cluster, or "
+            'the root CA was rotated. Get a new token with "docker swarm join-token" on a manager of the '
+            "cluster you want to join"
         )
     return root
 
@@ -319,7 +320,7 @@ def _decoded(addr: str, answer: bytes, kind: type[A]) -> A:
         return msgspec.json.decode(answer, type=kind)
     except UNDECODABLE as err:
         raise JoinRefused(
-            f"the server at {addr} is not a manager of this kind of swarm ({err}). Check the address and the port"
+            f"the server at {addr} is not a swarm-agent manager ({err}). Check the address and the port"
         ) from err
 
 

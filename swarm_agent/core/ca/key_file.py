@@ -206,5 +206,6 @@ def _bound(lock_version: int) -> bytes:
 
 def _damaged(path: Path, why: str) -> KeyFileDamaged:
     return KeyFileDamaged(
-        f"{path}: {why}: restore the state directory as a whole from a backup, or remove {path.parent} to leave the swarm"
+        f"{path}: {why}. Restore the whole state directory from a backup, or remove {path.parent} to leave "
+        "the swarm"
     )

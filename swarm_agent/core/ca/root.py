@@ -160,7 +160,8 @@ def _check(certificate: x509.Certificate, now: datetime.datetime) -> None:
         raise InvalidSpec("the desired CA certificate is not the certificate of a CA", _CERT)
     if constraints.path_length is not None and constraints.path_length < FORMER_ROOTS:
         raise InvalidSpec(
-            f"the desired CA certificate allows only {constraints.path_length} CAs below it (pathlen), and later changes of the root need {FORMER_ROOTS}",
+            f"the desired CA certificate has a path length limit (pathlen) of {constraints.path_length}, "
+            f"but later rotations of the root need {FORMER_ROOTS}",
             _CERT,
         )
     try:
@@ -243,7 +244,8 @@ def wanted_roots(roots: Roots, before: CAConfig, wanted: CAConfig, source: Sourc
         return Roots(roots.now, successor(roots.now, new, source))
     if not new.key:
         raise InvalidSpec(
-            "rotating from one external CA to a different external CA is not supported: rotate to a root of the swarm's own first",
+            "rotating from one external CA to a different external CA is not supported: first rotate to a "
+            "root CA that the swarm generates",
             _CERT,
         )
     return Roots(roots.now, new)
@@ -254,8 +256,8 @@ def _renew(now: RootCA, new: RootCA) -> RootCA:
     before, after = certificate_in(now.cert), certificate_in(new.cert)
     if (after.subject, key_id(after)) != (before.subject, key_id(before)):
         raise InvalidSpec(
-            "Cannot update to a cert with an identical key, but another subject or subject key identifier: "
-            "renew the present certificate with openssl x509 -in OLD -signkey KEY -days 3650 -out NEW",
+            "Cannot update to a cert with an identical key, but another subject or subject key identifier. "
+            "Renew the current certificate with openssl x509 -in OLD -signkey KEY -days 3650 -out NEW",
             _CERT,
         )
     return msgspec.structs.replace(new, key=new.key or now.key, cross_signed=now.cross_signed)
@@ -266,8 +268,8 @@ def _extend(now: RootCA, source: Source) -> RootCA:
     before = certificate_in(now.cert)
     if not now.key:
         raise InvalidSpec(
-            f"the root CA expired on {before.not_valid_after_utc:%Y-%m-%d}, and only an external CA has its key: "
-            "first give a renewed certificate for that key (--ca-cert, with --external-ca)",
+            f"the root CA expired on {before.not_valid_after_utc:%Y-%m-%d}, and only an external CA has its "
+            "key. First pass a renewed certificate for that key, with --ca-cert and --external-ca",
             _CERT,
         )
     certificate = x509.CertificateBuilder(

@@ -79,8 +79,8 @@ def keep_private(restored: ServiceSpec, present: ServiceSpec) -> tuple[ServiceSp
     if not kept:
         return restored, []
     warning = (
-        f"service {present.name} keeps the address of {_describe(list(kept))}, which the rollback would "
-        f"make public: to open it, deploy it without an address, or change the label {LABEL}"
+        f"the rollback would make {_describe(list(kept))} of service {present.name} public, so its address "
+        f"is kept. To open the port, deploy it without an address, or change the label {LABEL}"
     )
     return _with_own(restored, _read_own(restored) | kept), [warning]
 
@@ -101,8 +101,8 @@ def fit_to_revision(service: Service, restored: ServiceSpec) -> ServiceSpec:
     unknown = [port for port, subnets in ports.items() if port not in present and not subnets]
     if unknown and (service.had_addresses or any(map(has_addresses, (service.spec, service.previous_spec)))):
         raise FailedPrecondition(
-            f"the revision publishes {_describe(unknown)}, which may have been private, and revisions do not "
-            "record addresses: publish the port again first, or use swarmctl stack rollback"
+            f"the revision publishes {_describe(unknown)}, which may have been private, because revisions "
+            "do not record addresses. First publish the port again, or use swarmctl stack rollback"
         )
     own = _read_own(restored)
     kept = {port: subnets for port, subnets in own.items() if port in ports}
@@ -116,8 +116,9 @@ def check_docker_deployment(view: View, before: ServiceSpec, spec: ServiceSpec) 
     if any(one.name == spec.name and has_addresses(one) for one in stack.spec.services):
         removals = " ".join(f"--label-rm {label}" for label in _LABELS if label in before.labels)
         raise FailedPrecondition(
-            f"docker stack deploy drops the addresses of ports, so {_describe(opened)} would become public: "
-            f"use swarmctl stack deploy, or open it first with docker service update {removals} {spec.name}"
+            f"docker stack deploy drops the addresses of ports, so {_describe(opened)} would become public. "
+            "Use swarmctl stack deploy. To make it public on purpose, first run docker service update "
+            f"{removals} {spec.name}"
         )
 
 

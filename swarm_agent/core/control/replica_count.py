@@ -56,7 +56,7 @@ def list_scaling_warnings(stated: ServiceSpec, live: ServiceSpec) -> list[str]:
     if not before or _get_enforced(live) is None:
         return [f"service {name} starts with {count} replicas, and is then autoscaled {span}"]
     advice = f"change the labels {PREFIX}min and .max, or scale to 0 to suspend autoscaling"
-    return [f"service {name} is autoscaled {span}, so it has {count} and not {wanted}: {advice}"]
+    return [f"service {name} is autoscaled {span}, so it has {count} replicas and not {wanted}: {advice}"]
 
 
 def check_scalable(view: View, spec: ServiceSpec) -> None:
@@ -86,7 +86,10 @@ def _find_obstacle(view: View, spec: ServiceSpec) -> str:
         name = mount.source or ""
         shared = classify_mount(mount).shared or any(is_shared(node, name) for node in view.nodes.all())
         if not mount.read_only and not shared:
-            return f"volume {name} is local and has one writer, so other tasks would not have its data"
+            return (
+                f"volume {name} is local to one node and allows one writer, so additional tasks would not "
+                "have its data"
+            )
     return ""
 
 

@@ -209,9 +209,7 @@ def warnings(networks: Iterable[Network], host: HostNet) -> list[str]:
         if names:
             listed = join_names(names, 3)
             use = _use(used.subnet, used.device, connected=used.connected)
-            out.append(
-                f"this host {use}, which tasks on these networks cannot reach, as they overlap it: {listed}"
-            )
+            out.append(f"this host {use}, which tasks cannot reach from these overlapping networks: {listed}")
     return out
 
 

@@ -147,8 +147,8 @@ class IdentityGuard:
             copies[host] = _Copy(self._clock(), confirmed)
         self._refused.set()
         return AlreadyExists(
-            f"the host at {self._locate(node)} already has the identity of node {node.id}, so one of the two "
-            "is a copy: keep one and reset the other (docs/recovery.md)"
+            f"the host at {self._locate(node)} already has the identity of node {node.id}, so one of the "
+            "two hosts is a clone. Keep one and reset the other, as swarmctl help NODE_DUPLICATED describes"
         )
 
     def _locate(self, node: Node) -> str:

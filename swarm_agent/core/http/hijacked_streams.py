@@ -27,8 +27,8 @@ import h11
 log = logging.getLogger(__name__)
 
 INTERRUPTED = (
-    "the connection to the command was interrupted because swarm-agent stopped or lost the task's node: "
-    "its input and output may be incomplete, and it may still be running"
+    "the connection to the command was interrupted, because swarm-agent stopped or lost the task's node. "
+    "Its input and output may be incomplete, and it may still be running"
 )
 CHUNK = 1 << 16
 POLL_S = 0.02

@@ -40,7 +40,7 @@ class ServerConnection:
             # h11 limits only an incomplete head, so never read past the limit.
             left = self._max_head - len(self.received)
             if left <= 0:
-                raise h11.RemoteProtocolError(f"the head is larger than {self._max_head} bytes")
+                raise h11.RemoteProtocolError(f"the request's headers are larger than {self._max_head} bytes")
             data = await self.reader.read(min(left, _CHUNK))
             self.received += data
             self._http.receive_data(data if require_host else data.replace(b" HTTP/1.1", b" HTTP/1.0", 1))

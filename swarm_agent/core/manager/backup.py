@@ -108,13 +108,13 @@ def unseal(data: bytes, key: bytes) -> tuple[BackupHeader, SnapshotMeta, tuple[b
     while not pieces or pieces[-1][0] != _LAST:
         if len(data) - at < _PIECE.size:
             raise ArchiveUnreadable(
-                f"the backup is cut off after {len(data)} bytes: copy it again or make a new one"
+                f"the backup is truncated after {len(data)} bytes: copy it again, or make a new one"
             )
         length, kind = _PIECE.unpack_from(data, at)
         sealed = data[at + _PIECE.size : at + _PIECE.size + length]
         if len(sealed) < length:
             raise ArchiveUnreadable(
-                f"the backup is cut off after {len(data)} bytes: copy it again or make a new one"
+                f"the backup is truncated after {len(data)} bytes: copy it again, or make a new one"
             )
         try:
             opened = cipher.decrypt(_nonce(len(pieces)), sealed, told + bytes([kind]))
@@ -125,9 +125,9 @@ def unseal(data: bytes, key: bytes) -> tuple[BackupHeader, SnapshotMeta, tuple[b
         pieces.append((kind, opened))
         at += _PIECE.size + length
     if at != len(data):
-        raise ArchiveUnreadable(f"the backup was changed: {len(data) - at} bytes follow its end")
+        raise ArchiveUnreadable(f"the backup was changed: it has {len(data) - at} extra bytes after its end")
     if pieces[0][0] != _META or any(kind != _STATE for kind, _ in pieces[1:-1]):
-        raise ArchiveUnreadable("the backup contains a kind of piece that this release does not know")
+        raise ArchiveUnreadable("the backup contains a type of record that this release does not know")
     meta = msgspec.msgpack.decode(pieces[0][1], type=SnapshotMeta)
     return head, meta, tuple(opened for _, opened in pieces[1:-1])
 

@@ -143,8 +143,8 @@ class CertificateIssuer:
         )
         if not proven or not known:
             raise PermissionDenied(
-                f"Permission denied: this is not the last certificate of node {node.id}. If its host was restored from an older copy, let it leave the "
-                "swarm and join again"
+                f"Permission denied: this is not the latest certificate of node {node.id}. If its host was "
+                "restored from an older copy, let it leave the swarm and join again"
             )
         self._check_clock(request.clock, node.description.hostname)
         log.info("issuing a certificate to a node whose old one is no longer valid", extra={"node": node.id})
@@ -163,8 +163,8 @@ class CertificateIssuer:
         node_network, room = cluster.underlay.node_network, cluster.underlay.last_number
         if sum(1 for node in self._store.nodes.all() if node.number) >= room:
             raise UserError(
-                f"this swarm's node network {node_network} has room for {room} hosts, and all are taken: remove nodes that are gone for good "
-                "(docker node rm) and join again"
+                f"this swarm's node network {node_network} has room for {room} hosts, and is full. Remove "
+                "nodes that are gone for good with docker node rm, and join again"
             )
         try:
             use = subnets.use_of(node_network, request.host_net)
@@ -183,6 +183,7 @@ class CertificateIssuer:
         if abs(off) > MAX_CLOCK_DIFFERENCE:
             way = "ahead of" if off > 0 else "behind"
             raise UserError(
-                f"the clock of {hostname or 'this node'} is {abs(off) // defaults.SECOND} s {way} the manager's: "
-                "certificates would not be valid. Set the clock (for example with chrony) and try again"
+                f"the clock of {hostname or 'this node'} is {abs(off) // defaults.SECOND} s {way} the "
+                "manager's, so certificates would not be valid. Set the clock (for example with chrony) and "
+                "try again"
             )

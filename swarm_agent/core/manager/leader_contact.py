@@ -47,8 +47,8 @@ class LeaderContact:
         voters = [m for m in self._replica.status.members if not m.learner]
         if all(m.raft_id != settings.raft_id for m in voters):
             return (
-                "this manager has not heard from the swarm yet: "
-                "check that another manager runs and is reachable"
+                "this manager has not received the swarm's state yet: check that another manager runs and "
+                "is reachable"
             )
         reached = self._replica.transport.reached()
         others = [

@@ -22,8 +22,8 @@ def say(others: Sequence[Other], port: int) -> str:
     """``others``: the other voting managers; ``port``: the TCP port at which managers speak Raft."""
     if not others:
         return (
-            "this manager is the only one and does not lead: see its log (journalctl -u swarm-agent), and check that its disk is not full, "
-            "is writable and responds in time"
+            "this manager is the only one, but has not become the leader. Read journalctl -u swarm-agent, "
+            "and check that its disk is writable, responsive and not full"
         )
     voters = len(others) + 1
     needed = voters // 2 + 1
@@ -43,8 +43,9 @@ def say(others: Sequence[Other], port: int) -> str:
     text += ": check that swarm-agent runs there (systemctl status swarm-agent) and that no firewall blocks the port"
     if len(answering) + 1 < needed:
         text += (
-            ". Only if they are gone for good: docker swarm init --force-new-cluster makes this manager the only one; writes that it does "
-            "not have are lost, and a manager that comes back discards its log and becomes a manager again"
+            ". Only if they are gone for good, run docker swarm init --force-new-cluster, which makes this "
+            "manager the only one. Changes that it has not received are lost. A manager that comes back "
+            "discards its log and becomes a manager again"
         )
     return text
 

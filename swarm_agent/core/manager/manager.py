@@ -310,7 +310,8 @@ class Manager:
             meta, view = await self.replica.raft.state()
         except SwarmError as err:
             raise Unavailable(
-                f"no backup was created: no majority of managers answers, so it could be outdated: {err}"
+                "no backup was created, because it could be outdated while a majority of managers does not "
+                f"respond: {err}"
             ) from err
         head = BackupHeader(
             version=VERSION,

@@ -119,7 +119,7 @@ class RpcHandlers:
                 await asyncio.wait({coming, over}, return_when=asyncio.FIRST_COMPLETED)
                 if over.done():
                     raise PermissionDenied(
-                        f"Permission denied: node {caller.node_id} may no longer call this"
+                        f"Permission denied: node {caller.node_id} may no longer call this method"
                     )
                 piece = coming.result()
                 if piece is None:

@@ -40,8 +40,9 @@ MEETING_POINT: Final = "agent.sock"
 KEPT: Final = b"kept"
 AWAY_HEADER: Final = "Swarm-Agent"
 _AWAY: Final = (
-    "swarm-agent is not running on this host, so it cannot answer for the swarm. Containers go on running, and calls about them are answered. "
-    "See why with 'journalctl -u swarm-agent', and start it with 'systemctl start swarm-agent'"
+    "swarm-agent is not running on this host, so requests about the swarm fail. Containers keep running, "
+    "and requests about them still work. See why with 'journalctl -u swarm-agent', and start it with "
+    "'systemctl start swarm-agent'"
 )
 BACK_SOON_S = 20.0
 """For so long after it went, calls wait for the agent. One that goes again within this time was not really back."""
@@ -334,7 +335,8 @@ class StandIn:
         except OSError as error:
             await _refuse(
                 connection,
-                f"nobody answers at {path}: {error.strerror}. Is the Docker Engine running (systemctl status docker)?",
+                f"cannot connect to {path}: {error.strerror}. Is the Docker Engine running (systemctl "
+                "status docker)?",
             )
             return
         streams, call = StreamLedger(self._offer.path), path_of(request.target.decode())

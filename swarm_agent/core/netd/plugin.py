@@ -132,7 +132,7 @@ class Plugin:
         other = (interface.get("AddressIPv6") or "").partition("/")[0]
         if other and not is_of(other, address):
             raise PluginError(
-                f"the IPv6 address that belongs to {address} ends in other digits than {other}: do not specify one"
+                f"the IPv6 address is derived from {address}, and cannot be {other}: do not specify one"
             )
         network = veth.network_of(self._journal, request["NetworkID"])
         given = interface.get("MacAddress") or ""
@@ -270,7 +270,8 @@ def _request_address(request: Request) -> Answer:
     if not address:
         if (request.get("Options") or {}).get("RequestAddressType") != "com.docker.network.gateway":
             raise PluginError(
-                "only the swarm's managers assign addresses on this network, and this container has none from them"
+                "this container has no address from the swarm's managers, and only they assign addresses on "
+                "this network"
             )
         address = str(pool.network_address + 1)
     if ipaddress.ip_address(address) not in pool:

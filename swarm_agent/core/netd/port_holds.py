@@ -121,8 +121,8 @@ class Holds:
     def _complain(self, wanted: int) -> None:
         if not self._complained:
             log.warning(
-                f"not all {wanted} published ports can be shown as in use, because of the limit on open files. "
-                "Raise LimitNOFILE of swarm-agent-net. The ports work in any case"
+                f"cannot reserve all {wanted} published ports on this host, because of the limit on open "
+                "files. The ports still work. To reserve them, raise LimitNOFILE of swarm-agent-net"
             )
         self._complained = True
 

@@ -61,7 +61,8 @@ def bootstrap(
     given = spec.ca_config
     if given.external_cas:
         raise InvalidSpec(
-            "an external CA can take over once the swarm exists: docker swarm ca --rotate --ca-cert FILE --external-ca protocol=cfssl,url=URL",
+            "an external CA cannot be set while the swarm is created. Afterwards, run docker swarm ca "
+            "--rotate --ca-cert FILE --external-ca protocol=cfssl,url=URL",
             "Spec.CAConfig.ExternalCAs",
         )
     if given.signing_ca_cert or given.signing_ca_key:

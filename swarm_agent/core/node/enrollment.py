@@ -86,8 +86,9 @@ class Enrollment:
         if other_swarm(engine) and (request.data_path_port or VXLAN_PORT) == _data_path_port(engine):
             raise HttpError(
                 400,
-                f"the Docker Swarm that this engine is a member of uses UDP port {_data_path_port(engine)} between hosts: choose another one for this swarm "
-                "(docker swarm init --data-path-port, or swarm_data_path_port in the playbook)",
+                f"this engine's Docker Swarm already uses UDP port {_data_path_port(engine)} between hosts. "
+                "Choose another port for this swarm, with docker swarm init --data-path-port or the "
+                "variable swarm_data_path_port",
             )
         listen_host, port = self._listen(request.listen_addr)
         wanted, _ = split_addr(request.advertise_addr or "", port)
@@ -152,8 +153,8 @@ class Enrollment:
         if use := use_of(node_network, await self._own_networks()):
             raise HttpError(
                 400,
-                f"this backup cannot be recovered here: the host {use}, which overlaps the swarm's node network {node_network}, "
-                "and would be cut off from there. Recover it on a host with other addresses",
+                f"this backup cannot be recovered here: the host {use}, which overlaps the swarm's node "
+                f"network {node_network}. Recover it on a host with other addresses",
             )
         place = ManagerAddresses(host, data_addr, listen_host, port, self._config.rpc_port)
         new = await recover(state.cluster, place, self._new_id, self._environment.certificates)

@@ -38,7 +38,7 @@ class Leftovers:
         try:
             await self._environment.write_state(write_atomically, path, b"")
         except OSError as err:
-            log.warning("cannot record the pending removal, so it ends with this process: %s", err)
+            log.warning("cannot record the pending removal, so it is not resumed after a restart: %s", err)
         self._start(path)
 
     async def stop(self) -> None:

@@ -389,7 +389,7 @@ def _cannot_start(err: Exception) -> str:
 
     if isinstance(err, LogError):
         return (
-            f"damaged log: {err}. It gets an intact one from the other managers as soon as a majority of them works. If there is no other "
-            "manager, recover from a backup (docs/recovery.md)"
+            f"damaged log: {err}. This manager copies an intact log from the other managers once a majority "
+            "of them works. If there is no other manager, recover from a backup (docs/recovery.md)"
         )
     return str(err) if isinstance(err, _NoRoom) else f"cannot start: {err}"

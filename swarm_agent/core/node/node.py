@@ -300,8 +300,8 @@ class LocalNode:
             case _ if state is State.STARTING:
                 return HttpError(
                     503,
-                    f"this node cannot resume its membership ({self._error}): use --force to leave the swarm anyway, "
-                    "which on the only manager erases the swarm's state",
+                    f"this node cannot resume its membership ({self._error}). To leave the swarm anyway, "
+                    "use --force. On the only manager, that erases the swarm's state",
                 )
             case _:
                 return HttpError(503, NOT_PART)
@@ -390,8 +390,8 @@ class LocalNode:
         if len(manager.replica.status.members) > 1 and await _has_majority(manager):
             raise HttpError(
                 503,
-                "this swarm has a majority of its managers: --force-new-cluster is only for one that has lost it. "
-                'To remove managers, use "docker node demote"',
+                "this swarm has a majority of its managers: --force-new-cluster is only for a swarm that "
+                'has lost its majority. To remove managers, use "docker node demote"',
             )
         address = self._environment.address
         was = member.membership

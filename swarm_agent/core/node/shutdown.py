@@ -98,7 +98,9 @@ class HostShutdown:
             return sum(runner.desired < TaskState.SHUTDOWN for runner in self._list_active())
 
         if not await wait_for_leader(member, lambda: not count_waiting(), ORDERS_S):
-            log.warning("stopping %d tasks without the leader's order: requests may be lost", count_waiting())
+            log.warning(
+                "stopping %d tasks without waiting for the leader, so requests may be lost", count_waiting()
+            )
 
     async def _stop_all(self) -> None:
         """Return when no container of the swarm runs, or none that is known without the engine."""

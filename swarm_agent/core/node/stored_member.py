@@ -103,9 +103,9 @@ class StoredMember:
             raise PlainUnavailable(str(err)) from err
         if identity is None:
             raise PlainUnavailable(
-                f"{self._state_dir}/certificates is missing: leave the swarm with --force and join it again. "
-                f"On the only manager, that erases the swarm's state: instead, restore {self._state_dir} "
-                "as a whole, or make sure that you have a backup of the swarm"
+                f"{self._state_dir}/certificates is missing. Leave the swarm with --force and join it "
+                "again. On the only manager, that erases the swarm's state, so restore all of "
+                f"{self._state_dir} instead, or first make sure that you have a backup of the swarm"
             )
         log.info("the keys of this manager are unlocked")
         self.locked = None

@@ -104,8 +104,9 @@ def check_default(name: str, backup: VolumeBackup) -> None:
     """
     if backup.shrunk_from:
         raise AmbiguousBackup(
-            f"the latest backup of volume {name} may be incomplete: {describe_shrinking(backup)}. Choose one "
-            f"of them, as in: swarmctl volume restore {name} --backup {backup.shrunk_from}"
+            f"the latest backup of volume {name} may be incomplete: {describe_shrinking(backup)}. Choose a "
+            f"backup by its id. For the earlier one, run swarmctl volume restore {name} --backup "
+            f"{backup.shrunk_from}"
         )
     if backup.is_empty:
         raise AmbiguousBackup(
@@ -223,7 +224,10 @@ def _check_default_state(histories: Sequence[_History], inherited: _History, own
     began = _read_time(inherited.lineage.rpartition(".")[2])
     others = (one for one in histories if not is_ancestor(inherited.lineage, f"{one.lineage}."))
     if rivals := [one for one in others if one in overlapping or 0 < began < one.backups[-1].at]:
-        cause = "this swarm's state may be that of a rehearsal, because another swarm wrote at the same time"
+        cause = (
+            "this swarm may have been restored from a rehearsal's state, because another swarm stored "
+            "backups at the same time"
+        )
         raise AmbiguousBackup(
             f"{_refuse(cause, [*rivals, inherited])}, or restore the other swarm's state by its id "
             "(docs/reference/recovery-rules.md)"
@@ -241,7 +245,10 @@ def _follow(histories: Sequence[_History], inherited: _History, owner: BackupOwn
         return inherited
     hosts = {backup.host for backup in inherited.backups}
     if inherited.lineage or any(one.lineage or one.backups[0].host not in hosts for one in later):
-        raise _refuse("another swarm has continued the backups of the restored one", [inherited, *later])
+        raise _refuse(
+            "another swarm has made newer backups than the swarm that this one was restored from",
+            [inherited, *later],
+        )
     return _choose_newest(later)
 
 

@@ -54,7 +54,7 @@ def _parse_lines(lines: list[str], assignment: re.Pattern[str]) -> dict[str, str
             raise ValueError(f"line {number} is not NAME=VALUE")
         if match[1].startswith(_RESERVED):
             raise ValueError(
-                f"line {number} sets the repository or its password, which have their own labels"
+                f"line {number} sets the repository or its password: use the backup labels for those"
             )
         if not match[1].startswith(_PREFIXES) and match[1].upper() not in _NAMES:
             supported = ", ".join((*(f"{prefix}*" for prefix in _PREFIXES), *_NAMES))

@@ -13,7 +13,7 @@ MOST_REMEMBERED = 100
 MOST_TOLD = 100  # of one code
 
 
-PROXY_ERRORS = "the tasks give the proxy no valid response"
+PROXY_ERRORS = "the proxy gets no valid response from the tasks"
 TASK_ERRORS = "the tasks respond with a status of 500 or more"
 """The two causes that a proxy host reports with ``ROUTE_FAILING``, in an entry for a service's id."""
 

@@ -43,7 +43,10 @@ LEVEL_11 = 11
 LEVEL_12 = 12
 LEVEL_13 = 13
 LEVEL_14 = 14
-ADVICE = "upgrade every manager; if swarm_agent_feature_level is set, remove it and run swarm.cluster.site"
+ADVICE = (
+    "upgrade every manager; if swarm_agent_feature_level is set, remove it and run the playbook "
+    "swarm.cluster.site"
+)
 
 
 class Level(NamedTuple):
@@ -199,7 +202,7 @@ LEVELS: dict[int, Level] = {
             "warnings about routes that give only 4xx after a release",
             "stopped services, and the deletion of a stack's volumes",
             "verifications that load a database's dump",
-            "backups that are copies of one instant",
+            "backups that are point-in-time copies",
             "restores of a stack that fetch every volume before they replace any",
             "restores that first check the task for data in anonymous volumes",
             "services that finish when they exit with 0 by themselves",
@@ -271,7 +274,7 @@ def too_low(own: int, cluster: int, who: str = "this manager") -> str:
     """What to tell the operator of a manager whose level is below the cluster's; "" if it is not."""
     if own >= cluster:
         return ""
-    known = f"{who} knows feature level {own}, the swarm is at level {cluster}"
+    known = f"{who} supports feature level {own}, but the swarm is at level {cluster}"
     if cluster <= latest():
         return f"{known}: raise or remove feature_level in its agent.toml and restart it, or upgrade it"
     return (

@@ -195,6 +195,6 @@ def list_written(spec: ServiceSpec) -> set[str]:
 
 def describe_unmounted(mount: Mount) -> str:
     return (
-        f"the data of {normalize(mount.target)} is no longer mounted: it stays in volume "
-        f"{(mount.source or '').replace(_PER_SLOT, '_SLOT')}, which swarmctl volume ls shows"
+        f"the data of {normalize(mount.target)} is no longer mounted, but is kept in volume "
+        f"{(mount.source or '').replace(_PER_SLOT, '_SLOT')}, which swarmctl volume ls lists"
     )

@@ -67,8 +67,8 @@ def scope_of(text: str) -> str:
     parsed = parse_image(f"{domain}/{path or 'any'}")
     if not _names_a_registry(domain) or parsed is None or parsed.tag or parsed.digest:
         raise InvalidSpec(
-            f"{text!r} is not a registry: write its host name, with the port if there is one, such as registry.example.com:5000, or {HUB}; "
-            "a part of it may follow, such as registry.example.com/team",
+            f"{text!r} is not a registry. Write a host name with an optional port and path, such as "
+            f"registry.example.com:5000, registry.example.com/team or {HUB}",
             "Server",
         )
     return f"{domain}{slash}{path}"

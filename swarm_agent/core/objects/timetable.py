@@ -74,7 +74,7 @@ class Timetable(NamedTuple):
         except (CronSimError, StopIteration) as err:
             raise BadTimetable(f"schedule {cron!r} is never due: no such date exists") from err
         if first > _CHECK_UNTIL:
-            raise BadTimetable(f"schedule {cron!r} is not due for more than nine years at a time")
+            raise BadTimetable(f"schedule {cron!r} has gaps of more than nine years between runs")
         return Timetable(expression, parts[0].startswith("*") or parts[1].startswith("*"), zone)
 
     def after(self, now: int) -> int:

@@ -27,5 +27,6 @@ def format_shrinking(id_: str, size: int, former_id: str, former_size: int) -> s
     if size * 10 >= former_size:
         return f"the dump in backup {id_} has less than a tenth of its size in backup {former_id}"
     return (
-        f"backup {id_} has only {format_bytes(size)}, after {format_bytes(former_size)} in backup {former_id}"
+        f"backup {id_} has only {format_bytes(size)}, but the earlier backup {former_id} had "
+        f"{format_bytes(former_size)}"
     )

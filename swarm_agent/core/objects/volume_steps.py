@@ -120,7 +120,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     protected_backups: tuple[str, ...] = ()  # ``forget`` keeps these ids, also of ``companions``
     owner: BackupOwner | None = None  # level 11
     accepts_size: bool = False  # level 11: as in ``VolumeOperation``
-    may_freeze: bool = False  # level 12: ``backup`` may make a copy of one instant
+    may_freeze: bool = False  # level 12: ``backup`` may make a point-in-time copy
     read_only: bool = False  # level 11: nothing may be written to the repository, not even a lock
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``

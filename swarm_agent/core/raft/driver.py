@@ -247,7 +247,9 @@ class Driver:
                     self.core.step(item)
         except LostEntries as error:
             self.fail(
-                LogCorrupt(f"the log was damaged: {error}, though they were durable once; rejoin this node")
+                LogCorrupt(
+                    f"the log was damaged: {error}, although they had been written to disk; rejoin this node"
+                )
             )
             return
         except Exception as error:  # noqa: BLE001

@@ -30,7 +30,8 @@ def stand_alone(store: Log, recovered: Recovered, me: Member) -> Recovered:
     snapshot = recovered.snapshot
     if snapshot is None and not recovered.entries:
         raise MembershipRefused(
-            "this manager's log is empty: there is nothing to continue with. Use another manager, or recover from a backup"
+            "this manager's log is empty, so it has no state to continue from. Use another manager, or "
+            "recover from a backup"
         )
     conf = snapshot.conf if snapshot is not None else ConfState()
     covered = snapshot.index if snapshot is not None else 0
@@ -61,7 +62,7 @@ def begin_from(
     The log continues at the index of ``meta``, because versions of rows are log indexes and must keep growing.
     """
     if not recovered.is_new:
-        raise MembershipRefused("there is a log already: recover the backup on a host without one")
+        raise MembershipRefused("this host already has a Raft log: recover the backup on a host without one")
     former = tuple(m for m in (*meta.conf.members, *meta.conf.removed) if m.raft_id != me.raft_id)
     begin = SnapshotMeta(meta.index, meta.term, ConfState((me,), former))
     kept = tuple(pieces)

@@ -89,7 +89,7 @@ class RaftNode:
             lambda: Log.open(disk, owner, codec=codec, segment_bytes=config.segment_bytes)
         )
         if recovered.is_new and known:
-            raise LogCorrupt("the log is missing, though this member had one; rejoin this node")
+            raise LogCorrupt("the log is missing, although this member had one; rejoin this node")
         if recovered.is_new and bootstrap is not None:
             entry = Entry(1, 1, EntryKind.CONF, encode_change(ConfChange(bootstrap)))
             state = HardState(1, 0, 1)

@@ -332,7 +332,7 @@ class RpcServer:
         assert self._front is not None
         caller = self._front.subject_of(context.peer())
         if caller is None:
-            raise PermissionDenied("Permission denied: this connection did not come through the front")
+            raise PermissionDenied("Permission denied: this connection bypassed the agent's TLS listener")
         check_caller(caller, method, self._allow)
         return caller
 

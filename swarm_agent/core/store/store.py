@@ -215,7 +215,8 @@ class Store:
             if (found := entry_digest(data)) == self._skipped[index]:
                 return self._skip(index, found)
             log.warning(
-                "skip_entries names %d:%s, but entry %d is %s: it is not skipped. The setting is wrong, or left over from another log",
+                "skip_entries names %d:%s, but entry %d has the digest %s, so it is not skipped. The "
+                "setting is wrong, or left over from another log",
                 index, self._skipped[index], index, found,
             )  # fmt: skip
         try:

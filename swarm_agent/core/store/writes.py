@@ -18,9 +18,10 @@ class CannotApply(Exception):
 
     def __init__(self, index: int, data: bytes, cause: Exception) -> None:
         super().__init__(
-            f"log entry {index} cannot be applied ({type(cause).__name__}: {cause}). This is a bug, and every manager stops here. Install a release that has "
-            f'repaired it, or have all managers do without the entry: set skip_entries = ["{index}:{entry_digest(data)}"] in agent.toml '
-            "(swarm_agent_skip_entries) on each of them, and restart their agents"
+            f"log entry {index} cannot be applied ({type(cause).__name__}: {cause}). This is a bug, and "
+            "every manager stops at this entry. Install a release that fixes the bug. To skip the entry "
+            f'instead, set skip_entries = ["{index}:{entry_digest(data)}"] in agent.toml '
+            "(swarm_agent_skip_entries) on every manager, and restart their agents"
         )
 
 

@@ -32,7 +32,7 @@ def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
 def read_written(path: Path, parse: Parser = bytes) -> bytes:
     """The content that was last written, even if one of the two files is damaged, missing or unreadable. Raises FileNotFoundError if there is none, OSError if
     neither can be read. A newer file counts only if ``parse`` accepts it."""
-    why: OSError = FileNotFoundError(f"{path} is missing, and has no copy")
+    why: OSError = FileNotFoundError(f"{path} is missing, and has no backup copy")
     try:
         found: bytes | None = path.read_bytes()
     except FileNotFoundError:

@@ -41,13 +41,13 @@ async def parse_start(backend: Reader, request: Request) -> ChangeDepartures:
     body = normalise(parse_json(await request.body() or b"{}"), DeparturesRequest)
     absent, lost, is_plan = body.absent or (), body.lost or (), flag(request, "plan")
     if not absent and not lost:
-        raise HttpError(400, "Absent and Lost are both empty: they name the nodes that leave")
+        raise HttpError(400, "the request names no node: list the leaving nodes in the field Absent or Lost")
     if both := set(absent).intersection(lost):
         raise HttpError(400, f"node {min(both)} cannot be both absent and lost")
     if body.assume and not is_plan:
-        raise HttpError(400, "Assume is only for a plan: join the hosts first")
+        raise HttpError(400, "the field Assume is allowed only in a plan: join those hosts first")
     if len(body.assume or ()) > MAX_ASSUMED:
-        raise HttpError(400, f"Assume has more than {MAX_ASSUMED} hosts")
+        raise HttpError(400, f"the field Assume lists more than {MAX_ASSUMED} hosts")
     return ChangeDepartures(
         DepartureRequest(
             action="plan" if is_plan else "start",
@@ -73,7 +73,9 @@ async def parse_cancel(backend: Reader, request: Request) -> ChangeDepartures:
 
 def _parse_host(host: AssumedHost) -> AssumedNode:
     if not host.hostname or host.role not in (None, "manager", "worker"):
-        raise HttpError(400, "each entry of Assume needs a Hostname, and its Role is manager or worker")
+        raise HttpError(
+            400, "each entry of the field Assume needs a Hostname, and a Role of manager or worker"
+        )
     return AssumedNode(hostname=host.hostname, role=host.role or "worker", labels=host.labels or {})
 
 

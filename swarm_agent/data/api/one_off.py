@@ -44,7 +44,7 @@ async def parse_create(backend: Reader, request: Request, wanted: str) -> Create
     if not any((body.entrypoint or body.cmd)[:1]):
         raise HttpError(400, "the command is empty")
     if not 0 <= body.slot < 1 << 31:
-        raise HttpError(400, "Slot is not the number of a replica")
+        raise HttpError(400, "the field Slot must be the number of a replica")
     return CreateOneOff(
         wanted, body.cmd, body.entrypoint, body.env, body.user, body.working_dir, body.tty, body.slot
     )

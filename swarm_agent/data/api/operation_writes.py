@@ -165,11 +165,12 @@ def complete_backup(
         name = names[-1]  # whose backups are wanted
         if name not in managed.list_names(store) and not data_map.list_users(store, name):
             raise InvalidSpec(
-                f"there is no volume {name}: {managed.suggest_name(store, name) if suggests else _SEE_LIST} "
-                "(the backups of a removed volume need a repository and a secret)"
+                f"there is no volume {name}: "
+                f"{managed.suggest_name(store, name) if suggests else _SEE_LIST}. To reach the backups of a "
+                "removed volume, name their repository and secret"
             )
         raise InvalidSpec(
-            f"no service configures backups of volume {names[0]}: give a repository and a secret"
+            f"no service configures backups of volume {names[0]}: name their repository and secret"
         )
     return backup
 
@@ -237,7 +238,9 @@ async def record_damage(backend: Leader, command: ReportBackupDamage) -> Respons
     report = VolumeReport(id="", damage=command.error)
     while volume := backend.store.volumes.get(command.volume):
         if backup_retention.may_have_deleted(volume, command.since):
-            raise FailedPrecondition("retention has changed the repository meanwhile: repeat the command")
+            raise FailedPrecondition(
+                "old backups were deleted from the repository during this command: run it again"
+            )
         changed = verification.record_damage(
             backend.store, volume, step, report, backend.manager.replica.now()
         )

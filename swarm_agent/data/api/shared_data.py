@@ -108,4 +108,4 @@ def _list_mounts(spec: ServiceSpec) -> Iterable[WritableMount]:
 def _shorten(lines: Iterable[str]) -> list[str]:
     unique = list(dict.fromkeys(lines))
     more = len(unique) - MAX_NAMED
-    return [*unique[:MAX_NAMED], f"and {more} more about shared data"] if more > 0 else unique
+    return [*unique[:MAX_NAMED], f"and {more} more warnings about shared data"] if more > 0 else unique

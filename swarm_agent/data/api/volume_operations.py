@@ -112,7 +112,7 @@ R = TypeVar("R", bound=DryRunVolumeRequest)
 async def parse_move(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, MoveVolumeRequest)
     if not body.node:
-        raise HttpError(400, "Node is missing: it names the node to move the volume to")
+        raise HttpError(400, "the field Node is required: name the node to move the volume to")
     return _build(wanted, "move", body, source=body.source or "")
 
 
@@ -182,7 +182,9 @@ async def parse_stack_restore(backend: Reader, request: Request, wanted: str) ->
         raise Unimplemented("restoring a stack at once needs feature level 12: upgrade every manager")
     body = await _read(backend, request, RestoreStackRequest)
     if not body.volumes:
-        raise HttpError(400, "Volumes is missing: it gives each volume latest or the id of a backup")
+        raise HttpError(
+            400, "the field Volumes is required: map each volume to latest or to the id of a backup"
+        )
     return StartVolumeOperation(
         "",
         "restore",
@@ -199,7 +201,9 @@ async def parse_stack_restore(backend: Reader, request: Request, wanted: str) ->
 
 def require_restore_plans(backend: Reader) -> None:
     if backend.store.feature_level < features.LEVEL_13:  # the leader might ignore a part of the request
-        raise Unimplemented(f"plans of restores and OnlyLost need feature level 13: {features.ADVICE}")
+        raise Unimplemented(
+            f"plans of restores and the field OnlyLost need feature level 13: {features.ADVICE}"
+        )
 
 
 def _parse_condition(backend: Reader, body: _RestoreRequest) -> dict[str, Any]:
@@ -220,9 +224,11 @@ def _build_copy_restore(
     if backend.store.feature_level < features.LEVEL_7:
         raise Unimplemented("restoring a kept copy needs feature level 7: upgrade every manager")
     if body.backup_of or body.repository or body.secret or body.env_secret:
-        raise HttpError(400, "a kept copy is restored without a repository, secrets or another volume's name")
+        raise HttpError(
+            400, "the restore of a kept copy takes no repository, secrets or name of another volume"
+        )
     if body.only_lost:
-        raise HttpError(400, "OnlyLost applies to backups, not to a kept copy")
+        raise HttpError(400, "the field OnlyLost applies to backups, not to a kept copy")
     if not _NAME.fullmatch(copy):
         raise HttpError(400, f"{copy!r} is not the name or number of a kept copy: see swarmctl volume ls")
     return _build(name, "restore", body, copy=copy, alone=bool(body.alone))
@@ -235,7 +241,7 @@ async def parse_prune(backend: Reader, request: Request, wanted: str) -> StartVo
 async def parse_remove(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, RemoveVolumeRequest)
     if body.source and backend.store.feature_level < features.LEVEL_12:  # the leader might ignore it
-        raise Unimplemented("From needs feature level 12: upgrade every manager")
+        raise Unimplemented("the field From needs feature level 12: upgrade every manager")
     return _build(wanted, "remove", body, source=body.source or "")
 
 

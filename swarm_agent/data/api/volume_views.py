@@ -154,7 +154,7 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     ``ShrunkFrom``, ``FormerSize``: if it has suddenly shrunk, the last backup that had not, and its size.
     ``Empty``: in a list of backups, whether it is a dump of a few bytes whose size nobody has accepted.
     ``Load``: in that list, the ``State`` of the volume's last load or failed load, if it was of this backup.
-    ``Instant``: in ``LastBackup``, the cost of its copy of one instant, if it needed one.
+    ``Instant``: in ``LastBackup``, the cost of its point-in-time copy, if it needed one.
     ``Fallback``: ``instant`` if such a copy replaced a dump, or ``files`` if that copy was impossible.
     """
 

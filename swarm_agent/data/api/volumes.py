@@ -67,7 +67,7 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
 async def parse_use(backend: Reader, request: Request, wanted: str) -> SelectVolumeCopy:
     body = normalise(parse_json(await request.body()), UseVolumeRequest)
     if not body.node:
-        raise HttpError(400, "Node is missing: it names the node whose copy to use")
+        raise HttpError(400, "the field Node is required: name the node whose copy to use")
     _check_level(backend.store)
     return SelectVolumeCopy(wanted, body.service or "", body.slot, body.node, bool(body.allow_empty))
 

@@ -38,7 +38,7 @@ from swarm_agent.data.operations.steps import RETRY, compute_retry_delay
 MAX_REASONS = 3  # in an obstacle
 RETRY_AFTER_STOP = MINUTE
 RETRY_AFTER_START = 10 * MINUTE  # the tasks did not start on the target, which is unlikely to change soon
-_LEAVE = "To leave it behind, use swarmctl node remove --leave-data"
+_LEAVE = "To leave the data behind, use swarmctl node remove --leave-data"
 
 
 def plan_node(scope: DepartureScope, node: Node) -> LeavingPlan:
@@ -104,8 +104,10 @@ class _AbsentNode(LeavingDraft):
         if any(has_copy(node, name) for node in self._scope.list_staying()):
             self._notes.append(f"{self._host} keeps its own copy of {what}")
         else:
-            remedy = "Let the service run on a staying node, and copy the files into its volume there"
-            self._refuse("global-volume", name, f"{what} is on no staying node, and cannot move", remedy)
+            remedy = "Run the service on a node that stays, and copy the files into its volume there"
+            self._refuse(
+                "global-volume", name, f"{what} cannot be moved, and no node that stays has a copy", remedy
+            )
 
     def _add_path(self, path: str, service: Service) -> None:
         if defaults.is_global(service.spec):
@@ -117,7 +119,7 @@ class _AbsentNode(LeavingDraft):
             "host-path",
             path,
             f"service {service.spec.name} writes to host path {path} on {self._host}, which cannot move",
-            "Put its files into a named volume, or copy them to a staying node and run the service there",
+            "Put the files into a named volume, or copy them to a node that stays and run the service there",
         )
 
     def _add_anonymous(self) -> None:
@@ -209,16 +211,18 @@ class _AbsentNode(LeavingDraft):
         if not project_files.is_unchanged(self._view, volume.name, self._node):
             return False
         if invalid_node(self._node):
-            self._waiting.append(f"no staying node has taken the project's files in {volume.name} yet")
+            self._waiting.append(
+                f"the project's files in {volume.name} have not been copied to a node that stays yet"
+            )
         return True
 
     def _advise(self, volume: NeededVolume) -> str:
         if len(data_map.list_claimed(self._view, volume.name)) > 1:
             return (
-                "Its writers have separate copies: choose a staying one for this node's slots with "
-                f"swarmctl volume use {volume.name} NODE --service SERVICE --slot SLOT"
+                "Several nodes have a copy. For each replica on this node, choose a copy on a node that "
+                f"stays, with swarmctl volume use {volume.name} NODE --service SERVICE --slot SLOT"
             )
-        return "Change that, or add a node that suits the service, and repeat the request"
+        return "Remove that obstacle, or add a node that can run the service, and repeat the request"
 
     def _add_move(self, bundle: list[NeededVolume]) -> list[str]:
         """Plan one operation. Return why no node accepts it, or nothing."""
@@ -269,7 +273,7 @@ class _AbsentNode(LeavingDraft):
     def _describe(self, members: list[ManagedVolume], target_id: str) -> DataTransfer:
         transfer = self._begin_transfer("move", members, target_id)
         route = f"from {self._host} to {managed.get_hostname(self._view, target_id)}"
-        stop = f", with one stop of {join_names(transfer.services)}" if transfer.services else ""
+        stop = f", which stops {join_names(transfer.services)} once" if transfer.services else ""
         return transfer._replace(text=f"move {join_names(transfer.volumes)} {route}{stop}")
 
     def _list_targets(self, names: list[str], failed: str) -> list[Node]:

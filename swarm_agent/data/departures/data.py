@@ -33,9 +33,9 @@ from swarm_agent.data.map import claims, data_map, homes, other_copies, task_dat
 from swarm_agent.data.map.data_map import PlaceEvidence
 
 _REMAINS = {
-    "current": "the only current data of volumes that are not in use",
-    "unrecorded": "volumes that no task needs there",
-    "diverged": "copies with data that the current ones may lack, and the swarm forgets them",
+    "current": "the only current copies of volumes that are not in use",
+    "unrecorded": "volumes that no task needs on that host",
+    "diverged": "older copies with data that the current ones may lack. The swarm stops tracking them",
     "moved": "earlier copies of volumes",
 }
 
@@ -137,7 +137,7 @@ def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[
     for kind, name in _list_remains(view, node, known):
         found[kind].append(name)
     for name in found["left"]:
-        text = f"{host} has earlier data of volume {name}, which the present copy lacks, so do not wipe it"
+        text = f"do not wipe {host}: it has earlier data of volume {name}, which the current copy lacks"
         yield text if lost_node(node) else f"{text}. {_format_return(view, node, name)}"
     yield from (
         f"{host} keeps {text}: {join_names(found[kind])}" for kind, text in _REMAINS.items() if found[kind]
@@ -145,7 +145,7 @@ def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[
     for path, service, is_current in homes.list_path_uses(view, node.id):
         if not is_current:
             what = f"host path {path} of service {service.spec.name}"
-            yield f"{host} may have data in {what}: check that before you wipe it"
+            yield f"{host} may have data in {what}: check it before you wipe the host"
 
 
 def _list_remains(view: View, node: Node, known: Container[str]) -> Iterator[tuple[str, str]]:

@@ -78,7 +78,11 @@ class _LostNode(LeavingDraft):
     def plan(self) -> LeavingPlan:
         view, node = self._view, self._node
         needed = data.list_needed(view, node)
-        self._waiting += [] if node.status.fenced else ["its lease has not ended yet"]
+        self._waiting += (
+            []
+            if node.status.fenced
+            else ["its tasks may still be running, because its lease has not expired yet"]
+        )
         self._review_operations()
         for bundle in data.list_bundles(needed):
             self._add_bundle(bundle)
@@ -89,15 +93,15 @@ class _LostNode(LeavingDraft):
             if defaults.is_global(service.spec):
                 self._notes.append(text)
             else:
-                remedy = "To go on without its data, create the directory on a staying node"
+                remedy = "To go on without its data, create the directory on a node that stays"
                 self._refuse("host-path", path, f"{text}. {remedy}", may_leave=True)
         held = (one for one in view.images.all() if is_uploaded(one.id) and node.id in one.holders)
         if images := sorted(one.id for one in held if not any(map(self._is_spared, one.holders))):
             self._notes.append(f"only lost hosts have {join_names(images)}: build or upload them again")
         if unleased := sorted(filter(self._may_be_written, self._planned)):
             self._notes.append(
-                f"{self._host} keeps its copy of {join_names(unleased)}, and the swarm forgets it. If the "
-                "host is only cut off, tasks still write to that copy, and the stated loss is too small"
+                f"the swarm no longer tracks the copy of {join_names(unleased)} on {self._host}. If that "
+                "host is only cut off, its tasks still write to that copy, and more is lost than stated"
             )
         known = {*self._planned, *(volume.name for volume in needed)}
         self._notes += data.list_left_behind(view, node, known)
@@ -149,7 +153,7 @@ class _LostNode(LeavingDraft):
         if not project_files.is_unchanged(self._view, volume.name, self._node):
             return False
         self._losses.append(VolumeLoss(volume=volume.name, method="project-files", target=""))
-        self._waiting.append(f"no node suits the tasks of volume {volume.name} yet: see swarmctl doctor")
+        self._waiting.append(f"no node can run the tasks of volume {volume.name} yet: see swarmctl doctor")
         return True
 
     def _book(self, bundle: list[NeededVolume]) -> None:
@@ -179,7 +183,9 @@ class _LostNode(LeavingDraft):
             raise _Refusal("standby-down", text)
         members = self._scope.planner().plan_failover(volume, "", ANY_LOSS, force=True)
         if healthy := [one.id for one in members if not managed.is_lost(view, one)]:
-            raise FailedPrecondition(f"its failover would also rewind {join_names(healthy)}")
+            raise FailedPrecondition(
+                f"its failover would also return {join_names(healthy)} to an earlier snapshot"
+            )
         # A backup is better than the empty volume that one without standbys would get.
         self._add_planned([m for m in members if _get_operation(m).snapshot or not self._find_backup_time(m)])
 
@@ -201,7 +207,8 @@ class _LostNode(LeavingDraft):
             if lost_node(view.nodes.get(node_id)):
                 host = managed.get_hostname(view, node_id)
                 self._notes.append(
-                    f"{host} has a snapshot of volume {name}, but is down: start it to use that"
+                    f"{host} has a snapshot of volume {name}, but is down: start the host to use that "
+                    "snapshot"
                 )
         if not members or managed.list_promotable(view, members[0]):
             return
@@ -253,7 +260,8 @@ class _LostNode(LeavingDraft):
         if is_inherited or len(backups) < len(members) or len({one.at for one in backups.values()}) > 1:
             names = join_names([volume.id for volume in members])
             text = (
-                f"the last backups of {names} may be from different times. For the last common one, {restore}"
+                f"the last backups of {names} may be from different times. To use the last backup that they "
+                f"have in common, {restore}"
             )
             raise _Refusal("no-copy", text)
         return {name: backup.id for name, backup in backups.items()}
@@ -324,7 +332,7 @@ class _LostNode(LeavingDraft):
         text = f"volume {name} of {services} is on {self._host}, and has "
         if standbys := list(filter(self._is_spared, other_copies.list_nodes(view, name, "standby"))):
             hosts = join_names(sorted(managed.get_hostname(view, node_id) for node_id in standbys))
-            text += f"a snapshot on {hosts}, but its group has none from one instant"
+            text += f"a snapshot on {hosts}, but the volumes of its group have no snapshot from the same time"
         elif (source := lookups.choose_source(view, name)) != name:
             text += f"backups under its former name {source}"
         else:

@@ -71,7 +71,7 @@ def _describe_tasks(view: View, node: Node) -> str:
     if not tasks or (lost_node(node) and node.status.fenced):
         return ""
     if lost_node(node):
-        return "its lease has not ended yet"
+        return "its tasks may still be running, because its lease has not expired yet"
     task = min(tasks, key=lambda one: (not at_work(one), one.service_name, one.slot))
     successors = (t for t in view.tasks.by("service", task.service_id) if t.replaces == task.id)
     errors = [f": {other.status.err}" for other in successors if other.status.err]
@@ -108,5 +108,5 @@ def _find_sole_image(view: View, node: Node, staying: set[str]) -> str:
     for image in view.images.all():
         if node.id in image.holders and is_uploaded(image.id) and staying.isdisjoint(image.holders):
             errors = (f": {error}" for id_, error in sorted(image.errors.items()) if id_ in staying)
-            return f"no staying manager has a copy of image {image.id} yet{next(errors, '')}"
+            return f"no remaining manager has a copy of image {image.id} yet{next(errors, '')}"
     return ""

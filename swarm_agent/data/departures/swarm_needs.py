@@ -21,9 +21,9 @@ def list_obstacles(scope: DepartureScope) -> Iterator[DepartureObstacle]:
     managers = [node for node in staying if node.spec.role == "manager"]
     down = [node.description.hostname for node in managers if lost_node(node)]
     if not managers:
-        yield DepartureObstacle("", "managers", "no manager would stay: promote or add one first")
+        yield DepartureObstacle("", "managers", "no manager would remain: promote or add one first")
     elif 2 * len(down) >= len(managers):
-        text = f"the staying managers would have no quorum: start or remove {', '.join(down)}"
+        text = f"the remaining managers would have no quorum: start or remove {', '.join(down)}"
         yield DepartureObstacle("", "managers", text)
 
 
@@ -47,7 +47,7 @@ def list_notes(scope: DepartureScope, node: Node) -> Iterator[str]:
     view, host, staying = scope.view, node.description.hostname, scope.list_staying()
     is_last_proxy = is_proxy(node.spec.labels) and not any(is_proxy(one.spec.labels) for one in staying)
     if is_last_proxy and any(HOSTS_LABEL in service.spec.labels for service in view.services.all()):
-        yield f"{host} is a proxy host, and no staying node is one, so nothing will serve the routes"
+        yield f"{host} is the last proxy host, so no host will serve the routes after it has left"
     if all(_is_down(scope, id_) for id_ in scope.leaving) and node.id == min(scope.leaving):
         # These refuse only the removal of a node that is up.
         yield from standby_needs.list_shortfalls(view, {one.id for one in staying}, offers_opt_out=False)
@@ -57,7 +57,10 @@ def list_notes(scope: DepartureScope, node: Node) -> Iterator[str]:
     managers = [one for one in staying if one.spec.role == "manager"]
     for other in (one for one in staying if lost_node(one)) if node.spec.role == "manager" else ():
         if managers and all(manager.created_at > other.status.since for manager in managers):
-            yield f"{other.description.hostname} is down and knows no staying manager, so it must join again"
+            yield (
+                f"{other.description.hostname} is down and has the address of no remaining manager, so it "
+                "will have to join again"
+            )
 
 
 def list_unplaceable(
@@ -77,7 +80,9 @@ def list_unplaceable(
         is_free = at_work(task) and not any(name in moving for name in get_mounts(view, task))
         if is_free and (misfit := _place(scope, service, task.slot)):
             refused.add(service.id)
-            text = f"no staying node accepts {service.spec.name}: {misfit}. Change the service, or add a node"
+            text = (
+                f"no remaining node can run {service.spec.name}: {misfit}. Change the service, or add a node"
+            )
             yield DepartureObstacle(node.id, "no-node", text)
 
 

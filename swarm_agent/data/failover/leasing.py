@@ -54,7 +54,7 @@ def describe_unleased(view: View, volume: ManagedVolume) -> str:
             continue
         obstacle = _find_obstacle(view, task)
         if not obstacle and lost_node(view.nodes.get(task.node_id)):
-            obstacle = "its node was lost before it took one"
+            obstacle = "its node went down before the task got a lease"
         if obstacle:
             return f"a task of {task.service_name} writes to it without a lease, because {obstacle}"
     return ""
@@ -91,5 +91,5 @@ def _find_obstacle(view: View, task: Task) -> str:
     if node is not None and node.feature_level < features.LEVEL_12:
         return f"{node.description.hostname} is below feature level {features.LEVEL_12}: upgrade it"
     if revision is not None and revision.host_pid:
-        return "it has the host's process ids: remove that setting, or mount the volume read-only"
+        return "it shares the host's process ids. Remove that setting, or mount the volume read-only"
     return ""

@@ -96,5 +96,5 @@ def find_obstacle(spec: ServiceSpec) -> str:
     if needs_several_nodes(spec) and not all(".Task.Slot" in (m.source or "") for m in list_local_data(spec)):
         return f"the replicas of {spec.name} cannot share a node: put {{{{.Task.Slot}}}} in the volume's name"
     if foreign := [one.source for one in list_local_data(spec) if classify_mount(one).digest]:
-        return f"Docker does not hold the data of volume {foreign[0]}, which has driver options"
+        return f"volume {foreign[0]} has driver options, so its data is stored outside Docker"
     return ""

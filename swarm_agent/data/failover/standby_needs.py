@@ -140,7 +140,9 @@ def check_services(view: View, specs: Iterable[ServiceSpec]) -> None:
             steps += more
     managers = count_managers(view.nodes.all())
     if managers < MANAGERS and any(policy.failover == "auto" for _, policy in gaining):
-        causes.append(f"a swarm outlives a server only with {MANAGERS} managers, and this one has {managers}")
+        causes.append(
+            f"a swarm needs {MANAGERS} managers to survive the loss of a server, and this one has {managers}"
+        )
         steps.append(f"list {MANAGERS} hosts in the inventory's group managers")
     if causes:
         raise FailedPrecondition(

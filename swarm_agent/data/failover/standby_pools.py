@@ -81,7 +81,10 @@ def _correct(
 
 def _end_deletions(volume: ManagedVolume, node_id: str, host: str) -> ManagedVolume:
     """A replication is dropped instead of failed, so that it does not count against the standby."""
-    error = f"{host} has other snapshots than were recorded: see swarmctl volume ls, and repeat the request"
+    error = (
+        f"the snapshots on {host} differ from those that the swarm has recorded: check swarmctl volume ls, "
+        "and repeat the request"
+    )
     operations = (
         replace(one, error=error)
         if one.target == node_id and one.steps[0] in ("copy", "sync", "prune")

@@ -36,7 +36,9 @@ def choose(view: View, volume: ManagedVolume, policy: VolumePolicy | None, now: 
         return None
     if not volume.replicated:
         adoption = volume.results.get("adopt")
-        return Switchover(obstacle=(adoption and adoption.error) or "it is not in the pool yet")
+        return Switchover(
+            obstacle=(adoption and adoption.error) or "it has not been copied into the volume pool yet"
+        )
     users = data_map.list_group_users(view, data_map.list_group(view, volume.id))
     nodes = filter(None, (view.nodes.get(standby.node_id) for standby in volume.standbys))
     lacking = {node.id for node in nodes if fit.is_lacking(view, users, node)} if volume.standbys[1:] else ()

@@ -270,7 +270,7 @@ def format_location(view: View, volume: ManagedVolume) -> str:
     if not lost_node(node) and is_missing(view, volume):
         return f'volume "{volume.id}" is missing on node {volume.hostname}'
     if not lost_node(node) and owners.is_rewound(view, volume):
-        return f'the pool of node {volume.hostname} lacks writes to volume "{volume.id}" that were replicated'
+        return f'the copy of volume "{volume.id}" on node {volume.hostname} is older than its standby\'s copy'
     state = "no longer in the swarm" if node is None else state_of(node)
     return f'volume "{volume.id}" is on node {volume.hostname}' + (f", which is {state}" if state else "")
 
@@ -281,8 +281,8 @@ def find_last_standbys(view: View, volume: ManagedVolume) -> str:
     if not hosts or not is_lost(view, volume):
         return ""
     return (
-        f"the standby on {', '.join(hosts)} may have the last copy of volume {volume.id}: "
-        "keep it with swarmctl volume failover"
+        f"the standby on {', '.join(hosts)} may have the last copy of volume {volume.id}: to keep it, run "
+        f"swarmctl volume failover {volume.id}"
     )
 
 

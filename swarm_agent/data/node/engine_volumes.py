@@ -91,9 +91,9 @@ class EngineVolumes:
             if "has active mounts" not in str(error):
                 raise
             raise VolumeError(
-                f"the Docker Engine has miscounted the mounts of volume {volume.name} since it restarted, "
-                "as Engine 20.10 does: run systemctl restart docker on this node, which stops no container, "
-                "and try again"
+                f"Docker Engine has lost count of the mounts of volume {volume.name}, which is a bug of "
+                "Engine 20.10 after a restart. Run systemctl restart docker on this node, which stops no "
+                "container, and try again"
             ) from error
 
     async def release(self, volume: EngineVolume) -> None:

@@ -128,8 +128,8 @@ def check_space(path: Path, needed: int = 0) -> None:
     if usage.free < max(needed, 0) + reserve:
         more = f", the copy needs {-(-needed // MIB)} MiB" if needed > 0 else ""
         raise VolumeError(
-            f"not enough space in {path}: {usage.free // MIB} MiB are free{more} "
-            f"and {reserve // MIB} MiB must stay free"
+            f"not enough space in {path}: {usage.free // MIB} MiB are free{more}, and {reserve // MIB} MiB "
+            "must stay free"
         )
 
 

@@ -49,7 +49,7 @@ class FreezeOutlasted(VolumeError):
     """The containers were thawed before the work was done."""
 
     def __init__(self, limit: float) -> None:
-        super().__init__(f"the snapshots took longer than the {limit:.1f} s that the task may be frozen")
+        super().__init__(f"the snapshots took too long: the task may be frozen for at most {limit:.1f} s")
         self.limit = limit
 
 
@@ -94,8 +94,8 @@ async def _wait_for_gap(engine: Engine, ids: Sequence[str]) -> tuple[list[Mappin
             return found, limit
         if overdue:
             raise VolumeError(
-                "freezing the task for a snapshot could make it unhealthy: its health check is failing, or "
-                "needs a longer interval or more retries"
+                "the task was not frozen for a snapshot, because that could make it unhealthy. Its health "
+                "check is failing, or needs a longer interval or more retries"
             )
         await asyncio.sleep(GAP_POLL_S)
 

@@ -56,7 +56,7 @@ async def _move(engine: Engine, files: MountFolders, anonymous: str, mount: Moun
         if volume.get("Options") or volume["Driver"] != "local":
             raise Unavailable(
                 f"cannot move the data of {mount.target} from volume {anonymous} into volume {name}, which "
-                f"has driver options: copy the data, and remove the slot's stopped containers"
+                "has driver options. Copy the data yourself, and remove the replica's stopped containers"
             )
         return Path(volume["Mountpoint"])
 
@@ -77,5 +77,6 @@ async def describe_unkept(engine: Engine, task: Task, template: TaskTemplate, lo
     facts = parse_facts((await engine.call("GET", f"/images/{local_image}/json")).get("Config"))
     paths = ", ".join(kept_volumes.list_unkept(task.service_labels, template, facts.volumes))
     return paths and (
-        f"deploy again to keep the data in {paths}: the last deployment could not read the image's volumes"
+        f"not started: {paths} needs a volume, because the last deployment could not read the image's "
+        "volumes. Deploy again to add it"
     )

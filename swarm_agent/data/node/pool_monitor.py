@@ -127,14 +127,18 @@ class PoolMonitor:
     async def check(self, name: str) -> None:
         """Raise Unavailable unless the pool has the snapshots that the leader assumes."""
         if name in self._expected and name in (await self._compare()).unexpected:
-            raise Unavailable(f"volume {name} has other snapshots here than were recorded")
+            raise Unavailable(
+                f"the snapshots of volume {name} on this node differ from those that the swarm has recorded"
+            )
         if name not in (self._confirmed or ()):
             return
         state = await self._compare()
         if state.fault in (MISSING, UNREADABLE):
             raise Unavailable(f"volume {name} is in this node's pool, which is {state.fault}")
         if name in state.older:
-            raise Unavailable(f"volume {name} is older here than on its standby: see swarmctl doctor")
+            raise Unavailable(
+                f"this node's copy of volume {name} is older than its standby's copy: see swarmctl doctor"
+            )
 
     async def _compare(self) -> PoolState:
         async with self._reading:

@@ -145,9 +145,9 @@ class VolumeStorage:
         if volume is not None:
             if step.existing == "fail":
                 raise VolumeError(
-                    f"another volume named {step.volume} already exists on this node: "
-                    "choose another node, or check that nobody needs that volume's data, and delete it there "
-                    "with docker volume rm"
+                    f"another volume named {step.volume} already exists on this node. Choose another node. "
+                    "If nobody needs that volume's data, you can instead delete it there with docker volume "
+                    "rm"
                 )
             check_plain(volume)
             users = await self.volumes.list_users(volume) if step.is_new_node else []
@@ -158,9 +158,9 @@ class VolumeStorage:
                 )
         elif step.existing == "fail" and (pool := self._find_in_pool(step.volume)) and pool.live.exists():
             raise VolumeError(
-                f"this node's pool has data of an earlier volume named {step.volume}: "
-                "choose another node, or check that nobody needs that data, and delete it with "
-                f"btrfs subvolume delete {pool.live}"
+                f"this node's pool has data of an earlier volume named {step.volume}. Choose another node. "
+                "If nobody needs that data, you can instead delete it with btrfs subvolume delete "
+                f"{pool.live}"
             )
         return volume
 
@@ -283,7 +283,7 @@ class VolumeStorage:
             async with self.stage(step, empty=True):
                 pass
         elif journal.staged != step.operation_id or not await self._find_staged(name, step.replicated):
-            raise VolumeError(f"this node has no complete copy of volume {name} to activate")
+            raise VolumeError(f"this node has no complete copy of volume {name} to switch to")
         keep_as = check_name(step.keep_as) if step.existing == "keep" else ""
         if keep_as and await self.volumes.find(keep_as):
             raise VolumeError(f"cannot keep the previous data as {keep_as}: that volume already exists")

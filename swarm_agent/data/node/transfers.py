@@ -236,7 +236,7 @@ async def _request(
                 if response.authorized:
                     yield channel, response
                     return
-                error = "the leader has not authorized this transfer there"
+                error = "the source node has no authorization from the leader for this transfer"
         if loop.time() >= deadline:
             raise VolumeError(f"cannot copy volume {step.volume} from {step.peer_addr}: {error}")
         await asyncio.sleep(delay)

@@ -55,8 +55,9 @@ def check_service(view: View, service: Service) -> None:
         if shared := written & {name for user in data_map.list_slots(view, other) for name in user.written}:
             writer = describe_outsider(view, service.spec.labels, other) or other.spec.name
             raise InvalidSpec(
-                f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, "
-                f"but the labels {PREFIX}* allow only one: mount it read-only in the other service"
+                f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, but a "
+                f"volume with the labels {PREFIX}* may have only one. Mount it read-only in the other "
+                "service"
             )
     for name in sorted(written) if groups.is_moving(policy) or groups.is_in_use(view) else ():
         _check_writers(view, service, slots, name)
@@ -69,8 +70,8 @@ def check_node_removal(view: View, removal: NodeRemoval) -> None:
     if owned := managed.list_owned_by(view, [removal.node.id]):
         raise FailedPrecondition(
             f"node {removal.node.description.hostname} has the only current copy of volume "
-            f"{', '.join(volume.id for volume in owned)}: move, fail over or restore it first with "
-            "swarmctl volume or swarmctl stack restore STACK --lost, or pass --force to give up the data"
+            f"{', '.join(volume.id for volume in owned)}. First move the volume, fail it over, or restore "
+            "it with swarmctl stack restore STACK --lost. To give up the data instead, pass --force"
         )
 
 
@@ -119,7 +120,7 @@ def _check_restricted_members(view: View, service: Service, slots: list[VolumeUs
             shared = f"the shared volume {name}" if name in written else "a shared volume"
             raise PermissionDenied(
                 f"refused by a stack policy: {shared} would make a restricted stack move and fail over "
-                f"together with another stack: mount it read-only, or list {SHARED_VOLUMES} under allow in "
+                f"together with another stack. Mount it read-only, or list {SHARED_VOLUMES} under allow in "
                 "the restricted stack's policy"
             )
 
@@ -144,9 +145,10 @@ def _check_writers(view: View, service: Service, slots: list[VolumeUser], name: 
     if not problem:
         return
     if any(describe_outsider(view, service.spec.labels, other) for other in services):
-        problem = "they include a service of another stack that cannot share a node with this one"
+        problem = "one of them belongs to another stack, and cannot share a node with this service"
     raise InvalidSpec(
-        f"volume {name} moves or has standbys, so all its writers must run on its node, but {problem}"
+        f"all services that write to volume {name} must run on one node, because it can move or has "
+        f"standbys, but {problem}"
     )
 
 
@@ -202,7 +204,10 @@ def _find_straggler(services: list[Service]) -> str:
         if defaults.is_global(service.spec):
             return f"{service.spec.name} is global: mount the volume read-only there, or make it replicated"
         if not slot_volumes.is_tracked(service) and not defaults.is_job(service.spec):
-            return f"{service.spec.name} ignores its volumes: remove its label volume-affinity"
+            return (
+                f"{service.spec.name} does not follow its volumes to their node: remove its label "
+                "volume-affinity"
+            )
         if options_of(service).backed_up_paths:
             return f"{service.spec.name} backs up a host path, which cannot move: make it a named volume"
     return ""
@@ -226,8 +231,8 @@ def _check_other_stack(view: View, service: Service, slots: list[VolumeUser], ot
         if is_restricted or own[name] != theirs[name]:
             writer = describe_outsider(view, service.spec.labels, other) or other.spec.name
             raise InvalidSpec(
-                f"volume {name} is already backed up by {writer}: set it to false in x-swarm-backup, or "
-                f"list it in the label {NO_BACKUP}",
+                f"volume {name} is already backed up by {writer}. For this service, set the volume to false "
+                f"in x-swarm-backup, or list it in the label {NO_BACKUP}",
                 "Labels",
             )
 
@@ -276,7 +281,7 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: Volu
     if not written:
         return "the service has no writable mount of a named local volume"
     if all(classify_mount(mount).digest for mount in written.values()):
-        return f"volume {min(written)} has driver options, so Docker does not hold its data"
+        return f"volume {min(written)} has driver options, so its data is stored outside Docker"
     return backups.find_problem(view, service, backup, written) if backup else ""
 
 
@@ -285,7 +290,7 @@ def _find_immovable(user: VolumeUser, written: Mapping[str, Mount]) -> str:
         return f"the service must be replicated, not {defaults.mode(user.service.spec)}"
     for name, mount in written.items():
         if classify_mount(mount).digest:
-            return f"volume {name} has driver options, so Docker does not hold its data"
+            return f"volume {name} has driver options, so its data is stored outside Docker"
     return ""
 
 
@@ -306,5 +311,5 @@ def _find_second_writer(
         if defaults.replicas(spec) > 1 and ".Task.Slot" not in (mount.source or ""):
             return f"volume {name} allows one writer: {_REPLICA_ADVICE}"
         if classify_mount(mount).digest:
-            return f"volume {name} has driver options, so Docker does not hold its data"
+            return f"volume {name} has driver options, so its data is stored outside Docker"
     return ""

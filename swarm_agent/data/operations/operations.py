@@ -360,7 +360,7 @@ def abort(
         volume = lookups.note_failure(view, volume, error)
     elif has_moved(operation):
         back = f"swarmctl volume move {volume.id} {managed.get_hostname(view, operation.source)}"
-        error = f"start on {volume.hostname}: {error}; the volume stays there, and moves back with: {back}"
+        error = f"start on {volume.hostname}: {error}. The volume stays there. To move it back, run {back}"
     elif is_irrevocable(volume, operation) and operation.done:  # the rest of its group was given up
         volume = _commit(view, volume, operation, now)
     else:

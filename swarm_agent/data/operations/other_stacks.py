@@ -42,7 +42,7 @@ _STOP = "would stop the tasks that use {} for each backup", f"list the volume in
 _BACK_UP = "would back up {}", f"set the volume to false in x-swarm-backup, or list it in {NO_BACKUP}"
 _SPLIT = "would end the backups of {} by writing to a copy on another node", "mount the volume read-only"
 
-_DELAY = "would delay the backups or moves of {}", "keep stop_grace_period and the label drain within 10m"
+_DELAY = "would delay the backups or moves of {}", "set stop_grace_period and the label drain to at most 10m"
 _MAX_STOP = 10 * defaults.MINUTE
 
 
@@ -83,7 +83,7 @@ def check_service(view: View, service: Service, slots: Sequence[VolumeUser]) -> 
             if effect.kind in (_MOVE, _REPLICATE, _STOP):
                 raise PermissionDenied(
                     f"refused by a stack policy: service {service.spec.name} cannot mount volume {name}, "
-                    f"because a restricted stack {effect.kind[0].format('it')}: an admin has to change that "
+                    f"because a restricted stack {effect.kind[0].format('it')}. An admin has to change that "
                     f"stack's volume labels, or list {SHARED_VOLUMES} under allow in its policy"
                 )
 

@@ -371,7 +371,8 @@ class VolumePlanner:
         siblings = (name for name in connected if name not in together)
         if any(node.id != target.id for node in data_map.list_holders(self._view, siblings)):
             raise FailedPrecondition(
-                f"the service's other volumes are on another node: restore {volume.id} there, then move them"
+                f"the service's other volumes are on another node. Restore {volume.id} on that node, and "
+                "then move all of them"
             )
         self._check_fenced(volume, force=force)
 
@@ -524,7 +525,7 @@ class VolumePlanner:
         details = find_details(self._view.nodes.get(volume.owner), volume.id)
         if details is not None and details.digest and not volume.replicated:
             raise FailedPrecondition(
-                f"volume {volume.id} has a driver or driver options, so Docker does not hold its data"
+                f"volume {volume.id} has a driver or driver options, so its data is stored outside Docker"
             )
 
     def _check_target(self, volume: ManagedVolume, target: Node, tool: str) -> None:
@@ -547,12 +548,12 @@ class VolumePlanner:
         ):
             if rehearsal.is_production_node(self._view, volume.owner):
                 raise FailedPrecondition(
-                    f"volume {volume.id} is on production's {volume.hostname}, which this rehearsal does not "
-                    "affect: leave that host as it is, and pass --force"
+                    f"volume {volume.id} is on the production host {volume.hostname}, which this rehearsal "
+                    "does not affect. Leave that host running, and pass --force"
                 )
             raise FailedPrecondition(
-                f"a task may still be writing to volume {volume.id} on {volume.hostname}, which is down "
-                "but not fenced: make sure that the host is off, then pass --force"
+                f"a task may still be writing to volume {volume.id} on {volume.hostname}. That node is "
+                "down, but its tasks may not have stopped. Make sure that the host is off, then pass --force"
             )
 
 
@@ -575,7 +576,9 @@ def _check_writers(view: View, name: str) -> None:
     writers = data_map.list_writers(view, name)
     if sharing.allows_several(view, writers):
         if split := sharing.find_split(view, name, writers):
-            raise FailedPrecondition(f"volume {name} is not one set of files: {split}; see swarmctl doctor")
+            raise FailedPrecondition(
+                f"volume {name} has no single current copy: {split}; see swarmctl doctor"
+            )
     elif len(writers) > 1 and not sharing.is_shared_without_labels(view, name, writers):
         names = ", ".join(user.name for user in writers[:10])
         raise FailedPrecondition(f"volume {name} has more than one writer: {names}")
@@ -593,7 +596,7 @@ def _check_path_known(view: View, name: str) -> None:
     """Only a service's label has the directory. Without it, a restore would fill a Docker volume instead."""
     if is_path_volume(name) and not managed.find_host_path(view, name):
         raise FailedPrecondition(
-            f"{name} is a host path, and no service backs it up: deploy its stack with 0 replicas first, or "
+            f"{name} is a host path, and no service backs it up. Deploy its stack with 0 replicas first, or "
             "restore it as another volume with --backup-of"
         )
 
@@ -603,12 +606,12 @@ def _describe_namesake(view: View, name: str, node: Node) -> str:
     host = node.description.hostname
     if node.id in other_copies.list_nodes(view, name, "left"):
         return (
-            f"node {host} has earlier data of volume {name}, which the present copy lacks: "
-            f"to return to that data, run swarmctl volume use {name} {host}; otherwise choose another node"
+            f"node {host} has earlier data of volume {name}, which the current copy lacks. Choose another "
+            f"node, or return to that data with swarmctl volume use {name} {host}"
         )
     has_moved = (volume := view.volumes.get(name)) is not None and volume.epoch > 1
-    doubt = ", or an earlier copy of which there is no record" if has_moved else ""
+    doubt = ", or an earlier copy that the swarm has not recorded" if has_moved else ""
     return (
-        f"node {host} already has an unrelated volume named {name}{doubt}: choose another node, or "
-        "check that nobody needs that volume's data, and delete it there with docker volume rm"
+        f"node {host} already has an unrelated volume named {name}{doubt}. Choose another node. If nobody "
+        "needs that volume's data, you can instead delete it there with docker volume rm"
     )

@@ -188,9 +188,9 @@ def switch_claims(
             rows.append(replace(claim, current=target, confirmed=exists, pending=True, used_at=store.now))
         else:
             raise FailedPrecondition(
-                f"node {target.hostname} has no copy of volume {name}, which {claim.service} uses. "
-                "No data is transferred: copy it there first, "
-                "or pass --allow-empty, with which all of the task's volumes that are not there start empty"
+                f"node {target.hostname} has no copy of volume {name}, which {claim.service} uses, and this "
+                "command transfers no data. Copy the data there first. With --allow-empty, each of the "
+                "task's volumes that the node lacks starts empty"
             )
     return rows
 

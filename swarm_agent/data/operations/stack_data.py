@@ -201,8 +201,9 @@ def choose_target(
 
     if not (nodes := list_targets(view, common)):
         raise FailedPrecondition(
-            f"no active node suits the constraints, affinities and host paths of all data of stack {stack}: "
-            "name a node to see its obstacle, or move single volumes with swarmctl volume move"
+            "no active node meets the constraints, affinities and host paths of all services with data in "
+            f"stack {stack}. Name a node to see why it does not fit, or move single volumes with swarmctl "
+            "volume move"
         )
     return node_ranking.rank_nodes(view, usage, nodes, penalty=weigh)[0]
 

@@ -101,7 +101,11 @@ def describe_end(view: View, task: Task) -> str:
     """Return why a task has ended without the command's result, and name its node."""
     node, error = view.nodes.get(task.node_id), task.status.err
     if node is None:
-        return "its node was removed" if task.node_id else error or "it was stopped before it had a node"
+        return (
+            "its node was removed"
+            if task.node_id
+            else error or "it was stopped before it was assigned to a node"
+        )
     name = node.description.hostname
     if invalid_node(node) or (is_impaired(node) and not error):
         return f"its node {name} is {state_of(node)}"

@@ -223,7 +223,7 @@ def _choose_claimed(
     own = claims.derive_claims(view, task)
     candidates = own or task_data.list_inherited(view, service, task)
     if not candidates and awaits_paths(view, task, preferences):
-        text = "the nodes are checking the host paths of a service that shares its volume"
+        text = "the nodes are checking the host paths of another service that uses the same volume"
         return TaskBinding(wait=(Reason(code=HOST_PATH, nodes=len(usage.rows), text=text),))
     if not candidates:
         return TaskBinding(choose_common_node(view, usage, task, requirements, preferences))

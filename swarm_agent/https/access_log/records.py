@@ -20,7 +20,10 @@ _LOCAL_RESPONSES = {
     404: "no route has this host and path",
     405: "the method CONNECT is not allowed",
     429: "there are too many login attempts",
-    503: "the route is unavailable: its password secret is unusable, or the agent cannot check the password",
+    503: (
+        "the route is unavailable, because its password secret is unusable or the agent cannot check "
+        "the password"
+    ),
 }
 # By termination state: the cause, and the phase in which the request ended.
 _TERMINATIONS = {
@@ -50,7 +53,7 @@ _CONNECTION_ERRORS = {
     "unsupported protocol|version too low": "TLS handshake failed: the client lacks TLS 1.2 and 1.3",
     "no shared cipher": "TLS handshake failed: the client offers no supported cipher",
     "http request|wrong version number": "TLS handshake failed: the client does not use TLS",
-    "PROXY protocol": "a trusted front sent no valid PROXY protocol header",
+    "PROXY protocol": "a trusted load balancer sent no valid PROXY protocol header",
 }
 
 

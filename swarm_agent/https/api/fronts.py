@@ -43,5 +43,8 @@ def _normalize(given: tuple[str, ...] | None) -> tuple[str, ...] | None:
     ranges = tuple(sorted(parse_ranges(",".join(given))))
     for subnet in ranges:
         if subnet.endswith("/0"):
-            raise ValueError(f"{subnet} would let every client forge its address: list only your fronts")
+            raise ValueError(
+                f"{subnet} would let every client forge its address: list only the addresses of your CDN or "
+                "load balancer"
+            )
     return ranges

@@ -57,7 +57,7 @@ def read_bundle(pem: bytes, source: str) -> Bundle:
         not_after=_to_nanoseconds(leaf.not_valid_after_utc),
     )
     if (size := len(certificate.pem)) > MAX_PEM_BYTES:
-        raise BadBundle(f"has {size} bytes of certificates and key, and may have {MAX_PEM_BYTES}")
+        raise BadBundle(f"has {size} bytes of certificates and key, but the limit is {MAX_PEM_BYTES}")
     dns_names = names.get_values_for_type(x509.DNSName) if names is not None else ()
     return Bundle(certificate, tuple(name.lower() for name in dns_names))
 
@@ -78,7 +78,7 @@ def check_bundle(bundle: Bundle, host: str, now: int) -> IssuedCertificate:
 def _read_key(pem: bytes) -> ca.CertificateKey:
     count = len(_KEY_HEADER.findall(pem))
     if count != 1:
-        raise BadBundle(f"has {count or 'no'} private keys, and needs one after the certificates")
+        raise BadBundle(f"has {count or 'no'} private keys, but needs exactly one, after the certificates")
     try:
         key = serialization.load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
     except TypeError:

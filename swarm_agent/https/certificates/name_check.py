@@ -112,7 +112,7 @@ def _probe(job: CheckNames, host: str, address: str, *, follow: bool = True) -> 
         return ProbeResult(True, f"{prefix}does not serve HTTP on port {port}")
     if (status, body) == (200, expected):
         return ProbeResult(True)
-    error_text = f"{prefix}gives another response than this swarm's (HTTP {status})"
+    error_text = f"{prefix}gives a response that does not come from this swarm (HTTP {status})"
     return ProbeResult(True, error_text, needs_tls=bool(prefix) and status >= 500)  # a CDN's own error
 
 

@@ -77,7 +77,7 @@ def decide(state: NameState, now: int) -> CertificateStep:
     record, source = state.record, state.source
     if source is None:
         if not record.version:
-            return _wait(0, "no route has the name")
+            return _wait(0, "no route has this host name")
         until = _compute_retention(record)
         return (
             _wait(until, "its route may return") if now < until else CertificateStep(CertificateAction.DELETE)

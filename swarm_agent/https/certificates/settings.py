@@ -34,7 +34,9 @@ def normalize(given: AcmeSettings) -> AcmeSettings:
     for field in ("directory", "email", "eab_key_id", "eab_hmac_key"):
         text = getattr(given, field)
         if len(text) > MAX_TEXT or " " in text or not (text.isascii() and text.isprintable()):
-            raise UserError(f"the {_NAMES[field]} may have {MAX_TEXT} ASCII characters, without spaces")
+            raise UserError(
+                f"the {_NAMES[field]} may have at most {MAX_TEXT} ASCII characters, without spaces"
+            )
     try:
         url = urlsplit(given.directory)
         valid = url.scheme == "https" and url.hostname and url.port != 0 and "@" not in url.netloc
@@ -57,7 +59,8 @@ def _normalize_roots(text: str) -> str:
         return ""
     if len(text) > MAX_ROOTS_BYTES:
         raise UserError(
-            f"the directory's CA certificate may have {MAX_ROOTS_BYTES} bytes: give only its root"
+            f"the directory's CA certificate may have at most {MAX_ROOTS_BYTES} bytes: pass only the root "
+            "certificate"
         )
     try:
         return b"".join(one.public_bytes(Encoding.PEM) for one in ca.certificates_in(text.encode())).decode()

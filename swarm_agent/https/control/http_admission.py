@@ -109,8 +109,10 @@ def list_warnings(view: View, accepted: AcceptedService) -> list[str]:
         )
     routes = options(service.spec.labels).routes
     warnings += (
-        f"{route.url} is restricted, but {url} leads to the same path of {service.spec.name} and "
-        "is open: give that address a restricted route too"
+        (
+            f"{route.url} is restricted, but {url} reaches the same path of {service.spec.name} without a "
+            "restriction: add a restricted route for that address too"
+        )
         for route in routes
         if (url := find_bypass(route, routes))
     )
@@ -143,8 +145,8 @@ def list_front_warnings(view: View, fronts: TrustedFronts) -> list[str]:
                 own.append(_name(node))
     if own:
         warnings.append(
-            f"the list of fronts with the PROXY protocol includes {min(own)}, so ordinary requests from that "
-            "host and its tasks fail: list only the balancer's addresses"
+            f"{min(own)} is listed as a load balancer with the PROXY protocol, so ordinary requests from "
+            "that host and its tasks fail. List only the balancer's addresses"
         )
     return warnings
 
@@ -152,8 +154,10 @@ def list_front_warnings(view: View, fronts: TrustedFronts) -> list[str]:
 def _list_disconnected(view: View) -> list[str]:
     """Warn of proxy hosts that miss a change of who has access. HAProxy serves without the agent."""
     return sorted(
-        f"proxy host {_name(node)} is down, restarting or slow, and may keep serving with its earlier "
-        "passwords, allow lists and trusted fronts: bring its agent back, or stop swarm-agent-proxy there"
+        (
+            f"proxy host {_name(node)} is down, restarting or slow, and may keep serving with its earlier "
+            "passwords, allow lists and trusted fronts. Bring its agent back, or stop swarm-agent-proxy there"
+        )
         for node in view.nodes.all()
         if is_proxy(node.spec.labels) and (node.status.state != NodeState.READY or node.status.pause)
     )

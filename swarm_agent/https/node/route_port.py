@@ -150,7 +150,7 @@ class RoutePort:
         protocol = self._protocols[self.port]
         if protocol == "http" or await _serves_protocol(self._task.node_address, self.port, protocol):
             return ""
-        return f"it listens, but does not serve {protocol}, which the route's label protocol names"
+        return f"it listens, but does not serve {protocol}, which is the route's protocol"
 
     async def _connect(self, pid: int) -> str:
         address = self._task.node_address

@@ -118,7 +118,10 @@ class ResponseGate:
             if failure and (now() < self._grace_until or await self._is_required(request)):
                 return request.port, f"GET {path} {failure} (the label {LABEL} sets another path, or none)"
             if status // 100 == 4 and (old := self._old_statuses.get(request, 0)) // 100 == 2:
-                self.refusal = f"GET {path} for {request.host} got status {status}, but {old} before"
+                self.refusal = (
+                    f"GET {path} for {request.host} got status {status}, but the previous task responded "
+                    f"with {old}"
+                )
             self._passed.add(request)
         return None
 

@@ -105,7 +105,10 @@ async def remove(backend: Leader, command: RemoveImage) -> Response:
             result.deleted.append(image.id)
             return [Delete("storedimage", image.id, image.version)]
         if not names:
-            kept = f"a kept revision of a service uses {image.id}; it is deleted after that"
+            kept = (
+                f"{image.id} is still used by an earlier revision of a service, and is deleted once that "
+                "revision is gone"
+            )
             raise HttpError(409, blocker or kept)
         return [_untag(image, {name.rpartition(":")[2] for name in names})]
 

@@ -103,7 +103,7 @@ async def get_blob(backend: Reader, request: Request, wanted: str) -> Response:
     if "length" in request.query or "offset" in request.query:
         offset, length = _parse_number(request, "offset", "0"), _parse_number(request, "length", "")
         if length > limits.IMAGE_DOCUMENT:
-            raise HttpError(400, f"length may be at most {limits.IMAGE_DOCUMENT}")
+            raise HttpError(400, f"the parameter length may be at most {limits.IMAGE_DOCUMENT}")
         data = await open_images(backend).read_range(wanted, offset, length)
     else:
         data = await open_images(backend).read_document(wanted)
@@ -128,7 +128,7 @@ async def commit(backend: Reader, request: Request) -> Response:
     given = await _read(backend, request, CommitImageRequest)
     name, tag = catalog.parse_name(given.name)
     if len(inputs := request.query.get("inputs", "")) > MAX_INPUTS:
-        raise HttpError(400, f"inputs may have at most {MAX_INPUTS} characters")
+        raise HttpError(400, f"the field inputs may have at most {MAX_INPUTS} characters")
     try:
         image = await open_images(backend).prepare(name, given.digest)
     except BlobsMissing as err:

@@ -58,7 +58,9 @@ class _Archive:
             with tarfile.open(fileobj=source.file, mode="r:") as tar:
                 for count, member in enumerate(tar):
                     if count >= MAX_MEMBERS:
-                        raise ImageError(f"{what} has more than {MAX_MEMBERS} members: it is no saved image")
+                        raise ImageError(
+                            f"{what} is not a saved image, because it has more than {MAX_MEMBERS} entries"
+                        )
                     self._add(member, source)
         except tarfile.TarError as err:
             problem = "incomplete" if self._members else "not a tar archive"

@@ -111,5 +111,5 @@ class Scratch(contextlib.ExitStack):
     def _explain(self, err: OSError) -> ImageError:
         folder = self.folder or tempfile.gettempdir()
         return ImageError(
-            f"cannot write a temporary file in {folder}: {err.strerror}; TMPDIR selects another"
+            f"cannot write a temporary file in {folder}: {err.strerror}. Set TMPDIR to use another folder"
         )

@@ -67,7 +67,10 @@ class ImageBuilder:
     def build(self, service: str, options: Json, platform: str, tags: Sequence[str]) -> None:
         """Raises ImageError."""
         if unknown := options.keys() - {*_FLAGS, *_OTHER_FIELDS}:
-            raise ImageError(f"cannot build {service}: upgrade this client for {', '.join(sorted(unknown))}")
+            raise ImageError(
+                f"cannot build {service}: this client is too old for {', '.join(sorted(unknown))}, so "
+                "upgrade it"
+            )
         # Attestations hold the time of the build, and are not uploaded.
         variables = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
         words = ["build", f"--platform={platform}", *(f"--tag={tag}" for tag in tags), *_list_flags(options)]

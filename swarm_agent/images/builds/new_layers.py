@@ -54,7 +54,7 @@ def read_new_layers(
     except OSError as err:
         raise ImageError(f"cannot receive a push: {err}") from err
     except (LookupError, TypeError, ValueError, AttributeError) as err:
-        raise ImageError("docker push delivered an incomplete image, or several") from err
+        raise ImageError("docker push sent an incomplete image, or more than one") from err
 
 
 def _receive(
@@ -72,7 +72,7 @@ def _receive(
     config = json.loads(data)
     # The managers verify each layer against this configuration.
     if compute_digest(data) != config_digest or summarise_config(config) != summarise_inspected(inspected):
-        raise ImageError("docker push delivered another image")
+        raise ImageError("docker push sent a different image than was built")
     return SavedImage(
         frozenset(),
         format_platform(config["os"], config["architecture"], config.get("variant") or ""),

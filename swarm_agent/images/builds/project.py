@@ -250,7 +250,9 @@ class ProjectBuilder:
             saved = {tag: self._read_saved({tag}, scratch)[tag] for tag, *_ in builds}
         for tag, inspected, *_ in builds:
             if [diff_id for diff_id, _ in saved[tag].layers] != (inspected["RootFS"].get("Layers") or []):
-                raise ImageError(f"docker save delivered another image than {tag}: build on a Docker Engine")
+                raise ImageError(
+                    f"docker save returned a different image than {tag}: build on a Docker Engine"
+                )
         return saved
 
     def _read_saved(self, tags: set[str], scratch: Scratch) -> dict[str, SavedImage]:

@@ -112,8 +112,8 @@ class Uploader:
     def _open_layer(self, name: str, digest: str, data: FileRange | None) -> FileRange:
         if data is None:
             raise LayerMissing(
-                f"the archive of {name} is incomplete: it lacks layer {digest}; "
-                "pull or build the image again, and save it anew"
+                f"the archive of {name} is incomplete: it lacks layer {digest}; pull or build the image "
+                "again, and save it again"
             )
         if digest not in self._decompressed:
             self._decompressed[digest] = self._scratch.decompress(data, f"layer {digest} of {name}")

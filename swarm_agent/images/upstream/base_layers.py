@@ -59,7 +59,7 @@ class LayerFetch:
         )
         layers = {digest: layer for digest, layer in list_layers(parts).items() if digest in self._wanted}
         if not layers:
-            raise NotFound("the registry's image has other layers than the build")
+            raise NotFound("the layers of the registry's image differ from those of the build")
         missing = {digest: layer for digest, layer in layers.items() if digest not in held}
         for digest, layer in missing.items():
             if registry_client.is_readable(layer):
@@ -73,7 +73,7 @@ class LayerFetch:
         try:
             received = await self._store.receive(digest, size, 0, _split(source.read_layer(layer)))
         except WrongDigest as err:  # its text describes the response, which may come from any address
-            raise Unavailable(f"the registry sent other data than layer {digest}") from err
+            raise Unavailable(f"the data from the registry does not match layer {digest}") from err
         if received < size:
             raise Unavailable(f"the registry sent only a part of layer {digest}")
 

@@ -105,7 +105,7 @@ class ImageDownload:
         data = await program.read_manifest(digest)
         manifests.check_document_size(digest, len(data))
         if compute_digest(data) != digest:
-            raise Unavailable(f"the registry sent another manifest than {digest}")
+            raise Unavailable(f"the manifest from the registry does not match {digest}")
         await self._images.receive(digest, len(data), 0, _yield(data))
         self._proven.add(digest)
         self._advance()

@@ -229,7 +229,7 @@ class RegistryRepository:
     def _get(self, kind: str, reference: str) -> bytes:
         data = self._read_document(self._request(kind, reference))
         if manifests.is_digest(reference) and compute_digest(data) != reference:
-            raise Unavailable(f"the registry sent another document than {reference}")
+            raise Unavailable(f"the document from the registry does not match {reference}")
         return data
 
     def _request(self, kind: str, reference: str) -> http.client.HTTPResponse:

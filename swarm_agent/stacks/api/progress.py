@@ -70,19 +70,27 @@ async def of_services(backend: Reader, request: Request) -> Response:
     """``services``: names or ids, separated by commas. With ``revision`` or ``run``, one service and that outcome."""
     names = [name for name in request.query.get("services", "").split(",") if name]
     if not names:
-        raise HttpError(400, "name services: /swarm-agent/progress?services=web,db")
+        raise HttpError(
+            400, 'the parameter "services" is required, as in /swarm-agent/progress?services=web,db'
+        )
     store, now = backend.store, backend.now()
     listed = (resolve(store, Service, name) for name in dict.fromkeys(names))
     services = list({one.id: one for one in listed}.values())
     found = [progress_of(store, service, now) for service in services]
     if (revision := request.query.get("revision")) is not None:
         if len(services) > 1 or not re.fullmatch(r"[0-9]{1,9}", revision):
-            raise HttpError(400, "revision must be the number of a revision of one service")
+            raise HttpError(
+                400, "the parameter revision must be a revision number, and needs exactly one service"
+            )
         outcome = judge_revision(store, services[0], int(revision), now)
         found[0]["Outcome"] = await describe_outcome(backend, request, outcome)
     if (run := request.query.get("run")) is not None:
         if len(services) > 1 or services[0].job is None or revision or not re.fullmatch(r"[0-9]{1,9}", run):
-            raise HttpError(400, "run must be the number of a run of one job, and excludes revision")
+            raise HttpError(
+                400,
+                "the parameter run must be a run number, needs exactly one job, and cannot be combined with "
+                "revision",
+            )
         outcome = judge_run(store, services[0], int(run), now)
         found[0]["Outcome"] = await describe_outcome(backend, request, outcome)
     return json_response(found)
@@ -92,7 +100,9 @@ async def describe_change(backend: Reader, request: Request, name: str) -> Json:
     """Return the ``answers.OutcomeView`` of the query's ``change`` of a stack."""
     match = re.fullmatch(r"([0-9]{1,9})-([0-9]{1,20})((?:,[^,:]+:[0-9]{1,9})*)", request.query["change"])
     if match is None:
-        raise HttpError(400, "change must be the value of Change in the response to a deployment or rollback")
+        raise HttpError(
+            400, "the parameter change must be the field Change from the response to a deployment or rollback"
+        )
     stack = backend.store.stacks.get(name)
     if stack is None or not stack.deployments:
         raise HttpError(404, f"stack {name} has no deployment {match[1]}: the stack was removed")

@@ -191,5 +191,6 @@ def check_inheritance(view: View, spec: ServiceSpec) -> None:
             {n.description.hostname for n in nodes if n and n.feature_level < features.LEVEL_11}
         ):
             raise FailedPrecondition(
-                f"service {spec.name} would lose its anonymous volumes: first upgrade {', '.join(old)}"
+                f"service {spec.name} would lose its anonymous volumes: first upgrade the agent on "
+                f"{', '.join(old)}"
             )

@@ -54,7 +54,7 @@ def _decode(body: bytes) -> PlanServices:
     try:
         given = msgspec.convert(parse_json(body), ServicesPlanRequest)
     except msgspec.ValidationError as err:
-        raise HttpError(400, f"not a request for a plan: {err}") from err
+        raise HttpError(400, f"invalid request for a plan: {err}") from err
     entries = tuple(
         PlannedEntry(one.name, tuple(normalise(spec, ServiceSpec) for spec in one.services), one.stack)
         for one in given.entries

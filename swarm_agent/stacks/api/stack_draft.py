@@ -83,8 +83,8 @@ def _check_route_kept(before: Service, after: Service) -> None:
     """Refuse to take a site offline because of a label that was meant to keep its route."""
     if HOSTS_LABEL in before.spec.labels and (label := labels.find_ineffective(after, HOSTS_LABEL)):
         raise UserError(
-            f"service {after.spec.name} would lose its route, because the label {label} has no effect where "
-            f"it is: write {HOSTS_LABEL} in deploy.labels, or remove the label"
+            f"service {after.spec.name} would lose its route, because the label {label} is misplaced or "
+            f"misspelt. Write {HOSTS_LABEL} in deploy.labels, or remove the label"
         )
 
 
@@ -175,8 +175,8 @@ class StackDraft:
             stack = self._append(stack, "running" if command.rollback_on_failure else "")
         elif command.rollback_on_failure and not last.state:
             self.warnings.append(
-                f"nothing changes, and deployment {last.number} was made without rollback on failure: "
-                f"if it fails, run swarmctl stack rollback {self._name}"
+                f"nothing has changed, so deployment {last.number} continues without an automatic rollback. "
+                f"If it fails, run swarmctl stack rollback {self._name}"
             )
         asked_at = self._follow(stack)
         self.view.put(stack)
@@ -252,7 +252,8 @@ class StackDraft:
         check_policies(self._backend, groups)
         if not all(map(store.accepts, groups)):
             raise FailedPrecondition(
-                f"stack {self._name} would reuse a name, port or subnet, or lack an object that it uses"
+                f"stack {self._name} cannot be deployed: it would reuse a name, port or subnet, or it needs "
+                "an object that does not exist"
             )
         if store.feature_level >= features.LEVEL_10:
             return
@@ -264,9 +265,9 @@ class StackDraft:
         )
         if size > MAX_UNSTAGED_BYTES:
             raise FailedPrecondition(
-                f"this change of stack {self._name} writes {stack_checks.format_size(size)} of new and "
-                "previous specs, and 4 MiB or more need feature level 10: upgrade all managers, or divide "
-                "the stack"
+                f"this change of stack {self._name} is too large for the swarm's feature level: it writes "
+                f"{stack_checks.format_size(size)}, and 4 MiB or more need feature level 10. Upgrade all "
+                "managers, or split the stack"
             )
 
     async def commit(self) -> bool:
@@ -317,7 +318,10 @@ class StackDraft:
     def _replace_others(self, ids: Iterable[str]) -> None:
         for service in filter(None, map(self._backend.store.services.get, ids)):
             if service.spec.name in self.before:
-                raise InvalidSpec(f"service {service.spec.name} is the stack's own: list it in Remove")
+                raise InvalidSpec(
+                    f"service {service.spec.name} already belongs to the stack, so list it in the field "
+                    "Remove"
+                )
             self.view.delete(service)
             self.removed.append(service)
 
@@ -409,8 +413,9 @@ class StackDraft:
             self._note("create", "network", spec.name)
         elif spec.internal and not there.spec.internal:
             raise FailedPrecondition(
-                f"network {spec.name} exists and cannot become internal, so its tasks would still reach the "
-                "outside: give it another name in the files, or remove the stack first"
+                f"network {spec.name} already exists and cannot become internal, so its tasks would still "
+                "reach the outside. Give the network a new name in the Compose file, or remove the stack "
+                "first"
             )
 
     def content(self, kind: type[Secret | Config], spec: SecretSpec | ConfigSpec) -> None:
@@ -426,7 +431,7 @@ class StackDraft:
             return
         if msgspec.structs.replace(there.spec, labels=bare.labels) != bare:
             raise InvalidSpec(
-                f"{word} {spec.name}: its driver and templating cannot be changed; name a new one"
+                f"the driver and templating of {word} {spec.name} cannot be changed: give it a new name"
             )
         number = there.number
         if content_of(self._backend.store, there) != data:

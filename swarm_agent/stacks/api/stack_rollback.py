@@ -110,7 +110,12 @@ async def _undo(backend: Leader, stack: Stack, verdict: DeploymentVerdict) -> bo
     log.warning("deployment %d of stack %s has failed: %s", deployment.number, stack.id, failure)
     present = {service.spec.name for service in list_services(backend.store, stack.id)}
     if not any(deployment.before.values()) and present <= deployment.before.keys():
-        return await _end(backend, stack, verdict, "the stack is new, so it stays for inspection")
+        return await _end(
+            backend,
+            stack,
+            verdict,
+            "the stack has no earlier deployment, so it stays in place for inspection",
+        )
     draft = StackDraft(backend, stack.id)
     try:
         plan = restoration.plan_undo(backend.store, stack)

@@ -63,7 +63,7 @@ async def read(backend: Reader, request: Request) -> Response:
     try:
         given = await _parse_body(request, lambda body: msgspec.json.decode(body, type=ComposeRequest))
     except UNDECODABLE as err:
-        raise HttpError(400, f"not a request for a stack: {err}") from err
+        raise HttpError(400, f"invalid request for a stack: {err}") from err
     preparation = StackPreparation(backend, given, options)
     try:
         if "only" in request.query:
@@ -96,10 +96,10 @@ async def read(backend: Reader, request: Request) -> Response:
 def _parse_options(request: Request) -> ComposeOptions:
     build = request.query.get("build", "")
     if build not in ("", "missing", "all"):
-        raise HttpError(400, "build must be missing or all")
+        raise HttpError(400, 'the option build must be "missing" or "all"')
     resolve = request.query.get("resolve", "always")
     if resolve not in digests.MODES:
-        raise HttpError(400, f"resolve must be one of {', '.join(digests.MODES)}")
+        raise HttpError(400, f"the option resolve must be one of {', '.join(digests.MODES)}")
     if request.query.get("only", "defaults") != "defaults":
         raise HttpError(400, "only must be defaults")
     return ComposeOptions(
@@ -122,7 +122,7 @@ async def _parse_body(request: Request, parse: Callable[[bytes], T]) -> T:
     except HttpError as err:
         if err.http_status != HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
             raise
-        raise HttpError(err.http_status, f"the stack is too large, so divide it: {err}") from err
+        raise HttpError(err.http_status, f"the stack is too large, so split it: {err}") from err
 
 
 # --- changes -------------------------------------------------------------------------------------------------------------
@@ -173,10 +173,10 @@ def _decode(body: bytes, name: str) -> ApplyStack:
         raise HttpError(400, 'the body must be {"Spec": ...} with the spec of a stack')
     auth = raw.get("RegistryAuth") or {}
     if not isinstance(auth, dict) or not all(isinstance(value, str) for value in auth.values()):
-        raise HttpError(400, "RegistryAuth must have a text for each service")
+        raise HttpError(400, "the field RegistryAuth must map each service to a string")
     remove = raw.get("Remove") or []
     if not isinstance(remove, list) or not all(isinstance(name, str) for name in remove):
-        raise HttpError(400, "Remove must be a list with the names of services")
+        raise HttpError(400, "the field Remove must be a list of service names")
     guarded = bool(raw.get("RollbackOnFailure"))
     spec = normalise(raw["Spec"], StackSpec)
     stack_checks.check_size(name, spec, auth)  # before it is forwarded to the leader
@@ -217,7 +217,7 @@ async def parse_rollback(backend: Reader, request: Request, wanted: str) -> Roll
     try:
         given = msgspec.json.decode(await request.body() or b"{}", type=StackRollbackRequest)
     except UNDECODABLE as err:
-        raise HttpError(400, f"not a request for a rollback: {err}") from err
+        raise HttpError(400, f"invalid request for a rollback: {err}") from err
     _require_rollbacks(backend)
     if given.fingerprint:
         require_fingerprints(backend)
@@ -229,8 +229,8 @@ def require_fingerprints(backend: Reader) -> None:
     if backend.store.feature_level < features.LEVEL_10:
         raise HttpError(
             501,
-            "a rollback that is bound to its preview needs feature level 10: "
-            "upgrade all managers, or use swarmctl stack rollback",
+            "this rollback must match its preview, which needs feature level 10: upgrade all managers, or "
+            "use swarmctl stack rollback",
         )
 
 

@@ -49,7 +49,7 @@ def condense_warnings(warnings: Iterable[Remark]) -> tuple[Remark, ...]:
         (minor if one.path.endswith(_MINOR) and one.is_ignored else others).append(one)
     if len(minor) > 1:
         fields = {one.path.rpartition(".")[2].replace("restart", "depends_on.restart") for one in minor}
-        text = f"these fields have no effect on a swarm, which rarely matters: {', '.join(sorted(fields))}"
+        text = f"these fields are ignored on a swarm, which is usually harmless: {', '.join(sorted(fields))}"
         minor = [replace(minor[0], path="", text=text)]
     return (*minor, *others)
 
@@ -106,14 +106,16 @@ def list_volume_notes(
         if "{{" not in name and is_spread:
             yield note(
                 keys,
-                f"each node has its own volume {name}, so replicas may see different files: to share them, "
-                f"write deploy.placement.constraints: [node.hostname == HOST] in {join_names(keys)}",
+                f"each node has its own volume {name}, so replicas may see different files. To share the "
+                f"files, pin {join_names(keys)} to one node with deploy.placement.constraints: "
+                "[node.hostname == HOST]",
             )
     if unprotected:
         yield note(
             unprotected,
-            "if a node fails, its tasks start elsewhere with empty volumes: to wait for the data instead, "
-            f"write deploy.labels: {{{PREFIX}volume-affinity: require}} in {join_names(unprotected)}",
+            "if a node fails, its tasks start elsewhere with empty volumes. To wait for the data instead, "
+            f"set the label {PREFIX}volume-affinity to require in the deploy.labels of "
+            f"{join_names(unprotected)}",
         )
 
 
@@ -148,8 +150,8 @@ def _note_anonymous_volumes(given: ComposeFields, key: str, spec: ServiceSpec) -
             folder = posixpath.basename(path)
             given.note(
                 "volumes",
-                f"{path} loses its data whenever the task is replaced: to keep it, "
-                f"write {key}-{folder}:{path}, and declare {key}-{folder} in the section volumes:",
+                f"{path} loses its data whenever the task is replaced. To keep the data, write "
+                f"{key}-{folder}:{path}, and declare {key}-{folder} in the top-level section volumes",
             )
 
 
@@ -161,9 +163,9 @@ def _note_docker_socket(given: ComposeFields, spec: ServiceSpec) -> None:
     if deployed is None or not _mounts_socket(deployed):
         given.note(
             "volumes",
-            "the Docker socket lists only the containers of the task's own node: to find all tasks, use the "
-            "program's Swarm support, such as Traefik's swarm provider, and the constraint "
-            "node.role == manager",
+            "the Docker socket lists only the containers of the task's own node. To find all tasks, use the "
+            "program's Swarm support, such as Traefik's swarm provider, and add the constraint node.role == "
+            "manager",
         )
 
 

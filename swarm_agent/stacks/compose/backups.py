@@ -35,7 +35,7 @@ def read_backup(project: ComposeFields, names: StackNames) -> StackBackup | None
         elif name.startswith("/") and name not in paths:
             section.error(key, "to back up a host path, list it under host_paths")
     for path in set(paths).intersection(excluded):
-        given.error("host_paths", f"{path} is also false under volumes")
+        given.error("host_paths", f"{path} is listed under host_paths, but set to false under volumes")
     for path in (name for name in volumes if name.startswith("/") and name not in paths):
         given.error("volumes", f"{path} has settings, but is not listed under host_paths")
     given.finish()
@@ -73,7 +73,9 @@ def resolve_entry(section: ComposeFields, key: str, names: StackNames) -> str:
     if declared := names.declared["volumes"].get(key):
         return declared.name
     section.error(
-        key, "is not in the section volumes:; write a folder as ./NAME, and a mount as SERVICE:/PATH"
+        key,
+        "is not declared in the top-level section volumes. Write a folder as ./NAME, and a mount as "
+        "SERVICE:/PATH",
     )
     return key
 
@@ -85,7 +87,11 @@ def _read_settings(given: ComposeFields) -> dict[str, str]:
         entries = given.texts(field) if key == "exclude" else None
         text = given.text(field) if key != "exclude" else entries and ", ".join(entries)
         if any("," in entry for entry in entries or ()):
-            given.error(field, "an entry must not contain a comma: write a list, and ? for a comma in a name")
+            given.error(
+                field,
+                "an entry must not contain a comma. Use a list for several entries, and the wildcard ? for "
+                "a comma in a name",
+            )
         elif text:
             try:
                 OPTIONS[f"volume.backup.{key}"].value.parse(text)

@@ -50,7 +50,10 @@ def list_blanked(sources: Sources, project: Project) -> dict[str, list[_Field]]:
 
 def list_warnings(sources: Sources, project: Project) -> list[Remark]:
     """Return a warning for each service with blanked fields."""
-    text = f"unset variables blank the deployed values of {{}}, and no {ENV_FILE} was read"
+    text = (
+        f"the deployed values of {{}} become empty, because their variables are not set and no {ENV_FILE} "
+        "was read"
+    )
     return _describe(project, list_blanked(sources, project), text)
 
 
@@ -76,10 +79,10 @@ def list_fallbacks(sources: Sources, project: Project) -> list[Remark]:
         ]:
             found[name] = fields
     advice = (
-        f". No {ENV_FILE} was read: restore it (Ansible reads it only with env_files: [{ENV_FILE}]), "
-        f"or set the variables. If the defaults are meant, {format_option('allow-empty', ENV_FILE)}"
+        f". No {ENV_FILE} was read, so restore that file or set the variables. Ansible reads it only with "
+        f"env_files: [{ENV_FILE}]. If you want the defaults, {format_option('allow-empty', ENV_FILE)}"
     )
-    text = "the defaults of unset variables replace the deployed values of {}"
+    text = "the deployed values of {} change to their defaults, because their variables are not set"
     return [replace(one, text=one.text + advice) for one in _describe(project, found, text)]
 
 
@@ -103,9 +106,8 @@ def build_refusal(project: Project, blanked: Mapping[str, list[_Field]]) -> BadP
     remarks = _describe(project, blanked, "would lose the deployed values of {}")
     advice = (
         f"variables are not set, and no {ENV_FILE} was read: restore that file, or set the variables. "
-        f"Ansible reads it only with env_files: [{ENV_FILE}]. "
-        "To deploy without their values, give each an empty one, "
-        f"or {format_option('allow-empty', ENV_FILE)}"
+        f"Ansible reads it only with env_files: [{ENV_FILE}]. To deploy with empty values, set each "
+        f"variable to an empty string, or {format_option('allow-empty', ENV_FILE)}"
     )
     return BadProject((*remarks, replace(remarks[0], path="", text=advice)))
 

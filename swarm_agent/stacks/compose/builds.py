@@ -96,7 +96,7 @@ def _decide_build(key: str, service: ComposeFields, names: StackNames, image: st
     """Return whether to build a service that has ``image:``, although the client did not ask for it."""
     reading, policy = service.reading, service.text("pull_policy")
     if not (reading.is_recommended and reading.sources.build):
-        service.warn("build", "has no effect without --build, because the service has image:")
+        service.warn("build", "has no effect without --build, because the service also names an image")
         return False
     if policy != "always" and names.scoped(key) not in reading.sources.deployed:
         if policy in NEVER_PULLED:
@@ -170,7 +170,7 @@ def _read_platform(service: ComposeFields) -> tuple[str, ...]:
 def _check_platforms(given: ComposeFields, key: str, platforms: tuple[str, ...]) -> tuple[str, ...]:
     for platform in platforms:
         if not _PLATFORM.fullmatch(platform):
-            given.error(key, f"{platform!r} is not a platform: write it like linux/amd64")
+            given.error(key, f"{platform!r} is not a valid platform: write it like linux/amd64")
     return platforms
 
 
@@ -185,7 +185,9 @@ def _read_options(given: ComposeFields, names: StackNames) -> BuildOptions:
     contexts = given.labels("additional_contexts") or {}
     if any(value.startswith("service:") for value in contexts.values()):
         given.error(
-            "additional_contexts", "service: is not supported; use a stage of one Dockerfile, and target:"
+            "additional_contexts",
+            "a context of the form service:NAME is not supported. Use one Dockerfile with several "
+            "stages, and select the stage with target",
         )
     attestations = [key for key in ("provenance", "sbom") if (given.text(key) or "false").lower() != "false"]
     given.ignore(**dict.fromkeys(attestations, "attestations are not uploaded"))
@@ -233,12 +235,13 @@ def _read_secrets(given: ComposeFields, names: StackNames) -> tuple[dict[str, st
         item.finish()
         declared = names.declared["secrets"].get(source)
         if declared is None:
-            item.error("source", f"there is no {source} in the section secrets: of the file")
+            item.error("source", f"secret {source} is not declared in the top-level section secrets")
             continue
         file, variable = declared.fields.text("file"), declared.fields.text("environment")
         if declared.external or bool(file) == bool(variable):
             item.error(
-                "source", f"a build needs exactly one of file: and environment: in the secret {source}"
+                "source",
+                f"a build needs secret {source} to have exactly one of the fields file and environment",
             )
         elif file:
             files[name] = file

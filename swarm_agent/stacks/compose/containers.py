@@ -105,7 +105,7 @@ def _env_file(
     form = item.text("format")
     item.finish()
     if form not in (None, "raw"):
-        item.error("format", f"{form!r} is no format: leave it out, or write raw")
+        item.error("format", f"{form!r} is not a supported format: omit the field, or write raw")
     reading, variables = item.reading, item.reading.sources.environment
     try:
         if (path, form) not in reading.env_files:
@@ -149,7 +149,7 @@ def _files(service: ComposeFields, kind: str, names: StackNames) -> list[tuple[s
         source = item.text("source") or ""
         declared = names.declared[kind].get(source)
         if declared is None:
-            item.error("source", f"there is no {source} in the section {kind}: of the file")
+            item.error("source", f"{source} is not declared in the top-level section {kind}")
         mode = item.mode("mode")
         target = item.text("target") or source
         if mode is None and declared is not None and _is_script(service, names, declared, target):
@@ -247,7 +247,8 @@ def _privileges(service: ComposeFields) -> Privileges | None:
         normal = option.replace(":", "=", 1)
         if normal not in _PROFILES:
             service.warn(
-                "security_opt", f"{option} has no effect on a swarm; known are {', '.join(_PROFILES)}"
+                "security_opt",
+                f"{option} has no effect on a swarm. The supported options are {', '.join(_PROFILES)}",
             )
         found |= _PROFILES.get(normal, {})
     return Privileges(**found) if found else None

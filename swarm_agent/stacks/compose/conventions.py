@@ -36,7 +36,7 @@ class _HostAccess(NamedTuple):
 
 
 _PRIVILEGED = _HostAccess(
-    "privileged", PRIVILEGED, "true", "false", "add the capabilities it needs in cap_add:"
+    "privileged", PRIVILEGED, "true", "false", "list the capabilities that the program needs under cap_add"
 )
 _HOST_PID = _HostAccess(
     "pid", PID, "host", "private", "to read the host's processes, write volumes: [/proc:/host/proc:ro]"
@@ -67,7 +67,10 @@ def _check_name_servers(services: Mapping[str, ComposeFields]) -> None:
     for given in services.values():
         for address in given.texts("dns") or ():
             if given.reading.is_recommended and address in owners:
-                advice = "remove dns:, or publish that service's port 53 and write a host's address"
+                advice = (
+                    "remove the field dns, or publish that service's port 53 and list a host's address "
+                    "under dns"
+                )
                 given.error(
                     "dns", f"service {owners[address]} cannot have the fixed address {address}: {advice}"
                 )
@@ -80,7 +83,7 @@ def _get_stored(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec | None:
 def _grant_host_access(given: ComposeFields, spec: ServiceSpec) -> dict[str, str]:
     asked = [_HOST_PID] if given.text("pid") == "host" else []
     if given.text("pid") and not asked:
-        given.ignore(pid="programs that share their processes must run in one service")
+        given.ignore(pid="programs that must see each other's processes have to run in one service")
     asked += [_PRIVILEGED] if given.truth("privileged") else []
     values = {one.label: _choose_value(given, spec, one) for one in asked if one.label not in spec.labels}
     return {label: value for label, value in values.items() if value}

@@ -103,11 +103,14 @@ def _list_warnings(entry: _Entry, unset: Mapping[str, bool]) -> Iterator[str]:
     """Describe the surprises in a value without quoting it, because it may be a password."""
     if unset:
         yield (
-            "a variable in the value is not set and counts as empty; "
-            "to keep the dollar sign, put the value in single quotes"
+            "a variable in the value is not set and is replaced by an empty string; to keep the dollar "
+            "sign, put the value in single quotes"
         )
     if entry.may_be_comment:
-        yield 'the comment becomes the value, as in docker compose; for an empty value, write "" before it'
+        yield (
+            'the text after # is read as the value, as in docker compose; for an empty value, write "" '
+            "before the #"
+        )
     if entry.quote == '"' and any(match[1][0] in "abfv0" for match in _ESCAPE.finditer(entry.text or "")):
         yield (
             "a backslash in the value begins an escape sequence, as in docker compose; "

@@ -184,7 +184,7 @@ class ComposeFields:
                 self.reading.warn(
                     part.place,
                     path,
-                    "YAML changes the spelling of this number or boolean: quote it to keep it as it is",
+                    "YAML reads this value as a number or boolean and changes its spelling: put it in quotes",
                 )
         return out
 

@@ -29,7 +29,11 @@ def note_devices(service: ComposeFields) -> None:
             parts = split_device(entry)
         else:
             parts = [entry.text(key) or "" for key in ("source", "target", "permissions")]
-            entry.ignore(**dict.fromkeys(entry.others(), "a device has source, target and permissions"))
+            entry.ignore(
+                **dict.fromkeys(
+                    entry.others(), "a device may have only the fields source, target and permissions"
+                )
+            )
         try:
             device = build_device(*parts)
         except ValueError as err:

@@ -126,7 +126,7 @@ def _merge_mount(base: YamlNode, over: YamlNode, reading: Reading, path: _Path) 
     kind = _get(over, "type")
     inherits_source = kind == _get(base, "type") and _get(base, "source") and "source" not in over.mapping
     if inherits_source:
-        text = f"{path[-1]} keeps its source from {base.place}; to drop that, write volumes: !override"
+        text = f"{path[-1]} keeps its source from {base.place}. To drop that source, write volumes: !override"
         reading.notes[Remark(*over.place, ".".join(path[:-1]), text)] = None
     if inherits_source or kind is None:
         return _merge_values(base, over, reading, path)

@@ -38,7 +38,7 @@ def _mount(item: ComposeFields, names: StackNames) -> Mount:
     options = {key: item.fields(key) for key in ("bind", "volume", "tmpfs", "image")}
     for key, given in options.items():
         if given is not None and key != kind:
-            item.error(key, f"means nothing for a mount of type {kind}")
+            item.error(key, f"has no effect on a mount of type {kind}")
     for option in item.texts(UNKNOWN_OPTIONS) or ():
         item.warn("", f"option {option!r} has no effect on a mount of type {kind}")
     source = item.text("source")
@@ -67,7 +67,7 @@ def _bind(given: ComposeFields | None) -> BindOptions | None:
     recursive = given.text("recursive") or "enabled"
     if recursive not in _RECURSIVE:
         given.error("recursive", f"{recursive!r} is not one of {', '.join(_RECURSIVE)}")
-    given.ignore(selinux="label the directory on the hosts")
+    given.ignore(selinux="set the SELinux label of the directory on the hosts instead")
     out = BindOptions(
         propagation=(propagation := given.text("propagation")) and propagation.lower(),
         create_mountpoint=given.truth("create_host_path") or None,
@@ -95,8 +95,10 @@ def _named(item: ComposeFields, given: ComposeFields | None, names: StackNames, 
         given.finish()
     declared = names.declared["volumes"].get(mount.source or "")
     if declared is None:
-        advice = f"declare it there or, for a path, write ./{mount.source}"
-        item.error("source", f"there is no {mount.source} in the section volumes: of the file; {advice}")
+        advice = f"Declare it, or write ./{mount.source} if you mean a folder"
+        item.error(
+            "source", f"volume {mount.source} is not declared in the top-level section volumes. {advice}"
+        )
         return mount
     if declared.external:
         _check_exists(declared)
@@ -120,8 +122,8 @@ def _check_exists(volume: Declared) -> None:
         text = f"no node has the external volume {name}: run docker volume create {name} on a node"
         if not reading.sources.sees_all_volumes:
             text = (
-                f"no node has the external volume {name}, or it is not this stack's: "
-                "ask an admin to create it and list it in the policy's volumes"
+                f"no node has the external volume {name}, or this stack may not use it: ask an admin to "
+                "create it and list it in the policy's volumes"
             )
         volume.fields.error(
             "external",

@@ -156,7 +156,10 @@ class _Builder:
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
                 # Without the name: it may be a password that begins with *.
-                raise ComposeError(place, "there is no anchor for this alias; quote text that begins with *")
+                raise ComposeError(
+                    place,
+                    "this YAML alias has no anchor. If you mean text that begins with *, put it in quotes",
+                )
             return self._anchors[event.anchor]
         tag = event.tag if event.tag in ("!reset", "!override") else ""
         if isinstance(event, yaml.ScalarEvent):
@@ -189,7 +192,7 @@ class _Builder:
                     merged |= {k: v for k, v in source.mapping.items() if k not in merged}
                 continue
             if isinstance(key.value, dict | list):
-                raise ComposeError(key.place, "a key must be a word")
+                raise ComposeError(key.place, "a key must be a plain string")
             name = key.written or str(key.value)
             if name in own:
                 raise ComposeError(key.place, f"{name} is already defined in line {own[name].place.line}")

@@ -53,7 +53,9 @@ def _read_binding(item: ComposeFields, default: str) -> _Binding:
     published = item.text("published")
     if published is not None and not (published.isdecimal() and len(published) <= 20):
         item.error(
-            "published", f"{published!r} is not a port; a range has to be as long as that of the targets"
+            "published",
+            f"{published!r} is not a valid port. A range of published ports must be as long as the "
+            "range of target ports",
         )
         published = None
     port = PortConfig(
@@ -81,7 +83,10 @@ def _merge(given: ComposeFields, selector: PortSelector, group: list[_Binding]) 
     if not specific and (differ or selector.is_automatic):
         return [one.port for one in group]  # validation rejects a repeated number
     if differ:
-        given.error("ports", f"{selector} needs the same target and mode at all of its addresses")
+        given.error(
+            "ports",
+            f"{selector} is published at several addresses, which must all have the same target and mode",
+        )
     elif any(subnets & {"", "::/0" if ":" in one else "0.0.0.0/0"} for one in specific):
         given.error(
             "ports",

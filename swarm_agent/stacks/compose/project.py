@@ -77,7 +77,7 @@ class _Loader:
                 continue
             if not isinstance(document.value, dict):
                 raise ComposeError(
-                    document.place, "a Compose file must be a mapping that begins with services:"
+                    document.place, "a Compose file must be a YAML mapping with the key services"
                 )
             expanded = interpolate(document, self._variables, self._unset, self._reading.input, self._absent)
             out.append(self._long(expanded, folder))
@@ -93,7 +93,7 @@ class _Loader:
         else:
             advice = "to keep the dollar sign, write $$"
             self._reading.warn(
-                place, key, f"a variable in the value is not set and counts as empty; {advice}"
+                place, key, f"a variable in the value is not set and is replaced by an empty string; {advice}"
             )
 
     def _long(self, document: YamlNode, folder: Folder) -> YamlNode:
@@ -148,7 +148,9 @@ class _Loader:
         name = wanted.mapping.get("service", wanted)
         file = wanted.mapping.get("file")
         if not isinstance(name.value, str):
-            raise ComposeError(wanted.place, "write the name of a service, or service: and file:")
+            raise ComposeError(
+                wanted.place, "write the name of a service, or a mapping with the keys service and file"
+            )
         path, section = at[:2]
         if file is not None:
             path = folder.absolute(file, str(file.value))
@@ -164,10 +166,11 @@ class _Loader:
         seen = (*seen, at)
         if base in seen:
             raise ComposeError(
-                wanted.place, f"{' extends '.join(n for *_, n in (*seen, base))}: nothing can extend itself"
+                wanted.place,
+                f"{' extends '.join((n for *_, n in (*seen, base)))}: a service cannot extend itself",
             )
         if name.value not in known:
-            raise ComposeError(wanted.place, f"there is no {name.value} under {section}: in {path}")
+            raise ComposeError(wanted.place, f"{path} has no {name.value} in its section {section}")
         if len(seen) > MAX_DEPTH:
             raise ProjectTooLarge(wanted.place, f"extends is nested more than {MAX_DEPTH} deep")
         charge_tree(self._reading.input, known[name.value], wanted.place)

@@ -42,10 +42,17 @@ def apply_relations(
         owner = owners.setdefault(name.lower(), target)
         deployed = services[user].reading.sources.deployed.get(specs[target].name or "")
         if owner != target:
-            services[user].warn(field, f"{name} already names service {owner}: connect to {target} instead")
+            services[user].warn(
+                field, f"the name {name} already belongs to service {owner}: connect to {target} instead"
+            )
         elif deployed and name not in (*_list_names(deployed), *_list_names(specs[target])):
-            advice = f"write aliases: [{name}] under its networks:, which replaces its tasks"
-            services[user].warn(field, f"service {target} already runs without the name {name}: {advice}")
+            advice = (
+                f"To add the name, write aliases: [{name}] in that service's networks, which replaces its "
+                "tasks"
+            )
+            services[user].warn(
+                field, f"service {target} is already deployed without the name {name}. {advice}"
+            )
         else:
             add_alias(user, target, name)
 
@@ -124,7 +131,7 @@ def _clear_entrypoint(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
     deployed = given.reading.sources.deployed.get(spec.name or "")
     if not container.args or (deployed and not defaults.container(deployed.task_template).command):
         advice = 'to remove it, write entrypoint: [""] and a command'
-        given.note("entrypoint", f"the image's entrypoint stays: {advice}")
+        given.note("entrypoint", f"an empty entrypoint does not remove the image's entrypoint: {advice}")
         return spec
     template = replace(spec.task_template, container_spec=replace(container, command=("",)))
     return replace(spec, task_template=template)
@@ -151,7 +158,10 @@ def _resolve_own_name(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
     if container.hostname or is_new_name or len(names) > 1 or not is_single or not _HOSTNAME.fullmatch(name):
         if _has_compose_names(given, spec):
             return spec
-        given.note("healthcheck", f"{name} leads only to tasks that are already healthy: write localhost")
+        given.note(
+            "healthcheck",
+            f"the name {name} resolves only to tasks that are already healthy: use localhost instead",
+        )
         return spec
     template = replace(spec.task_template, container_spec=replace(container, hostname=name))
     return replace(spec, task_template=template)

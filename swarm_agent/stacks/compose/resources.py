@@ -137,9 +137,9 @@ def _data(declared: Declared, sources: tuple[str, ...], *, has_driver: bool = Fa
         for key in stated:
             given.error(
                 key,
-                "what exists outside of the stack has its content already"
+                "an external object already has its content, so remove this field"
                 if declared.external
-                else "the driver has the content",
+                else "the driver provides the content, so remove this field",
             )
         return None
     if len(stated) != 1:

@@ -42,8 +42,8 @@ _CONDITIONS = {
 }
 _RESTART_SYNONYMS = {"always": "any", "unless-stopped": "any", "no": "none"}  # docker compose accepts these
 PREDEFINED = ("host", "none", "bridge")  # networks of every engine
-_HERE = "containers of a swarm are made by its hosts"
-_BY_NAME = "every task has an address of its own; connect to the service's name, or write aliases: [NAME]"
+_HERE = "a swarm runs only containers, on its own hosts"
+_BY_NAME = "each task gets its own address. Connect to the service's name, or write aliases: [NAME]"
 
 
 def service(
@@ -109,37 +109,38 @@ def _refuse(given: ComposeFields, *, is_built: bool) -> None:
         given.ignore(pull_policy=f"{how} as with `always`; to build {what}, deploy with --build")
     given.ignore(
         annotations="write labels:",
-        blkio_config="Docker has it for single containers only",
-        cgroup="Docker has it for single containers only",
-        cgroup_parent="Docker has it for single containers only",
+        blkio_config="Docker supports it only for standalone containers",
+        cgroup="Docker supports it only for standalone containers",
+        cgroup_parent="Docker supports it only for standalone containers",
         cpu_count="write deploy.resources.limits.cpus",
         cpu_percent="write deploy.resources.limits.cpus",
         cpu_shares="write deploy.resources.reservations.cpus",
         cpu_quota="write deploy.resources.limits.cpus",
         cpu_period="write deploy.resources.limits.cpus",
-        cpu_rt_period="Docker has it for single containers only",
-        cpu_rt_runtime="Docker has it for single containers only",
-        cpuset="Docker has it for single containers only",
+        cpu_rt_period="Docker supports it only for standalone containers",
+        cpu_rt_runtime="Docker supports it only for standalone containers",
+        cpuset="Docker supports it only for standalone containers",
         credential_spec="it is for Windows",
-        device_cgroup_rules="Docker has it for single containers only",
-        domainname="write the whole name as hostname:",
+        device_cgroup_rules="Docker supports it only for standalone containers",
+        domainname="put the fully qualified name into the field hostname",
         external_links="put both services on a network with external: true, and write aliases: [NAME] there",
         gpus="reserve generic resources in deploy.resources.reservations.generic_resources",
-        ipc="for more shared memory, write shm_size: 1g; programs that share it must run in one service",
-        mac_address="every task has one of its own",
+        ipc="for more shared memory, write shm_size: 1g. Programs that share memory must run in one service",
+        mac_address="each task gets its own MAC address",
         models="run the model as a service",
         oom_kill_disable="write oom_score_adj:",
         post_start='run the command in entrypoint:, or in a service with restart: "no" and depends_on:',
-        pre_stop="make it a part of the image's stop",
+        pre_stop="run the command in the container's handler for its stop signal",
         provider=_HERE,
-        pull_refresh_after="an image is pulled where a task starts, if its tag has changed",
-        runtime="choose the default runtime of the engines",
-        storage_opt="Docker has it for single containers only",
+        pull_refresh_after="a node pulls the image when it starts a task, if the tag has changed",
+        runtime="set the default runtime in each host's Docker Engine instead",
+        storage_opt="Docker supports it only for standalone containers",
         use_api_socket="mount /run/swarm-agent/docker.sock",
         umask="Docker has no such setting for services",
-        userns_mode="Docker has it for single containers only",
-        uts="Docker has it for single containers only",
-        volumes_from="write volumes: [NAME:/path] in both services, and declare NAME in the section volumes:",
+        userns_mode="Docker supports it only for standalone containers",
+        uts="Docker supports it only for standalone containers",
+        volumes_from="mount the same named volume in both services, and declare it in the top-level section "
+        "volumes",
     )
 
 
@@ -237,7 +238,7 @@ def _depends_on(given: ComposeFields, names: StackNames) -> dict[str, str]:
     for name, entry in given.entries("depends_on").items():
         condition = entry.text("condition") or ""
         required = entry.truth("required")
-        entry.ignore(restart="a service that is updated restarts no other")
+        entry.ignore(restart="updating a service does not restart the services that depend on it")
         entry.finish()
         if name not in names.services:
             if required is not False:
@@ -260,7 +261,7 @@ def _triggers(given: ComposeFields | None) -> dict[str, str]:
     if not schedules:
         return {f"{PREFIX}schedule": "@manual"}
     if len(schedules) > 1:
-        given.error("schedule", "a job of a swarm has one schedule: write a job for each")
+        given.error("schedule", "a job can have only one schedule: define a separate job for each schedule")
     schedule = schedules[0]
     labels = {f"{PREFIX}schedule": schedule.text("cron") or ""}
     timezone = schedule.text("timezone")
@@ -268,10 +269,11 @@ def _triggers(given: ComposeFields | None) -> dict[str, str]:
         labels[f"{PREFIX}schedule.timezone"] = timezone
     if schedule.text("concurrency") not in (None, "forbid"):
         schedule.warn(
-            "concurrency", "has no effect on a swarm: a run that is due while the last one goes on is skipped"
+            "concurrency",
+            "has no effect on a swarm, which skips a run while the previous run is still active",
         )
     if schedule.text("missed_fires") not in (None, "one"):
-        schedule.warn("missed_fires", "has no effect on a swarm: one missed run is made up for")
+        schedule.warn("missed_fires", "has no effect on a swarm, which repeats one missed run")
     schedule.finish()
     return labels
 
@@ -297,10 +299,11 @@ def _pre_start(given: ComposeFields) -> dict[str, str]:
     if len(hooks) > 1 or not each or not command or hook.others():
         given.warn(
             "pre_start",
-            "has no effect in this form. With per_replica: true, it must be a single command with at most an image. "
-            "Otherwise, each step needs a command, SERVICE-pre-start must be a valid and unused name, the "
-            "stack cannot be restricted, and the service cannot have a template in a volume's name or "
-            f"the label {PREFIX}depends-on. Or write a job, and wait for it in depends_on:",
+            "has no effect in this form. Use a job and wait for it in depends_on, or meet these conditions. "
+            "With per_replica: true, there must be one step, with a command and at most an image. "
+            "Otherwise, each step needs a command, and SERVICE-pre-start must be a valid, unused name. The "
+            "stack must not be restricted, and the service must have neither a template in a volume's name "
+            f"nor the label {PREFIX}depends-on",
         )
         return {}
     labels = {f"{PREFIX}pre-start": msgspec.json.encode(command).decode()}
@@ -320,7 +323,7 @@ def _resources(given: ComposeFields, deploy: ComposeFields) -> Resources | None:
         pids=_first(limits.whole("pids"), given.whole("pids_limit")),
     )
     limits.finish()
-    reserved.ignore(devices="reserve generic_resources, which the hosts have to offer")
+    reserved.ignore(devices="reserve generic_resources instead, and declare them on the hosts")
     reservation = Reservations(
         nano_cpus=reserved.nano_cpus("cpus"),
         memory_bytes=_first(reserved.size("memory"), given.size("mem_reservation")),
@@ -346,7 +349,9 @@ def _swap(given: ComposeFields, memory: int | None) -> int | None:
     if both is None or both == -1:
         return both
     if memory is None or both < memory:
-        given.error("memswap_limit", "must be at least the limit of memory, which it includes")
+        given.error(
+            "memswap_limit", "must be at least the memory limit, because it counts memory and swap together"
+        )
         return None
     return both - memory
 
@@ -381,14 +386,17 @@ def _networks(
         other = mode.partition(":")[2]
         given.error(
             "network_mode",
-            f"tasks cannot share a network namespace: run both programs in one service or, if the traffic "
-            f"need not pass through {other}, remove this field and connect to {other} instead of localhost",
+            "tasks cannot share a network namespace. Run both programs in one service. If the traffic need "
+            f"not pass through {other}, you can instead remove this field, and connect to {other} in place "
+            "of localhost",
         )
     elif mode:
         other = mode.partition(":")[2]
         instead = (
-            f"this service's traffic does not pass through {other}; "
-            f"connect to {other} instead of localhost, and write this service's own ports:"
+            (
+                f"this service's traffic does not pass through {other}. Connect to {other} instead of "
+                "localhost, and publish this service's ports in its own definition"
+            )
             if other
             else f"write networks: [{mode}]"
         )
@@ -397,17 +405,17 @@ def _networks(
     for network, entry in entries.items() or {DEFAULT_NETWORK: given.nothing("networks")}.items():
         declared = names.declared["networks"].get(network)
         if declared is None and network != DEFAULT_NETWORK:
-            given.error("networks", f"there is no {network} in the section networks: of the file")
+            given.error("networks", f"network {network} is not declared in the top-level section networks")
         used.add(network)
         target = declared.name if declared is not None else names.scoped(network)
         entry.ignore(
-            gw_priority="the swarm gives tasks their way out",
-            interface_name="Docker has it for single containers only",
+            gw_priority="the swarm chooses each task's default gateway",
+            interface_name="Docker supports it only for standalone containers",
             ipv4_address=_BY_NAME,
             ipv6_address=_BY_NAME,
-            link_local_ips="every task has an address of its own",
-            mac_address="every task has one of its own",
-            priority="the swarm orders the networks",
+            link_local_ips="the swarm assigns each task's addresses",
+            mac_address="each task gets its own MAC address",
+            priority="the swarm chooses the order of the networks",
         )
         aliases = list(entry.texts("aliases") or ())
         if entry.truth("use_service_name_alias") is not False and target not in PREDEFINED:

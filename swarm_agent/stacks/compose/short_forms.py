@@ -261,7 +261,8 @@ def _short_port(item: YamlNode, budget: ExpansionBudget) -> Iterator[YamlNode]:
     match = _PORT.fullmatch(text) if len(text) < 100 else None
     if match is None:
         raise ComposeError(
-            item.place, f"{text!r} is no port: write target, published:target or address:published:target"
+            item.place,
+            f"{text!r} is not a valid port: write target, published:target or address:published:target",
         )
     targets, published = _range(item, match["target"]), _range(item, match["published"] or "")
     if published and len(targets) == 1:
@@ -285,7 +286,7 @@ def _range(item: YamlNode, text: str) -> list[int]:
     first, _, last = text.partition("-")
     ports = range(int(first or 0), int(last or first) + 1)
     if not ports or ports[-1] > 65535:
-        raise ComposeError(item.place, f"{text!r} is no range of ports")
+        raise ComposeError(item.place, f"{text!r} is not a valid range of ports")
     return list(ports)
 
 
@@ -312,7 +313,7 @@ def _short_mount(item: YamlNode, budget: ExpansionBudget) -> YamlNode:
     parts = text.split(":", 3)
     if len(parts) > 3 or not all(parts):
         raise ComposeError(
-            item.place, f"{text!r} is no mount: write target, source:target or source:target:ro"
+            item.place, f"{text!r} is not a valid mount: write target, source:target or source:target:ro"
         )
     at = partial(YamlNode, place=item.place)
     if len(parts) == 1:
@@ -353,7 +354,7 @@ def _items(node: YamlNode) -> list[YamlNode]:
 
 def _text(node: YamlNode) -> str:
     if isinstance(node.value, dict | list) or node.value is None:
-        raise ComposeError(node.place, "must be a text")
+        raise ComposeError(node.place, "must be a string")
     return scalar_text(node.value)
 
 

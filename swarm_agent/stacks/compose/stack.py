@@ -134,8 +134,10 @@ def _provide_name(reading: Reading, stated: str) -> str:
     chosen = stack_defaults.read_choice(project, name)
     value = project.reading.sources.environment.get(_VARIABLE, "")
     if name and value != name and stack_defaults.is_switched(sources, name, chosen):
-        advice = "replace it in the files by the value that it has had"
-        reading.error(project.place, "", f"switching the defaults would change ${{{_VARIABLE}}}: {advice}")
+        advice = "In the Compose files, replace the variable by its previous value"
+        reading.error(
+            project.place, "", f"switching the defaults would change the value of ${{{_VARIABLE}}}. {advice}"
+        )
     if not name or chosen != RECOMMENDED:
         return stated
     reading.sources = _set_name(sources, name)
@@ -147,8 +149,10 @@ def _read_name(project: ComposeFields, stated: str) -> str:
     """Compose prefers its variable to ``name:``, which here would rename stacks that already run."""
     given, variable = project.text("name"), project.reading.sources.environment.get(_VARIABLE)
     if given and variable and not stated and given != variable:
-        advice = f"to use its volumes, name the stack {variable} in the command"
-        project.note("name", f"docker compose would prefer COMPOSE_PROJECT_NAME: {advice}")
+        advice = f"To use the volumes of that Compose project, name the stack {variable} in the command"
+        project.note(
+            "name", f"docker compose would take the name from COMPOSE_PROJECT_NAME instead. {advice}"
+        )
     return stated or given or variable or ""
 
 
@@ -167,7 +171,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     if not entries and not jobs and not has_errors:
         project.error("services", "there is no service")
     for both in entries.keys() & jobs.keys():
-        project.error("jobs", f"{both} is a service, too: names must differ")
+        project.error("jobs", f"the name {both} is also used by a service: rename one of them")
     reading.output.charge(project.place_of("services"), SERVICE_VALUES * (len(entries) + len(jobs)))
     used: set[str] = set()
     builds = read_builds(entries | jobs, names)

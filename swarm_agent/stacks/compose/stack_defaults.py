@@ -40,8 +40,11 @@ def record_choice(
     recorded = {}
     for key, spec in specs.items():
         if spec.labels.get(DEFAULTS, chosen) != chosen:
-            advice = f"remove the label, and write {KEY}: at the top level of the file"
-            services[key].error("deploy", f"{DEFAULTS} differs from the stack's, which is {chosen}: {advice}")
+            advice = f"Remove the label, and set {KEY} at the top level of the file"
+            services[key].error(
+                "deploy",
+                f"the label {DEFAULTS} differs from the stack's setting, which is {chosen}. {advice}",
+            )
         stored = services[key].reading.sources.deployed.get(spec.name or "")
         recorded[key] = choice.record(spec, chosen, stored)
     return recorded

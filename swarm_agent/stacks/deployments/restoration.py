@@ -80,7 +80,7 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
         if any(has_change(one, name, "create") for one in later):
             wanted[name] = None
         else:
-            warnings.append(f"service {name} stays, because no deployment created it")
+            warnings.append(f"service {name} is not removed, because it was not created by a deployment")
     plan = _plan(view, stack, wanted)
     for restored in plan.restored:
         name = restored.spec.name or ""
@@ -91,7 +91,9 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
             and specs_differ(now.spec, deployed.spec)
             and specs_differ(now.spec, restored.spec)
         ):
-            warnings.append(f"service {name} was changed since its last deployment, and loses that change")
+            warnings.append(
+                f"service {name} was changed after its last deployment, and the rollback undoes that change"
+            )
         if now:
             warnings += _describe_other_data(now.spec, restored.spec)
     warnings += _describe_route_secrets(view, stack, plan, later)
@@ -132,7 +134,9 @@ def plan_undo(view: View, stack: Stack) -> StackRestoration:
     wanted = {}
     for name, state in states.items():
         if was_changed_since(deployment, name, present.get(name)):
-            warnings.append(f"service {name} stays, because it was changed during the deployment")
+            warnings.append(
+                f"service {name} is not rolled back, because someone changed it during the deployment"
+            )
             continue
         wanted[name] = state
         if good is not None and state is not None and name in present:
@@ -176,7 +180,10 @@ def _describe_route_secrets(
     )
     kept = {one.spec.name or "": one.number for one in secrets if one and one.id in changed}
     return [
-        f"routes keep version {number} of secret {name}: to undo that too, deploy its earlier content"
+        (
+            f"routes keep using version {number} of secret {name}. To roll that back too, deploy the "
+            "secret's earlier content"
+        )
         for name, number in sorted(kept.items())
     ]
 
@@ -214,14 +221,14 @@ def _plan(view: View, stack: Stack, wanted: Mapping[str, DeployedService | None]
                 and runs_once(service.spec, awaited)
                 and _is_in_first_attempt(view, service)
             ):
-                plan.warnings.append(f"job {name} stays, because it is still running")
+                plan.warnings.append(f"job {name} is not changed, because it is still running")
             elif service is not None:
                 plan.removed.add(name)
         elif service is None and runs_once(state.spec, awaited):
-            plan.warnings.append(f"job {name} stays removed, because creating it would run it")
+            plan.warnings.append(f"job {name} is not created again, because that would run it")
         elif service is not None and (runs_once(state.spec, awaited) or _has_completed(view, service)):
             if specs_differ(history.with_network_names(view, service.spec), state.spec):
-                plan.warnings.append(f"job {name} stays as it is, and what it did is not undone")
+                plan.warnings.append(f"job {name} is not rolled back, and its effects are not undone")
         else:
             spec = _keep_volume_labels(state.spec, service, plan.warnings)
             numbers = _choose_versions(view, stack, state, plan.warnings)

@@ -81,7 +81,7 @@ def describe_default(stack: Stack, target: Deployment) -> list[str]:
     """Return a warning for each deployment that the default target passes over, and for its own defect."""
     warnings = []
     is_second = stack.deployments[-1].state == "rollback"
-    excuse = "a second rollback undoes the first" if is_second else "no recent one is better"
+    excuse = "a second rollback undoes the first" if is_second else "no recent deployment worked better"
     for one in stack.deployments[:-1]:
         defect = _find_defect(stack, one) if one.number >= target.number else None
         if one.number > target.number:

@@ -68,7 +68,7 @@ from swarm_agent.stacks.deployments.texts import format_failure
 
 MAX_FAILURES = 3  # unless the restart policy has a limit
 MIN_MONITOR = history.MIN_STEADY
-EXITED = "it has exited with 0, although an earlier release kept running"
+EXITED = "it has exited with 0, although its previous release kept running"
 STOPPED = "it was stopped before its result was known"
 _STARTING = (StateReason.STARTING, StateReason.NOT_LISTENING, StateReason.PULL_STALLED)
 _RETURNING = (StateReason.ROLLING_BACK, StateReason.ROLLED_BACK)

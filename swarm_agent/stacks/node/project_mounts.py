@@ -90,7 +90,7 @@ def _place(files: JoinedFiles, root: str, entries: list[ArchiveEntry], writable:
         return
     first, content = entries[0], project_files.place_in_volume(archive.entries)
     if not volume or volume.endswith(project_files.FILE_SUFFIX) != (first.kind == "file"):
-        raise InvalidSpec(f"the task lacks the volume for this writable {first.kind}")
+        raise InvalidSpec(f"the task has no volume to hold this writable {first.kind}")
     del files.mounted[root]
     files.seeds.append(VolumeSeed(volume, content, entries[len(archive.entries) :]))
 

@@ -31,9 +31,9 @@ def list_warnings(view: View, stack: StackSpec) -> list[str]:
     if not found:
         return []
     warning = (
-        f"{join_names(found)} would restart on another node with an empty volume when its "
-        f"node is lost. To wait for the data, add {_LABEL}: require to the service's deploy.labels; "
-        "the value prefer accepts the risk"
+        f"{join_names(found)} would restart on another node with an empty volume when its node is lost. To "
+        f"wait for the data, add {_LABEL}: require to the service's deploy.labels. To accept the risk, use "
+        "the value prefer"
     )
     return [warning]
 
@@ -49,9 +49,9 @@ def list_replaced_volumes(view: View, stack: StackSpec) -> list[str]:
         left = [one for one in sorted(old.keys() - new.keys()) if one not in kept or old[one] in new.values()]
         if left and (added := sorted(new.keys() - old.keys())):
             warnings.append(
-                f"database {spec.name} gets {', '.join(added)} in place of {', '.join(left)}, where its "
-                "present data stays. To go on using that data, keep the earlier mount. "
-                "If these files are another project, give its stack another name"
+                f"database {spec.name} would switch to {', '.join(added)}, but its data stays in "
+                f"{', '.join(left)}. To keep using that data, keep the earlier mount. If this is a "
+                "different project, give its stack another name"
             )
     return warnings
 
@@ -69,8 +69,10 @@ def _map_data(spec: ServiceSpec) -> dict[str, str | None]:
 def list_renamed_brokers(stack: StackSpec) -> list[str]:
     """Warn of RabbitMQ where the defaults cannot keep its host name, because two tasks overlap."""
     return [
-        f"service {spec.name}: with the order start-first, each update gets a new host name, under which "
-        "RabbitMQ does not find its messages: use stop-first"
+        (
+            f"service {spec.name} loses its RabbitMQ messages at each update, because the order start-first "
+            "gives it a new host name: use stop-first"
+        )
         for spec in stack.services
         if _is_renamed_broker(spec)
     ]

@@ -32,10 +32,10 @@ from swarm_agent.data.map import data_map
 
 MAX_NAMED = 10  # in one warning
 _EFFECTS = {
-    "deleted": "deletes files that have left the project",
+    "deleted": "deletes files that are no longer in the project",
     "replaced": "replaces files that the service has written",
     "restored": "brings back the files that the service had before",
-    "exchanged": "replaces files that the service has written with those that it had before",
+    "exchanged": "replaces files that the service has written with their earlier versions",
     "unchecked": "may replace or delete files that the service has written",
 }
 
@@ -113,7 +113,7 @@ class LiveFileCheck:
         command = "another rollback" if self._is_rollback else f"swarmctl stack rollback {self._stack}"
         if {one["Action"] for one in files} - {"unchecked", "restored"}:
             way = f"{command} brings it back" if is_reversible else "you can copy it from there"
-            yield f"what is replaced or deleted is kept in the volume's {REPLACED}, and {way}"
+            yield f"replaced and deleted files are kept in the volume's {REPLACED}, and {way}"
         if files and not self._is_rollback:
             first = ". If this change has been deployed, roll it back first" if is_reversible else ""
             yield (
@@ -203,9 +203,15 @@ def _list_holders(store: View, volume: str) -> list[Node]:
 def _find_obstacle(store: View, node: Node) -> str:
     """Return why a node cannot be asked; "" if it can."""
     if node.feature_level < features.LEVEL_12:
-        return "it needs an upgrade, and until then keeps no deleted file and brings none back in a rollback"
+        return (
+            "the node needs an upgrade. Until then, it keeps no copies of deleted files, and a rollback "
+            "cannot restore them"
+        )
     if store.cluster is None or store.cluster.feature_level < features.LEVEL_12:
-        return "that needs feature level 12, as does a rollback of the service's files: upgrade all managers"
+        return (
+            "this check needs feature level 12, and so does a rollback of the service's files. Upgrade all "
+            "managers"
+        )
     return "the node is down" if node.status.state == NodeState.DOWN else ""
 
 

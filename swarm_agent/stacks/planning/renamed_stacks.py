@@ -106,7 +106,7 @@ def _list_images(stack: str, services: Iterable[ServiceSpec]) -> dict[str, str]:
 
 def _describe(name: str, old: str, volumes: Sequence[str]) -> str:
     return (
-        f"stack {name} is new and starts with empty volumes. If it is stack {old} under a new name, "
-        f"its data is still in {join_names(volumes)}: to use that data, "
-        f"remove stack {name} if it is deployed, which deletes no volume, and deploy under the name {old}"
+        f"stack {name} is new and starts with empty volumes. If it is stack {old} under a new name, its "
+        f"data is still in {join_names(volumes)}. To use that data, deploy under the name {old}. First "
+        f"remove stack {name} if it is deployed, which deletes no volume"
     )

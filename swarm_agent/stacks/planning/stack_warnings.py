@@ -29,8 +29,10 @@ _MAX_SUGGESTIONS = 10
 def list_unmet(view: View, stack: StackSpec) -> list[str]:
     """Return what a deployment of a valid spec would accept without carrying it out."""
     found = [
-        f"network {name} keeps its settings ({', '.join(change.path for change in changes)}): "
-        "these can only be changed by removing the stack first"
+        (
+            f"network {name} keeps its settings ({', '.join(change.path for change in changes)}). To change "
+            "them, remove the stack first"
+        )
         for name, changes in networks.list_differences(view, stack)
     ]
     for network in stack.networks:
@@ -55,8 +57,8 @@ def _list_in_service(view: View, service: Service, declared: set[str]) -> Iterat
         is_declared = any(name.lower() in declared for name in names.meant(service, wanted.service))
         if not is_declared and names.named_service(view, service, wanted.service) is None:
             yield (
-                f"service {service.spec.name}: label {PREFIX}depends-on names {wanted.service}, "
-                "but there is no such service: its tasks wait until there is"
+                f"the tasks of service {service.spec.name} wait for service {wanted.service}, which does "
+                f"not exist. It is named in the label {PREFIX}depends-on"
             )
 
 
@@ -73,8 +75,8 @@ def list_full_networks(view: View, stack: StackSpec) -> Iterator[str]:
         room = networks.count_addresses(view, name, stack)
         if room is not None and count >= room:
             yield (
-                f"network {name} has {room} addresses, and the stack's services and tasks need {count}: "
-                "further tasks will not start. Use several networks, or a new one with a larger subnet"
+                f"network {name} has {room} addresses, but the stack needs {count}, so some tasks will not "
+                "start. Use several networks, or a new one with a larger subnet"
             )
 
 
@@ -145,8 +147,9 @@ def list_interruptions(before: Service, after: Service, stack: Iterable[ServiceS
     if not routes:
         return _list_backend_interruptions(spec, stack)
     note = (
-        f"service {spec.name} has one replica and the order stop-first, so this update interrupts requests: "
-        f"use the label {http_routes.PREFIX}hold or, if two tasks may run at once, the order start-first"
+        f"service {spec.name} has one replica and the order stop-first, so this update interrupts requests. "
+        f"To delay them instead, use the label {http_routes.PREFIX}hold. If two tasks may run at once, use "
+        "the order start-first"
     )
     return [note]
 

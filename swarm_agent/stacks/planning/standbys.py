@@ -177,8 +177,8 @@ def _list_price(group: ProtectedGroup) -> Iterator[str]:
         yield slower
         return
     yield (
-        f"a failover begins {duration_text(policy.grace_period)} after a server is lost, and {loss}; "
-        f"if that is more than {duration_text(policy.max_loss)} of writes, it waits for your command"
+        f"a failover begins {duration_text(policy.grace_period)} after a server is lost, and {loss}. If it "
+        f"would lose more than {duration_text(policy.max_loss)} of writes, it waits for your command"
     )
     yield f"{slower}, and their writers are stopped whenever the swarm has no leader for {LEASE_S:.0f} s"
 
@@ -227,7 +227,7 @@ def _has_opted_out(view: View, service: Service, name: str, mount: Mount) -> boo
 
 def _describe_loss(service: Service, members: set[str]) -> str:
     if service.id in members or options_of(service).volume_affinity != "require":
-        return "it is empty after its server is lost"
+        return "it starts empty after its server is lost"
     return f"{service.spec.name} waits if its server is lost: to start empty instead, set {AFFINITY}: ignore"
 
 
@@ -262,7 +262,7 @@ def _list_confined(
         if len(suitable) <= group.policy.standbys:
             yield (
                 f"{join_names(group.volumes)} can have only {max(0, len(suitable) - 1)} of "
-                f"{group.policy.standbys} standbys, because too few nodes have a pool and can run "
+                f"{group.policy.standbys} standbys, because too few nodes have a volume pool and can run "
                 f"{_join_services(group.services)}"
             )
 
@@ -277,8 +277,9 @@ def _list_scattered(
         if len(nodes) > 1:
             hosts = join_names(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
             yield (
-                f"the data is on {hosts}, so the loss of any of them causes a failover, and the volumes do "
-                f"not fail over from one instant: bring them together with {_format_gathering(services)}"
+                f"the data is spread over {hosts}. Losing any of them causes a failover, and their "
+                "snapshots are from different times. To bring the data together, run "
+                f"{_format_gathering(services)}"
             )
 
 
@@ -290,10 +291,10 @@ def _list_assumed_peers(view: View, services: Sequence[Service]) -> Iterator[str
         assumed = (one for one in members if one.spec.name in peers and not options_of(one).peers)
         if apart := [one for one in assumed if _is_left_out(view, one)]:
             yield (
-                f"the volumes of {_join_services(apart)} do not fail over from the same instant as the other "
-                "data, because services with one image and data path count as members of a cluster: "
-                f"if they are unrelated, give them the label {PEERS_LABEL}: none, deploy, and run "
-                f"{_format_gathering(apart)}; otherwise set that label to alike"
+                f"the volumes of {_join_services(apart)} fail over separately from the other data. These "
+                "services have the same image and data path, so they are treated as members of one cluster. "
+                f"If they are, set their label {PEERS_LABEL} to alike. If they are not, set it to none, "
+                f"deploy, and run {_format_gathering(apart)}"
             )
 
 
@@ -314,8 +315,8 @@ def _list_single_hosts(view: View, services: Sequence[Service]) -> Iterator[str]
     proxies = [node for node in nodes if http_routes.is_proxy(node.spec.labels)]
     if len(proxies) == 1 and any(options_of(one).routes for one in services):
         yield (
-            f"the routes would not survive the loss of {join_hosts(proxies)}, which is the only proxy host: "
-            "list another host in the inventory's group swarm_proxies, and point the names at both in DNS"
+            f"the routes would not survive the loss of {join_hosts(proxies)}, which is the only proxy host. "
+            "Add another host to the inventory's group swarm_proxies, and point the DNS names at both"
         )
     if (managers := standby_needs.count_managers(nodes)) < standby_needs.MANAGERS:
         yield (

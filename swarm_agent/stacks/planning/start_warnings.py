@@ -92,8 +92,8 @@ def list_exited_workers(view: View, specs: Iterable[ServiceSpec]) -> Iterator[st
         if not service.stopped_at and any(_has_finished_late(view, service, slot) for slot in slots):
             yield (
                 f"service {service.spec.name} has exited with 0 and was not restarted, although it was "
-                "running when its deployment succeeded: write restart: always for a worker, or "
-                'restart: "no" for a one-time task'
+                "running when its deployment succeeded. Write restart: always for a worker, or restart: "
+                '"no" for a one-time task'
             )
 
 

@@ -51,8 +51,8 @@ def list_warnings(requested: ServiceSpec, written: ServiceSpec) -> list[str]:
     if _list_orders(requested) == _list_orders(written):
         return []
     warning = (
-        "the order start-first was a default, and two tasks of this service can no longer run at once: "
-        "updates now stop the old task first"
+        "updates now stop the old task first, because two tasks of this service can no longer run at once. "
+        "The order start-first was only a default"
     )
     return [warning]
 

@@ -65,7 +65,8 @@ def _describe_refusal(spec: ServiceSpec, old: ServiceSpec, volumes: dict[str, st
             f"mount {mounts}. To start empty or to change its mode, first run docker service rm {old.name}"
         )
     return (
-        f"service {spec.name} would start without the data that {old.name}, which is no longer in the "
-        f"stack's files, has in {', '.join(volumes)}. To keep the data, mount {mounts}, and deploy with "
-        f"--prune. To start empty, mount a new named volume there, or first run docker service rm {old.name}"
+        f"service {spec.name} would start without the data in {', '.join(volumes)}. That data belongs to "
+        f"{old.name}, which is no longer in the stack's files. To keep the data, mount {mounts}, and deploy "
+        "with --prune. To start empty, mount a new named volume there, or first run docker service rm "
+        f"{old.name}"
     )

@@ -426,7 +426,7 @@ def test_a_bridge_that_members_come_in_by_is_not_taken_for_a_containers(host: Ho
         host.call("recheck")
         host.call("apply", seen)
         assert guarded_links(host) == expected
-    assert (host.folder / "daemon.log").read_text().count("bridge docker0 of the engine") == 1
+    assert (host.folder / "daemon.log").read_text().count("the engine's bridge docker0") == 1
 
 
 def test_a_router_with_thousands_of_routes_tells_few(host: Host) -> None:

@@ -86,7 +86,7 @@ class Operator:
                 break
             if any(map(self.follow, obstacles)):
                 continue
-            if "no staying node accepts shop_files" in result.text and self.has_chosen(PATH):
+            if "no remaining node can run shop_files" in result.text and self.has_chosen(PATH):
                 self.site.provide_path()  # and "change the service", as the refusal advises
                 self.site.deploy()
                 self.site.sleep(35)  # until the node's next check of its paths

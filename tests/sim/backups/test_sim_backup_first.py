@@ -33,7 +33,7 @@ def test_restricted_migration_backs_up_only_its_own_volume_and_as_on_request(pla
         spec = {"Services": services, "Networks": [{"Name": "blog_default", "Labels": OWN}]}
         tasks, begun = site.list_running(), len(site.steps)
         deployed = await cluster.api("POST", "/swarm-agent/stacks/blog/deploy", {"Spec": spec})
-        assert any(f"starts no backup of {FILES}" in warning for warning in deployed["Warnings"])
+        assert any(f"does not back up {FILES}" in warning for warning in deployed["Warnings"])
 
         def count_runs():
             return sum(task.status.state == TaskState.COMPLETE for task in cluster.tasks("blog_job"))

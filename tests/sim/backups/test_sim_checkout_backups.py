@@ -85,7 +85,7 @@ def test_line_replaces_no_task_and_names_the_bound_file(play):  # noqa: F811
         await asyncio.sleep(10)
         tasks = site.list_running()
         methods = list_relative(site, await site.deploy(SHOP))
-        assert "under configs:" in methods.pop("./site.conf")
+        assert "as a config" in methods.pop("./site.conf")
         assert methods == {"./templates": LIVE, "./uploads": LIVE}
         await site.until("the first backups", lambda: sum(map(bool, site.backups.values())) == 2, 200)
         assert site.list_running() == tasks

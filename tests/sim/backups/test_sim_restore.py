@@ -201,7 +201,7 @@ def test_backup_first_without_backups_is_rejected():
     async def story(cluster, _world):
         await start(cluster)
         text, code = await deploy(cluster, database({}), migration(1, FIRST), stacks.gated("web:1"))
-        assert (code, "no volume that it depends on has backups" in text) == (2, True), text
+        assert (code, "none of the volumes that it depends on has backups" in text) == (2, True), text
 
     play(story)
 
@@ -347,7 +347,7 @@ def test_rehearsal_names_a_constraint_and_leaves_production_running():
         service["Spec"]["TaskTemplate"]["Placement"] = {}
         version = f"version={service['Version']['Index']}"
         await cluster.api("POST", "/services/shop_db/update", service["Spec"], version)
-        with pytest.raises(ApiError, match="leave that host as it is, and pass --force"):
+        with pytest.raises(ApiError, match="Leave that host running, and pass --force"):
             await operate(cluster, "restore")
         await operate(cluster, "restore", Force=True)
         await cluster.until("start", lambda: "" if cluster.running("shop_db") else "waits", 90)

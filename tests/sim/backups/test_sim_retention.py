@@ -113,7 +113,7 @@ async def report_a_shrunken_backup_until_it_is_accepted(world):
     await leader.power_cut()
     leader.start()
     await asyncio.sleep(30)
-    assert "has only 20 B, after 2.5 MiB in backup 5cbcea09" in str(
+    assert "has only 20 B, but the earlier backup 5cbcea09 had 2.5 MiB" in str(
         (await world.list_findings())["VOLUME_BACKUP_SHRUNK"]
     )
     shown = (await world.cluster.api("GET", "/swarm-agent/volumes/data"))["LastBackup"]

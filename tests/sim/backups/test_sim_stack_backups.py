@@ -487,7 +487,7 @@ def test_plan_names_the_method_of_each_store_and_what_is_not_covered(play):
         volumes = {"cache": False, "./logs": {"exclude": ["*.old", "tmp"]}, "/srv/typo": False}
         plan = await site.deploy(services, {"target": "offsite", "volumes": volumes}, "plan")
         methods = list_methods(plan)
-        assert "one instant" in methods.pop("slot-1")
+        assert "point-in-time" in methods.pop("slot-1")
         assert "host_paths" in methods.pop(EXPORTS)
         assert "mount its directories one by one" in methods.pop("/home")
         assert methods.pop(next(name for name in methods if name.startswith("shop_web_scratch"))) == LIVE
@@ -505,10 +505,13 @@ def test_plan_names_the_method_of_each_store_and_what_is_not_covered(play):
 def test_invalid_settings_are_rejected(play):
     async def story(site):
         for backup, error in [
-            ("elsewhere", "not in swarm_backup_targets, which has offsite .*swarm.cluster.site"),
+            ("elsewhere", "not in swarm_backup_targets, which has offsite.*swarm.cluster.site"),
             ({"volumes": {}}, "target: is required"),
             ({"target": "offsite", "host_path": []}, "did you mean host_paths"),
-            ({"target": "offsite", "volumes": {"flies": False}}, "is not in the section volumes"),
+            (
+                {"target": "offsite", "volumes": {"flies": False}},
+                "is not declared in the top-level section volumes",
+            ),
             ({"target": "offsite", "volumes": {"files": {"consistency": "cold"}}}, "is not one of"),
             (
                 {"target": "offsite", "volumes": {"files": {"consistency": "dump"}}},

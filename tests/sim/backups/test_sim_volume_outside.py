@@ -38,7 +38,7 @@ def test_stop_backup_and_move_are_refused_before_the_task_stops():
         texts += [(await get_progress(world))["Warnings"][0]]
         texts += [await world.run("backup"), await world.run("move", Node=other)]
         for text in texts:
-            assert "mount a named volume at /data/db" in text
+            assert "into a named volume, and mount that at /data/db" in text
             assert f"Docker volume {INSIDE.source} on {owner}" in text
         assert (list_task_ids(world), world.backups["data"]) == (tasks, [])
 

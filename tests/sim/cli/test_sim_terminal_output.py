@@ -174,7 +174,7 @@ def test_command_before_the_first_deployment_names_the_steps(project, line, code
     project.write({"web": {"image": "crash:1"}})
     failed = project.run(line)
     assert failed.code == code
-    assert "run swarmctl deploy --detach, then swarmctl stop SERVICE" in failed.err
+    assert "Run swarmctl deploy --detach, then swarmctl stop SERVICE" in failed.err
     project.succeed(f"{DEPLOY} --detach")
     project.succeed("stop web")
 

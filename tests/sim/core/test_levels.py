@@ -176,7 +176,7 @@ def test_a_downgrade_after_the_level_rose_is_refused_and_heals_with_the_upgrade(
         await c.until("the level rises", lambda: "" if level(c) == NEXT else "still 1", 30)
         before = {t.id for t in c.running("web")}
         await restart(c, "m2", 1)
-        await refused(c, "m2", f"knows feature level 1, the swarm is at level {NEXT}")
+        await refused(c, "m2", f"supports feature level 1, but the swarm is at level {NEXT}")
         assert "Its data is untouched" in c["m2"].daemon.error
         assert "agent.toml" in c["m2"].daemon.error, "it says what to do"
         assert (c["m2"].directory / "raft").is_dir()
@@ -186,7 +186,7 @@ def test_a_downgrade_after_the_level_rose_is_refused_and_heals_with_the_upgrade(
         assert c["m2"].daemon.state == "active", "its tasks go on: it is a node still"
         assert {t.id for t in c.running("web")} >= before, "and none was restarted"
         await restart(c, "m2", 1)  # a second start says the same, whatever came meanwhile
-        await refused(c, "m2", f"knows feature level 1, the swarm is at level {NEXT}")
+        await refused(c, "m2", f"supports feature level 1, but the swarm is at level {NEXT}")
         await upgrade(c, "m2")
         assert c["m2"].daemon.error == ""
 
@@ -213,14 +213,15 @@ def test_a_manager_below_the_level_is_refused_at_the_door() -> None:
         c.feature_level = 1
         host = c.add_host("m4")
         with pytest.raises(
-            ApiError, match=rf"cannot join as a manager.*knows feature level 1, the swarm is at level {NEXT}"
+            ApiError,
+            match=f"cannot join as a manager.* supports feature level 1, but the swarm is at level {NEXT}",
         ):
             await c.join(host, "Manager")
         assert host.daemon.state == "inactive"
         assert len(c.store.nodes) == nodes
         await c.join(host, "Worker")
         await c.set_node("m4", Role="manager")
-        await refused(c, "m4", f"knows feature level 1, the swarm is at level {NEXT}")
+        await refused(c, "m4", f"supports feature level 1, but the swarm is at level {NEXT}")
         await c.set_node("m4", Role="worker")
         await c.until("m4 is a worker again", c.nodes_trouble, 60)
 

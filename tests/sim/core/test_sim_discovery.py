@@ -147,7 +147,7 @@ def test_label_replaces_tasks_and_older_nodes_get_none(sockets):
         assert cluster.service("proxy").previous_spec.labels == {"team": "a"}
         await asyncio.sleep(30)
         assert list_sources(worker) == [worker.daemon.discovery.path]
-        with pytest.raises(ApiError, match="another value of label swarm-agent-socket"):
+        with pytest.raises(ApiError, match="a different value of the label swarm-agent-socket"):
             await cluster.api("POST", "/swarm-agent/services/proxy/rollback", query="to=2")
 
         await worker.stop()

@@ -182,7 +182,7 @@ async def lose_owner_before_it_takes_the_lease(site, cluster):
     await site.set_labels(AUTOMATIC)
     await asyncio.sleep(FENCE_S + 10)
     assert site.list_writers()["data"] == [old.name], "two nodes write"
-    assert "its node was lost before it took one" in await site.describe_findings()
+    assert "its node went down before the task got a lease" in await site.describe_findings()
     assert "--force" in await site.describe_findings()
 
 
@@ -307,7 +307,7 @@ def test_node_that_returns_within_its_lease_keeps_its_task():
 
 def test_host_process_ids_are_refused():
     async def story(site, _cluster):
-        with pytest.raises(ApiError, match="could outlive the lease"):
+        with pytest.raises(ApiError, match="could keep writing after a failover"):
             await site.start(AUTOMATIC | {"swarm-agent.pid": "host"})
 
     simulate(story)

@@ -199,7 +199,7 @@ def test_images_of_a_manager_that_is_down_keep_it_or_are_reported_as_lost(monkey
         await site.depart("m1")
         await asyncio.sleep(10)
         (node,) = (await site.show())["Nodes"]
-        assert "no staying manager has a copy of image" in node["Waiting"]
+        assert "no remaining manager has a copy of image" in node["Waiting"]
         assert "only lost hosts have swarm.internal/shop/web" in (await site.depart(Lost=["m1"]))["Notes"][0]
         await site.until_only("n1", "n2")
 

@@ -87,7 +87,7 @@ def test_data_without_a_running_task_moves_too():
         started = await site.depart("w1")
         moved = sorted(name for one in started["Transfers"] for name in one["Volumes"])
         assert moved == ["paused", "report", "shard-1", "shard-2"]
-        assert started["Notes"] == ["w1 keeps the only current data of volumes that are not in use: unused"]
+        assert started["Notes"] == ["w1 keeps the only current copies of volumes that are not in use: unused"]
         await site.until_only("m1")
         await cluster.scale("paused", 1)
         await cluster.scale("shards", 2)
@@ -318,7 +318,7 @@ def test_manager_stays_until_another_has_its_images(monkeypatch):
             await site.depart("m1")
             await asyncio.sleep(20)
             (node,) = (await site.show())["Nodes"]
-            assert "no staying manager has a copy of image swarm.internal/shop/web" in node["Waiting"]
+            assert "no remaining manager has a copy of image swarm.internal/shop/web" in node["Waiting"]
         await site.until_only("n1", patience_s=700)
         (image,) = site.cluster.store.images.all()
         assert site.cluster["n1"].node_id in image.holders

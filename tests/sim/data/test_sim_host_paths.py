@@ -76,7 +76,7 @@ def test_directory_is_created_once_for_all_its_users():
             "web": DB | pin("m2"),
         }
         plan = await deploy(c, "plan", **services)
-        assert "created as a directory" in plan["Notes"][0]
+        assert "creates it as a directory" in plan["Notes"][0]
         assert "wait" not in str(plan["Changes"])
         assert not list_holders(c)
         await deploy(c, **services)

@@ -57,7 +57,10 @@ def test_unrelated_databases_of_one_image_can_join_the_group(play):  # noqa: F81
 
         await site.start()
         (gap,) = await deploy({})
-        assert f"{PEERS_LABEL}: none, deploy, and run swarmctl stack move shop" in gap
+        assert (
+            f"{PEERS_LABEL} to alike. If they are not, set it to none, deploy, and run swarmctl stack move "
+            "shop"
+        ) in gap
         assert len(await site.until_protected()) == 3
         await deploy({PEERS_LABEL: "none"})
         await c.api("POST", f"{STACK}/move", {})

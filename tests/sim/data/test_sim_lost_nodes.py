@@ -76,7 +76,7 @@ async def recover(world, labels, method):
     assert [(one["Volume"], one["Method"], one["Done"]) for one in plan["Losses"]] == [
         (name, method, False) for name in BOTH
     ]
-    assert f"{source} keeps its copy of data" in str(plan)
+    assert f"no longer tracks the copy of data on {source}" in str(plan)
     assert not world.record.operation
     await declare(c, source)
     await world.until("it begins", lambda: world.record.operation)

@@ -384,7 +384,7 @@ def test_move_leaves_peers_and_respects_constraints(shop, move):
     data, hosts = shop.api("GET", STACK)["Data"], shop.find_hosts(*peers)
     assert (data["Nodes"], data["Command"], len(hosts)) == (["m1", "m2"], "", 2)
     for node, error in (
-        (None, "no active node suits"),
+        (None, "no active node meets"),
         ("m1", "web.1 cannot run on m1"),
         ("m9", "not found"),
     ):

@@ -362,7 +362,7 @@ def test_plan_names_what_would_not_survive(play):
                 "the routes would not survive the loss of m2, which is the only proxy host",
             ],
             "Excluded": [
-                "volume shop_cache has opted out of standbys, so it is empty after",
+                "volume shop_cache has opted out of standbys, so it starts empty after",
                 f"volume {REDIS} has opted out of standbys, so shop_redis waits",
                 "host path /srv/tmp has no standby",
             ],
@@ -396,7 +396,7 @@ def test_existing_data_on_several_nodes_is_protected_where_it_is(play):
             {"volumes": {"cache": False}},
         )
         (gap,) = answer["Standbys"]["Gaps"]
-        assert "the data is on m1, m2" in gap
+        assert "the data is spread over m1, m2" in gap
         assert gap.endswith("swarmctl stack move shop")
         assert [group["Node"] for group in await site.until_protected()] == ["m1", "m2"]
         assert site.get_labels("db")[NO_STANDBY] == "shop_cache"
@@ -434,9 +434,7 @@ def test_policy_must_list_the_group(play):
     async def story(site, c):
         await site.start()
         await set_policy(c, {"images": ["web"]})
-        with pytest.raises(
-            ApiError, match=r"standby-group is not in the policy's .*x-swarm-standbys sets it"
-        ):
+        with pytest.raises(ApiError, match=r"do not allow .*standby-group .*x-swarm-standbys sets it"):
             await site.deploy(SMALL)
         await set_policy(c, {"images": ["web"], "labels": {GROUP_LABEL: "shop"}})
         await site.deploy(SMALL)

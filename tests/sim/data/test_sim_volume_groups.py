@@ -182,14 +182,14 @@ async def refuse_writers_that_cannot_follow(world):
     await world.deploy(GROUPED)
     for more, cause in (
         ({"Mode": {"Global": {}}}, "other is global"),
-        ({"labels": {"swarm-agent.volume-affinity": "ignore"}}, "other ignores its volumes"),
+        ({"labels": {"swarm-agent.volume-affinity": "ignore"}}, "other does not follow its volumes"),
         ({"replicas": 2, "template": ONE_PER_NODE}, "tasks of other cannot all run on the node"),
         (
             {
                 "labels": ON_REQUEST
                 | {f"{PREFIX}backup.consistency": "dump", f"{PREFIX}backup.command": "dump"}
             },
-            "allow only one",
+            "may have only one",
         ),
     ):
         with pytest.raises(ApiError, match=cause):

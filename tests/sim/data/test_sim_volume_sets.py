@@ -139,7 +139,7 @@ async def return_to_a_diverged_copy(world):
     for body, error in (
         ({"Backup": "copy:other"}, "no kept copy 'other'"),
         ({"Backup": "copy:"}, "not the name or number"),
-        ({"Backup": f"copy:{name}", "BackupOf": "wal"}, "without a repository"),
+        ({"Backup": f"copy:{name}", "BackupOf": "wal"}, "takes no repository"),
     ):
         with pytest.raises(ApiError, match=error):
             await world.request("restore", **body)
@@ -149,7 +149,7 @@ async def return_to_a_diverged_copy(world):
     pruned = await world.cluster.api("POST", "/swarm-agent/volumes/wal/prune", {"Force": True})
     world.forced.add(pruned["ID"])
     await asyncio.sleep(3)
-    with pytest.raises(ApiError, match=r"no copy of volume wal from the same instant.*--alone"):
+    with pytest.raises(ApiError, match=r"no copy of volume wal from the same time.*--alone"):
         await world.request("restore", Backup=f"copy:{name}")
 
 

@@ -276,7 +276,7 @@ async def lose_an_unfenced_owner(world):
     assert f"make sure that {source} is off" in await world.explain()
     with pytest.raises(ApiError, match="only current copy of volume data"):
         await world.cluster.api("DELETE", f"/nodes/{source}")
-    with pytest.raises(ApiError, match="not fenced"):
+    with pytest.raises(ApiError, match="its tasks may not have stopped"):
         await world.request("failover", AcceptLoss="1h")
     world.max_loss_s = 6
     assert await world.run("failover", AcceptLoss="1h", Force=True) == ""

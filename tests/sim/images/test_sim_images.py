@@ -223,7 +223,7 @@ def test_bad_input_is_rejected_with_its_cause():
             await expect_error(400, text, push(host, NAME, image))
         for text, data in (
             ("not an image manifest", layer),
-            ("may have 4", bytes(limits.IMAGE_DOCUMENT + 1)),
+            ("may have at most 4", bytes(limits.IMAGE_DOCUMENT + 1)),
         ):
             await put_blob(host, data)
             await expect_error(400, text, host.api("POST", IMAGES, {"Name": NAME, "Digest": digest_of(data)}))

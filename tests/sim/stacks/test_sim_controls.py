@@ -322,7 +322,7 @@ def test_stop_during_a_deployment_is_no_reason_for_a_rollback(project):
     project.write({"web": web(3, image="web:2")})
     project.succeed("deploy --resolve-image never --rollback-on-failure --detach")
     project.sleep(2)
-    assert "will start with the new spec" in project.succeed("stop").err
+    assert "will start with its new spec" in project.succeed("stop").err
     project.swarm.change_leader()
     project.sleep(30)
     assert (project.list_containers(), project.list_findings()) == ([], [])
@@ -397,7 +397,7 @@ def test_modules_stop_start_restart_and_scale(project):
 def test_scaling_beyond_the_subnet_gets_a_warning(project):
     project.up({"web": WEB, "api": web(2)})
     assert "warning" not in project.succeed("scale --dry-run web=200").err
-    warning = "network shop_default has 253 addresses, and the stack's services and tasks need 254"
+    warning = "network shop_default has 253 addresses, but the stack needs 254"
     assert warning in project.succeed("scale --dry-run web=250").err
 
 

@@ -195,7 +195,7 @@ def test_unread_image_does_not_start_until_a_deployment_has_read_it():
         await c.until_running("shop_web", 1)
         await asyncio.sleep(10)
         (task,) = c.tasks("shop_db")
-        assert "deploy again to keep the data in /data" in task.status.message + task.status.err
+        assert "not started: /data needs a volume" in task.status.message + task.status.err
         assert (await release(c, database(), web))["State"] == "succeeded"
         assert "swarm-agent.unread-image" not in c.service("shop_db").spec.labels
         write(c)

@@ -224,9 +224,9 @@ def test_revision_is_followed_until_it_is_replaced():
         assert (await read_revision(2))["Message"].endswith("was superseded by revision 1")
         await release(c, routed("crashes:1", "rollback"))
         assert [(await read_revision(n))["State"] for n in (1, 3)] == ["succeeded", "rolled back"]
-        with pytest.raises(Exception, match="revision must be the number"):
+        with pytest.raises(Exception, match="revision must be a revision number"):
             await read_revision("x")
-        with pytest.raises(Exception, match="change must be the value"):
+        with pytest.raises(Exception, match="change must be the field Change"):
             await read(c, "1")
 
     play(story)

@@ -46,7 +46,10 @@ def test_check_of_a_new_task_notices_4xx_without_visitors(order):
         state, stack = await deploy(c, "forbids:1", CHECKED, order=order, guarded=True)
         (warning,) = list_warnings(stack)
         assert state == "succeeded"
-        assert "shop_web: GET / for shop.internal got status 403, but 200 before" in warning
+        assert (
+            "shop_web: GET / for shop.internal got status 403, but the previous task responded with 200"
+            in warning
+        )
         assert stack["Deployments"][-1]["Warning"] == warning
         assert not list_warnings((await deploy(c, "forbids:2", CHECKED, order=order))[1])
 

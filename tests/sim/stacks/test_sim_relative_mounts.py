@@ -107,7 +107,7 @@ def test_host_folder_guides_placement_and_outlives_the_stack(tmp_path):
         (warning,) = (await deploy(c, tmp_path / "other", "blog"))["Warnings"]
         assert f"a removed service used {tmp_path}/data" in warning
         for _ in ("missing", "with files"):
-            with pytest.raises(ApiError, match=f"the stack wrote to the host path {tmp_path}/data: mount"):
+            with pytest.raises(ApiError, match=f"which is in the host path {tmp_path}/data. Mount"):
                 await deploy(c, tmp_path / "other")
             (tmp_path / "other/data").mkdir(exist_ok=True)
             (tmp_path / "other/data/upload").touch()
@@ -143,7 +143,7 @@ def test_renamed_service_of_another_checkout_does_not_start_empty(tmp_path):
         (await c.any_leader()).paths.add(str(tmp_path / "data"))
         await deploy(c, tmp_path)
         await find_host(c)
-        with pytest.raises(ApiError, match="the stack wrote to the host path"):
+        with pytest.raises(ApiError, match="which is in the host path"):
             await deploy(c, tmp_path / "other", renamed=SERVICE)
 
     play(story)

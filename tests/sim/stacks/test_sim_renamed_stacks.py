@@ -24,7 +24,7 @@ async def read(c, name, volume=None, **services):
 async def is_warned(c, name, volume=None, **services):
     found = await read(c, name, volume, **services)
     assert not found["Warnings"]  # these would fail --strict
-    return "is stack my_shop under a new name, its data is still in my_shop_data:" in str(found["Cautions"])
+    return "is stack my_shop under a new name, its data is still in my_shop_data." in str(found["Cautions"])
 
 
 def test_new_name_is_warned_of_the_former_volumes():

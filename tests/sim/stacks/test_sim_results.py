@@ -142,7 +142,7 @@ def test_service_that_has_long_been_broken_does_not_take_the_others_back(monkeyp
         for api in ("web:1", "web:2", "web:1", "web:2"):
             await release(c, *pair(api, "crashes:1"))
         plan = await preview(c)
-        assert (plan["To"], "but no recent one is better" in plan["Warnings"][0]) == (4, True)
+        assert (plan["To"], "but no recent deployment worked better" in plan["Warnings"][0]) == (4, True)
 
     play(story)
 

@@ -137,7 +137,7 @@ def test_first_deployment_fails_and_stays():
     async def story(c):
         text, code = await wait(c, await deploy(c, job("crash:1"), service("web", "web:1")))
         assert (code, list_running(c)) == (2, ["web web:1"])
-        assert "the stack is new" in text
+        assert "the stack has no earlier deployment" in text
 
     play(story)
 

@@ -34,7 +34,7 @@ LARGE = {
         DEPLOY,
         build_stack(*(build_service(f"s{n}", Env=[SLOW_TEMPLATE]) for n in range(20))),
         400,
-        "shares this limit",
+        "this limit applies to the whole request",
     ),
     "compose": ("/swarm-agent/compose", COMPOSE, 400, "1 MiB of specs"),
     "templated configs": (

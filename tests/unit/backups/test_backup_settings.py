@@ -74,7 +74,7 @@ def per_volume(**settings):
         ("a", DUMP, {"mode": JOB}, "must be replicated"),
         ("a", DUMP, {"replicas": 2}, "allows one writer"),
         ("a{{.Task.Slot}}", DUMP, {"replicas": 2}, ""),
-        ("a b", DUMP, {}, "a dump belongs to one volume"),
+        ("a b", DUMP, {}, "a dump can back up only one volume"),
         ("a b", DUMP | STANDBYS | label("volume.backup.volumes=b"), {}, ""),
         ("a b", DUMP | per_volume(b={"consistency": "live"}), {}, ""),
         ("a /srv/x", DUMP | PATH, {}, ""),
@@ -106,7 +106,7 @@ def test_labels_that_cannot_work_are_refused(world, mounts, labels, more, error)
         ({}, {"labels": DUMP}, "two writers, db and other"),
         ({"labels": DUMP}, {"mounts": "a:ro b"}, ""),
         ({"labels": MOVES}, {"mode": GLOBAL}, "other is global"),
-        ({"labels": IGNORE}, {"labels": MOVES}, "db ignores its volumes"),
+        ({"labels": IGNORE}, {"labels": MOVES}, "db does not follow its volumes"),
         ({"labels": MOVES}, {"mounts": "a /srv/x", "labels": TARGET | PATH}, "backs up a host path"),
         ({"labels": MOVES, "where": "==n1"}, {"where": "!=n1"}, "no node meets"),
         ({"labels": MOVES, "where": "==n1"}, {"where": "!=n2"}, ""),
@@ -139,7 +139,7 @@ def test_writers_with_separate_copies_cannot_begin_to_move(world):
         ("a b:ro /var/run/docker.sock", STOP_BACKUP, {}, {"a": "method"}),
         ("a", TARGET, POSTGRES, {"a": "method"}),
         ("a", {}, {}, {"a": "no backup is configured"}),
-        ("a", label("volume-affinity=prefer"), {}, {"a": "backups need the service's volume-affinity"}),
+        ("a", label("volume-affinity=prefer"), {}, {"a": "backups need the label volume-affinity"}),
         ("a /srv/x", IGNORE, {}, {"a": "excluded", "/srv/x": "host paths are backed up only on request"}),
         (
             "a b",
@@ -441,7 +441,12 @@ def test_method_that_the_node_lacks_is_a_problem_until_a_backup_has_succeeded(wo
 
     assert describe("", 0).endswith(", without tmp")
     world.edit(world.node("n1"), feature_level=11)
-    assert "no live method is safe" in describe("", 0) == describe("down", 1) == describe("", -1)
+    assert (
+        "it cannot be backed up safely while it runs"
+        in describe("", 0)
+        == describe("down", 1)
+        == describe("", -1)
+    )
     assert describe("", 1) == "as the node has chosen"
 
 
@@ -575,5 +580,5 @@ def test_settings_of_a_stack_are_limited_in_size(size, error):
 def test_writer_that_ignores_its_volumes_cannot_join_a_moving_group(world):
     world.declare("db", "a", MOVES)
     world.declare("web", "a b")
-    with refused("other ignores its volumes"):
+    with refused("other does not follow its volumes"):
         admission.check_service(world.store, replace(DataWorld().declare("other", "b", IGNORE), id="other"))

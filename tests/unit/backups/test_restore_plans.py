@@ -293,7 +293,7 @@ def test_force_discards_only_caches_with_a_warning(shop, monkeypatch, level, for
         ("latest", {}, "0000000b"),
         ("0000000a1234", {}, "0000000a"),
         ("0000000c", {}, "no backup '0000000c'"),
-        ("latest", {"shrunk_from": "0000000a"}, "suddenly shrunk"),
+        ("latest", {"shrunk_from": "0000000a"}, "much smaller"),
         ("latest", {"is_empty": True}, "a dump of only 0 bytes"),
         ("latest", {"swarm": "other", "since": 1}, "several swarms"),
     ],

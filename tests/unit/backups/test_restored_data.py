@@ -153,7 +153,9 @@ def test_migration_waits_for_a_backup_from_its_own_run(world, record, state, gat
     assert backup_first.is_due(world.store, "a", world.now) == ("due" in gate)
 
 
-@pytest.mark.parametrize(("labels", "error"), [({}, ""), (FIRST, "no volume that it depends on has backups")])
+@pytest.mark.parametrize(
+    ("labels", "error"), [({}, ""), (FIRST, "none of the volumes that it depends on has backups")]
+)
 def test_migration_without_backups_is_rejected(world, labels, error):
     job = world.declare("migrate", "a", labels, mode=JOB)
     assert (

@@ -97,7 +97,8 @@ def test_state_is_backed_up_after_changes_requests_and_new_passwords(world, poli
 
 
 @pytest.mark.parametrize(
-    ("versions", "problem"), [((), "not found"), (("own", "old"), "set another"), (("old", "own"), "")]
+    ("versions", "problem"),
+    [((), "not found"), (("own", "old"), "choose a different password"), (("old", "own"), "")],
 )
 def test_state_needs_a_password_that_no_worker_has_received(world, policy, versions, problem):
     if versions:

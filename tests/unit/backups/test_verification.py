@@ -52,7 +52,7 @@ def test_verification_runs_on_the_owner_or_else_a_manager(world):
     assert verify(world).verification.target == "n4"
     assert verify(world, load=FAILED).verification.target == "n3"
     world.edit(world.node("n3"), feature_level=9)
-    with refused("without a load"):
+    with refused("without --load"):
         verify(world, load=FAILED)
 
 

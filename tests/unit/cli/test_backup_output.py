@@ -83,7 +83,7 @@ def test_backup_warns_that_it_has_shrunk(monkeypatch, capsys):
     run_operation = mock.Mock(return_value=finished)
     monkeypatch.setattr(volume_backups, "run_operation", run_operation)
     volume_backups.back_up("", Namespace(volume="db", new_repository=False, accept_size=False))
-    assert "backup 2 has only 20 B, after 2.5 MiB in backup 1" in capsys.readouterr().err
+    assert "backup 2 has only 20 B, but the earlier backup 1 had 2.5 MiB" in capsys.readouterr().err
     volume_backups.back_up("", Namespace(volume="db", new_repository=False, accept_size=True))
     assert run_operation.call_args.args[-1] == {"AcceptSize": True}
 

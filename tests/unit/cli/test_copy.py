@@ -149,7 +149,7 @@ def test_paths_follow_the_rules_of_docker(web, way, line, written):
         ("absent dst", "absent"),
         ("src/a/ dst", "src/a/"),
         ("src/a pipe", "neither a folder nor a regular file"),
-        ("src/. dst", "dst/z is a folder on only one side"),
+        ("src/. dst", "dst/z is a folder on one side"),
     ],
 )
 def test_refused_copy_changes_nothing(web, way, line, error):
@@ -258,13 +258,13 @@ def test_copy_goes_to_all_replicas_and_comes_from_the_first(web):
         assert not web.copy(way, "src", "dst", *options)
     assert web.used == ["t1", "t2", "t1", "t2"]
     web.slots = [2]
-    assert "all 2 tasks of web, but 1 run" in web.copy("in", "src", "dst")
+    assert "only 1 of 2 replicas of web are running" in web.copy("in", "src", "dst")
 
 
 @pytest.mark.parametrize(("state", "slots"), [("stopped", []), ("crash loop", [1])])
 def test_one_off_task_is_read_but_not_written_outside_its_volumes(web, state, slots):
     web.status["State"], web.slots = state, slots
-    assert "would vanish" in web.copy("in", "src/a", "dst")
+    assert "would be lost" in web.copy("in", "src/a", "dst")
     assert Path("dst/a").read_text() == "old"
     assert not web.copy("out", "src/a", "dst")
     assert web.used == ["web", "web"]
@@ -283,7 +283,7 @@ def test_nearest_mount_decides():
     assert [mounts.is_lasting(f"/my data{end}") for end in ("", "/a", "2", "/tmp/a")] == [1, 1, 0, 0]
     with pytest.raises(Failed, match="read-only"):
         mounts.check_target("/etc/a", is_one_off=False)
-    with pytest.raises(Failed, match="a mount of its own"):
+    with pytest.raises(Failed, match="a mount point"):
         mounts.check_entry("/my data/tmp", is_folder=True)
 
 

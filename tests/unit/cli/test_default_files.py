@@ -88,7 +88,11 @@ def test_recommended_stack_reads_the_files_of_compose(shop, files, images):
 @pytest.mark.parametrize(
     ("case", "images", "advice"),
     [
-        (2, "base:1", "docker-compose.override.yaml is not read, unlike by docker compose: rename it to"),
+        (
+            2,
+            "base:1",
+            "docker-compose.override.yaml is not read, although docker compose would read it: rename it to",
+        ),
         (3, "base:1 dev:1", "pass -c compose.yaml -c prod.yaml"),
         (5, "", "pass -c sub/a.yml"),
     ],
@@ -122,7 +126,7 @@ def test_choice_must_be_in_the_files_of_compose(shop, file, images):
         write(s.folder, CASES[3][0])
         s.write(file, RECOMMENDED + (s.folder / file).read_text())
         output, found = await deploy(s)
-        assert (found, "x-swarm-defaults is in one of them" in output) == (images, not images), output
+        assert (found, "one has x-swarm-defaults" in output) == (images, not images), output
 
     shop(story)
 

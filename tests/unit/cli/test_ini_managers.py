@@ -109,7 +109,7 @@ def test_other_group_does_not_change_the_login(other):
     ("text", "cause"),
     [
         ("[managers]\n\na ansible_password='hunter2", "hosts.ini:3: No closing quotation"),
-        ("[managers]\na[1:z]", "hosts.ini:2: a range is not like"),
+        ("[managers]\na[1:z]", "hosts.ini:2: a range must have the form"),
         ("[managers]\na[0:999][0:999]", "hosts.ini:2: there are more than 100000 hosts"),
         ("[managers]\na\n[all:vars]\nansible_user=root:hunter2", "hosts.ini:4: .*ansible_user"),
         ("[managers]\na\n[all:vars]\nansible_port=ssh", "hosts.ini:4: .*port"),

@@ -65,11 +65,11 @@ def test_no_terms_are_accepted_without_the_option(capsys):
 @pytest.mark.parametrize(
     ("words", "cause"),
     [
-        (["server"], "not like USER@HOST"),
-        (["root:hunter2@server"], "not like USER@HOST"),
-        (["root@a", "root@b\n[workers]"], "server 2 is not like"),
-        (["{{x}}@server"], "not like USER@HOST"),
-        (["root@-oProxyCommand"], "not like USER@HOST"),
+        (["server"], "must have the form USER@HOST"),
+        (["root:hunter2@server"], "must have the form USER@HOST"),
+        (["root@a", "root@b\n[workers]"], "server 2 must have the form"),
+        (["{{x}}@server"], "must have the form USER@HOST"),
+        (["root@-oProxyCommand"], "must have the form USER@HOST"),
         (["root@a", "root@b", "--workers", "2"], "between 0 and 1"),
         (["root@a", "--stack", "a b"], "only letters"),
         (["root@server:0"], "between 1 and 65535"),

@@ -83,5 +83,5 @@ def test_manager_that_removes_itself_waits_until_its_host_has_left(run, capsys):
 
 
 def test_removal_that_a_demoted_manager_cannot_see_is_no_success(run):
-    with pytest.raises(Failed, match="removed two, so this host cannot follow three"):
+    with pytest.raises(Failed, match="removed two, so this host cannot show the progress of three"):
         remove_own(run, is_last=False)

@@ -83,7 +83,7 @@ def test_backup_does_not_overwrite_its_key(tmp_path, capsys, name):
 def test_exec_does_not_skip_a_command_beside_allow(tmp_path, capsys):
     async def scenario(home):
         before = home.backend.store.cluster
-        assert "run no command" in await fail(home, capsys, "exec", "--allow", "web", "--", "migrate")
+        assert "only change a setting" in await fail(home, capsys, "exec", "--allow", "web", "--", "migrate")
         assert home.backend.store.cluster == before
 
     play(tmp_path, scenario)

@@ -79,7 +79,7 @@ def test_name_is_the_one_that_a_deployment_would_take():
     ],
 )
 def test_address_cannot_hold_options_or_commands(address):
-    with pytest.raises(Failed, match="manager 1 is not like") as failed:
+    with pytest.raises(Failed, match="manager 1 must have the form") as failed:
         parse_project(f'managers = ["{address}"]')
     assert "hunter2" not in str(failed.value)
 
@@ -91,7 +91,7 @@ def test_address_cannot_hold_options_or_commands(address):
         ('ssh_options = "-v"', "unknown key 'ssh_options'"),
         ('stack = "../nodes"', "only letters"),
         ('managers = "host"', "must be a list"),
-        ("managers = [1]", "is not like"),
+        ("managers = [1]", "must have the form"),
         ("inventory = 1", "name of a file"),
         ('managers = ["a"]\ninventory = "b"', "remove one"),
     ],
@@ -129,8 +129,8 @@ def test_inventory_gives_only_host_user_and_port():
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        ("[managers]\na ansible_host=-oProxyCommand=id", "is not like"),
-        ("[managers]\na ansible_user='{{ user }}'", "is not like"),
+        ("[managers]\na ansible_host=-oProxyCommand=id", "must have the form"),
+        ("[managers]\na ansible_user='{{ user }}'", "must have the form"),
         ("[managers]\na 'b", "not an INI inventory"),
         ("all:\n  hosts: {a: }", "only inventories in the INI format"),
     ],

@@ -78,7 +78,7 @@ def test_advice_depends_on_whether_ssh_itself_failed(tmp_path, monkeypatch, caps
     assert (advice in error, "systemctl" in error) == (True, code == 1)
 
 
-@pytest.mark.parametrize(("url", "said"), [("tcp://x", "only hosts like"), ("ssh://", "is not like"), ("ssh://a:b@c", "is not like"), ("ssh://a:99999", "Port")])  # fmt: skip
+@pytest.mark.parametrize(("url", "said"), [("tcp://x", "use an SSH address such as"), ("ssh://", "must have the form"), ("ssh://a:b@c", "must have the form"), ("ssh://a:99999", "Port")])  # fmt: skip
 def test_wrong_urls(url: str, said: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         cli.main(["--host", url, "status"])

@@ -215,7 +215,7 @@ def test_assumed_peers_are_named_as_a_gap_until_they_are_declared(world, declare
         *(world.declare(n, n, labels, image="db") for n in "bc"),
     ]
     report = standbys.build_report(world.store, services, world.now)
-    assert sum("b, c do not fail over from the same instant" in gap for gap in report.gaps) == gaps
+    assert sum("b, c fail over separately" in gap for gap in report.gaps) == gaps
     assert list_groups(world)[1] == group
 
 

@@ -92,7 +92,7 @@ def test_data_that_a_drain_left_is_named_with_the_way_back(world, has_replica):
     world.claim(service, "a", "n2", slot, previous=(world.copy("n1"),))
     world.report("a", "n1")
     (note,) = world.plan(ABSENT).notes
-    assert note.startswith("n1 has earlier data of volume a, which the present copy lacks")
+    assert note.startswith("do not wipe n1: it has earlier data of volume a, which the current copy lacks")
     assert note.endswith("swarmctl volume use a n1" + " --service db --slot 2" * has_replica)
     world.lose("n1")
     assert world.plan(LOST).notes == (note.partition(". ")[0],)
@@ -102,7 +102,7 @@ def test_host_path_of_a_service_without_tasks_is_named(world):
     world.declare("app", "/srv/a", replicas=0)
     plan = world.plan(ABSENT)
     assert plan.notes == (
-        "n1 may have data in host path /srv/a of service app: check that before you wipe it",
+        "n1 may have data in host path /srv/a of service app: check it before you wipe the host",
     )
     assert not plan.obstacles
 
@@ -115,9 +115,12 @@ def test_each_kind_of_remaining_data_has_its_note(world):
     world.record("b", "n2", copies=(keep("n1", "", "diverged", snapshot=1),))
     world.describe("n1", volumes=("unmounted", "stray", "a.kept-1"))
     assert [note.removeprefix("n1 keeps ") for note in world.plan(ABSENT).notes] == [
-        "the only current data of volumes that are not in use: unmounted",
-        "volumes that no task needs there: stray",
-        "copies with data that the current ones may lack, and the swarm forgets them: a snapshot of b",
+        "the only current copies of volumes that are not in use: unmounted",
+        "volumes that no task needs on that host: stray",
+        (
+            "older copies with data that the current ones may lack. The swarm stops tracking them: a "
+            "snapshot of b"
+        ),
         "earlier copies of volumes: a.kept-1",
     ]
 

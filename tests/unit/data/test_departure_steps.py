@@ -249,7 +249,11 @@ def test_lost_node_that_knows_no_staying_manager_gets_a_warning(world, leaving, 
     promote(world, "n1")
     world.edit(world.node("n2"), status=NodeStatus(state=NodeState.DOWN, since=since))
     leave(world, leaving)
-    assert show(world).notes == ["n2 is down and knows no staying manager, so it must join again"] * is_warned
+    assert (
+        show(world).notes
+        == ["n2 is down and has the address of no remaining manager, so it will have to join again"]
+        * is_warned
+    )
 
 
 def test_lost_node_with_tasks_is_removed_only_once_it_is_fenced(world):
@@ -258,7 +262,9 @@ def test_lost_node_with_tasks_is_removed_only_once_it_is_fenced(world):
     leave(world, "n1")
     assert list_steps(world) == ["drain web1.1 still runs on it, as do 1 more tasks"]
     world.lose("n1", fenced=False)
-    assert list_steps(world) == ["drain its lease has not ended yet"]
+    assert list_steps(world) == [
+        "drain its tasks may still be running, because its lease has not expired yet"
+    ]
     world.lose("n1")
     assert list_steps(world) == ["remove"]
 

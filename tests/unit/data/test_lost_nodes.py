@@ -91,7 +91,7 @@ def test_failover_never_rewinds_a_healthy_volume(world):
     world.declare("db", "a b", STANDBYS)
     world.record("a", "n1", {"n3": NEW})
     world.record("b", "n2", {"n3": NEW})
-    assert "would also rewind b" in world.plan(LOST).obstacles[0].text
+    assert "would also return b" in world.plan(LOST).obstacles[0].text
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,9 @@ def test_snapshot_of_an_incomplete_set_is_named_while_its_node_is_down(world):
     world.record("b", "n1", {}, **BACKED_UP)
     assert not world.plan(LOST).notes
     world.lose("n3")
-    assert world.plan(LOST).notes == ("n3 has a snapshot of volume a, but is down: start it to use that",)
+    assert world.plan(LOST).notes == (
+        "n3 has a snapshot of volume a, but is down: start the host to use that snapshot",
+    )
     assert not world.plan(LOST, "n3").notes
 
 

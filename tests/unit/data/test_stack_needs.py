@@ -113,7 +113,12 @@ def test_stack_gathers_on_the_node_with_the_most_data(world, sizes, target, move
     ("managers", "bare", "more", "error"),
     [
         ("n2 n3", "n1 n2", {}, ""),
-        ("n3", "", {}, "standby group g .* only with 3 managers, and this one has 2"),
+        (
+            "n3",
+            "",
+            {},
+            "standby group g .* needs 3 managers to survive the loss of a server, and this one has 2",
+        ),
         ("", "", {"labels": GROUP | label("volume.failover=manual")}, ""),
         (
             "n2 n3",
@@ -163,7 +168,7 @@ def test_removal_may_not_take_what_standbys_need(world, remaining, where, lackin
         (GROUP, {"n2": 90, "n4": 5}, ("n2", "")),
         (GROUP, {"n2": 91, "n4": 5}, ("", "standby n4 is paused; standby n2 is 1m31s behind")),
         (GROUP, {}, ("", "no other suitable node has a btrfs pool")),
-        (GROUP, None, ("", "it is not in the pool yet")),
+        (GROUP, None, ("", "it has not been copied into the volume pool yet")),
         (STANDBYS, {"n2": 5}, None),
         (GROUP | label("volume.on-drain=wait"), {"n2": 5}, None),
     ],

@@ -49,7 +49,7 @@ def test_failover_takes_the_newest_suitable_standby_within_the_loss(world, asked
 
 def test_failover_needs_a_standby_and_a_fenced_owner(world):
     volume = lose_owner(world)
-    with refused("not fenced"):
+    with refused("its tasks may not have stopped"):
         plan(world).plan_failover(volume, "", HOUR)
     with refused("no available standby with a snapshot on n4"):
         plan(world).plan_failover(volume, "n4", HOUR)

@@ -280,7 +280,7 @@ def test_writer_stays_if_its_host_cannot_be_queried(world):
     [
         ({"groups": ["shoq"]}, "no stack or service shoq; its groups: shop, site"),
         ({"overlap": ["shop_db"]}, "cannot overlap, because it has a writable mount"),
-        ({"overlap": ["site"], "stop_first": ["site"]}, "cannot both"),
+        ({"overlap": ["site"], "stop_first": ["site"]}, "cannot be given to both"),
         ({"stop_first": ["db"]}, "no service db"),
         ({"accept": ["changed"]}, "cannot accept changed"),
     ],

@@ -85,7 +85,9 @@ async def load_dump(
         async with asyncio.timeout(policy.timeout / SECOND):
             snapshot = await repository.find_snapshot(backup_id, step.get_owner())
             if "recipe" not in snapshot.tags:
-                return DumpLoad(state="no-dump", detail="the backup was not made by a database's recipe")
+                return DumpLoad(
+                    state="no-dump", detail="the backup was not made by a built-in database method"
+                )
             activity = _show_activity(progress, snapshot.describe().size)
             async with supervise(activity), _open_scratch(storage.engine, storage.folder) as scratch:
                 return await _ScratchLoader(step, policy, storage, repository).run(snapshot, scratch)
@@ -312,7 +314,7 @@ def choose_limit(memory: HostMemory) -> int:
 
 
 def _describe_shortage(memory: HostMemory) -> str:
-    return f"the services need the node's memory, of which only {format_bytes(memory.available)} is available"
+    return f"the node has only {format_bytes(memory.available)} of memory available, which its services need"
 
 
 def check_disk(path: Path, size: int = 0) -> None:

@@ -109,8 +109,8 @@ async def find_database(
         raise VolumeError(f"{method.reason}, so {method.text}")
     if refusal and method.recipe in WITH_SNAPSHOT and not await asyncio.to_thread(_has_saved, method, root):
         raise VolumeError(
-            f"{PRODUCTS[method.recipe].title} cannot be dumped: {refusal}; a copy of the volume would lack "
-            "its data: start the server with --appendonly yes, or leave the volume out of the backups"
+            f"{PRODUCTS[method.recipe].title} cannot be dumped: {refusal}. A copy of the volume would lack "
+            "its data too. Start the server with --appendonly yes, or leave the volume out of the backups"
         )
     refusal = refusal or report.refusal
     if refusal or method.kind != "recipe":
@@ -119,9 +119,11 @@ async def find_database(
         reason = method.reason
         if method.kind == "recipe" and method.server:
             reason = f"{PRODUCTS[method.server.product].title} cannot be dumped: {refusal}"
-            reason += "; the copy has only what it has saved" * (method.recipe in WITH_SNAPSHOT)
+            reason += "; the copy has only the data that the server has saved to disk" * (
+                method.recipe in WITH_SNAPSHOT
+            )
         if not step.may_freeze:
-            raise VolumeError(f"{reason}, so no live method is safe: {STOP}")
+            raise VolumeError(f"{reason}, so it cannot be backed up safely while it runs: {STOP}")
         has_recipe = found[0].method.server is not None
         return UndumpedDatabase(reason, {**tags, "fallback": "instant"} if has_recipe else tags)
     database = await asyncio.to_thread(_describe_database, writer, method, step.volume, root)
@@ -242,8 +244,8 @@ def _check_not_spread(writer: _Writer, name: str) -> None:
     others = [str(at) for at, source in written.items() if source != name and _NO_DATA.isdisjoint(at.parts)]
     if others and any(source == name and _NO_DATA.isdisjoint(at.parts) for at, source in written.items()):
         raise VolumeError(
-            f"the server also writes to {', '.join(sorted(others))}, which a copy of this volume would not "
-            f"have from the same instant: keep its data in one volume, or {STOP} or snapshot"
+            f"the server also writes to {', '.join(sorted(others))}, which cannot be copied at the same "
+            f"moment as this volume. Keep its data in one volume, or {STOP} or snapshot"
         )
 
 
@@ -251,8 +253,9 @@ def _check_not_excluded(policy: BackupPolicy, place: PurePosixPath) -> None:
     """A restore needs the directory, and a backup of the stopped server would lack the database."""
     if place.parts and compile_test([PathExclusion(one) for one in policy.exclude])(str(place)):
         raise VolumeError(
-            f"backup.exclude leaves out the data directory {'/' + str(place)!r}, which the dump already "
-            "replaces: remove that pattern, or set the consistency live to back up without the database"
+            f"backup.exclude lists the data directory {'/' + str(place)!r}, but the dump already takes that "
+            "directory's place. Remove that pattern. To back up without the database, set the consistency "
+            "to live"
         )
 
 

@@ -64,7 +64,7 @@ def _check_limits(folder: ViewFolder, survey: VolumeSurvey) -> None:
         if survey.open_size <= COMPARED_PER_S * freezer.LIMIT_S:
             raise
         raise VolumeError(
-            f"{error}; besides, comparing its {format_bytes(survey.open_size)} of open files may take longer "
+            f"{error}. Also, comparing its {format_bytes(survey.open_size)} of open files may take longer "
             f"than the {freezer.LIMIT_S:g} s for which its writers can be frozen"
         ) from None
 
@@ -95,7 +95,10 @@ async def _copy_until_exact(
             async with snapshot_sets.freeze_writers(step, storage, [step.volume], writers) as timing:
                 result = await _run_frozen(run_pass, timing.limit)
         except freezer.FreezeOutlasted as error:
-            problems.append(f"its writers were thawed too early (they may be frozen for {error.limit:.1f} s)")
+            problems.append(
+                "its writers were resumed before the copy was complete, because they may be frozen for only "
+                f"{error.limit:.1f} s"
+            )
             longest = freezer.LIMIT_S / 2  # freeze again only if it is likely to fit
         except (SwarmError, OSError) as error:
             problems.append(str(error))
@@ -147,6 +150,6 @@ def _explain(
     is_guess = not survey.has_known_store
     mistake = f". If these are no databases, set {PREFIX}backup.database to none" if is_guess else ""
     return (GuessNotCopied if is_guess else VolumeError)(
-        f"cannot make a copy of one instant of {format_bytes(survey.copy_size)}: {problem}. {need}"
-        f"Choose one: {LIMIT_REMEDY}{mistake}"
+        f"cannot make a point-in-time copy of {format_bytes(survey.copy_size)}: {problem}. {need}Choose "
+        f"one: {LIMIT_REMEDY}{mistake}"
     )

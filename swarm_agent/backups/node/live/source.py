@@ -83,8 +83,9 @@ async def open_view(
             survey = VolumeSurvey(*json.loads(await view_program.run("prepare", folder)))
         if survey.store_count and not step.may_freeze:
             raise VolumeError(
-                f"no live copy is safe, because {instant.describe_stores(survey)}: {STOP}, or leave it out "
-                f"with backup.exclude. If the task's server has a recipe, start it or name it in "
+                "the volume cannot be copied safely while it is in use, because "
+                f"{instant.describe_stores(survey)}: {STOP}, or leave the database out with backup.exclude. "
+                "If the task's server has a built-in backup method, start the server or name it in "
                 f"{PREFIX}backup.database"
             )
         copy = InstantCopy(is_skipped=True, reason=search.obstacle) if search and search.obstacle else None

@@ -4,12 +4,12 @@ A task can replace a directory with a symbolic link while root reads it, so the 
 backup has the volume's own layout, in one of two ways:
 
 - The volume is shown, and each SQLite database is covered by a consistent copy.
-- A copy of one instant is shown, and the settled parts that it omits are covered by the volume's own.
+- A point-in-time copy is shown, and the settled parts that it omits are covered by the volume's own.
 
 ``ViewFolder`` has the layout of ``WORK``. The commands are:
 
 ``prepare WORK``
-    Scan the volume and print a ``VolumeSurvey``. Unless it needs a copy of one instant, copy SQLite's files.
+    Scan the volume and print a ``VolumeSurvey``. Unless it needs a point-in-time copy, copy SQLite's files.
 ``mirror WORK``
     Run a pass of that copy for each ``PassRequest`` in the input, and print its ``PassResult``.
 ``enter WORK COMMAND``

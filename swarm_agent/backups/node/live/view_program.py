@@ -45,7 +45,8 @@ async def run(
             verb = "copy" if action == "mirror" else "read"
             raise VolumeError(f"cannot {verb} the volume's files: {reason}") from None
         raise VolumeError(
-            f"no live copy is safe, because {reason}: {STOP}, or leave it out with backup.exclude"
+            f"the volume cannot be copied safely while it is in use, because {reason}: {STOP}, or leave the "
+            "database out with backup.exclude"
         ) from None
 
 

@@ -267,7 +267,7 @@ class Attachments:
         for request in requests:
             network = self.client.find_network(request.network)
             if network is None or network.network_id not in addresses:
-                raise Unavailable(f"network {request.network} was removed from this node meanwhile")
+                raise Unavailable(f"network {request.network} has since been removed from this node")
             ipam = {}
             if isinstance(network, Overlay):
                 name = name_of(network.network_id)

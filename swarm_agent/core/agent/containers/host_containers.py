@@ -148,7 +148,9 @@ class _KernelCall:
             return False
         if is_shortage(err):
             raise EngineUnreachable(f"cannot check the processes of a container: {err}") from err
-        log.debug("cannot check the processes of a container, so the engine is trusted: %s", err)
+        log.debug(
+            "cannot check the processes of a container, so the state that the engine reports is used: %s", err
+        )
         return True
 
 

@@ -18,7 +18,10 @@ import msgspec
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.stored.records import ContainerStatus
 
-ABANDONED = "the engine reported the container as ended while its process ran, so the agent stopped it"
+ABANDONED = (
+    "the agent stopped the container's process, which was still running although the engine reported the "
+    "container as ended"
+)
 UNKNOWN_EXIT_CODE = 255  # as the engine reports it
 
 

@@ -55,9 +55,9 @@ def check_engine(info: dict[str, Any], *, guest: bool) -> None:
         )
     if (state := other_swarm(info)) and not guest:
         raise FailedPrecondition(
-            f"the engine's own swarm mode is {state} on this host. "
-            'Leave it with "docker -H unix:///var/run/docker.sock swarm leave" (the engine\'s socket) and try again, '
-            "or let both swarms share the engine for a while: guest = true in agent.toml, and a restart of swarm-agent"
+            f"the engine's own swarm mode is {state} on this host. Leave it with \"docker -H "
+            'unix:///var/run/docker.sock swarm leave", and try again. To let both swarms share the engine '
+            "instead, set guest = true in agent.toml and restart swarm-agent"
         )
 
 

@@ -23,7 +23,7 @@ class RefusalFile:
         except FileNotFoundError:
             self.reason = ""
         except OSError as err:
-            log.warning("cannot read whether this host was refused as a copy: %s", err)
+            log.warning("cannot read whether this host was refused as a clone of another: %s", err)
             self.reason = ""
 
     async def save(self, reason: str) -> None:

@@ -21,7 +21,7 @@ def with_engine(
         Trouble(
             code="CONTAINER_STRAY",
             entry=f"container {container.names[0] if container.names else container.id[:12]}",
-            what="it carries the swarm's label, but belongs to no task of this node, and could not be removed",
+            what="it has the swarm's label, but belongs to no task of this node, and could not be removed",
         )
         for container in strays(found, names, leaving)
     ]
@@ -62,9 +62,9 @@ def with_leader(
     for task_id in sorted(wanted.keys() | runners.keys() | set(waiting)):
         runner = runners.get(task_id)
         if task_id not in wanted:
-            what = "this node has it, but the leader has not assigned it"
+            what = "this node has the task, but the leader has not assigned it here"
         elif runner is None and task_id not in waiting:
-            what = "the leader has assigned it, but this node has not received it"
+            what = "the leader has assigned the task, but this node has not received it"
         elif runner is not None and runner.desired < wanted[task_id]:
             what = f"this node has not received its desired state ({TaskState(wanted[task_id]).word})"
         else:

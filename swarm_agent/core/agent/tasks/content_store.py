@@ -115,7 +115,7 @@ class ContentStore:
         if piece is None:
             number = id_.rpartition(".")[2] or "?"
             raise NotFound(
-                f"version {number} of {target.kind} {target.name} does not exist any more: it was removed although a task needs it"
+                f"version {number} of {target.kind} {target.name} was removed, although a task needs it"
             )
         return piece
 

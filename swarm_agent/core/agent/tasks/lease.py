@@ -32,8 +32,8 @@ GUARD_SILENT_S = 3.0  # a guard that has not checked for longer is not running
 REMEMBERED = 64  # unconfirmed beats
 
 ENDED = (
-    f"killed: no leader has confirmed this node's lease for {LEASE_S:g} s, and this task may run only under a lease, "
-    "so that it never runs beside its replacement on another node"
+    f"killed: no leader has confirmed this node's lease for {LEASE_S:g} s. This task needs a lease, so that "
+    "it never runs at the same time as its replacement on another node"
 )
 
 
@@ -171,11 +171,12 @@ class Lease:
     def _must_allow_starts(self) -> None:
         if self.left() < START_S:
             raise Unavailable(
-                "waiting for a lease: this task can be started only while a leader answers this node"
+                "waiting for a lease: this task can start only while this node can reach a leader"
             )
         if not self._guard.awake():
             raise Unavailable(
-                "waiting for swarm-agent-net, which must run on the node of a task under a lease: check that it is running"
+                "waiting for swarm-agent-net, which a task with a lease needs on its node: check that it is "
+                "running"
             )
 
     def cover(self, container: str) -> None:

@@ -233,7 +233,7 @@ class Runner:
         self._interfered(self.task, "it was started outside the swarm, and stopped again")
         await self._stop()
         if not self.status.state.terminal:
-            self._fail("the container was started outside the swarm before its task was")
+            self._fail("the container was started outside the swarm, before the swarm had started its task")
         return True
 
     async def _wipe(self) -> None:

@@ -43,8 +43,8 @@ async def info(backend: Backend, request: Request) -> Response:
         warnings.append(TWO_MANAGERS)
     if backend.is_manager and (seconds := backend.leaderless_s()):
         warnings.append(
-            f"WARNING: this manager has had no leader for {seconds:.0f} s. It shows the swarm as it was then; "
-            "nothing can be changed"
+            f"WARNING: this manager has had no leader for {seconds:.0f} s. It shows the swarm's state from "
+            "before that, and nothing can be changed"
         )
     if backend.is_manager and shown["Swarm"].get("Rehearsal"):
         warnings.append("WARNING: this swarm is a rehearsal of a recovery, and makes no backups")

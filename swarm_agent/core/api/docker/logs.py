@@ -96,7 +96,9 @@ def _list_gaps(view: View, query: LogQuery) -> list[str]:
         if count := min(later, default=first.attempt + 1) - first.attempt - 1:
             name = f"{first.service_name}.{first.slot_key}"
             logs = "log of 1 task" if count == 1 else f"logs of {count} tasks"
-            gaps.append(f"the task history lacks the {logs} after the first failure of {name}")
+            gaps.append(
+                f"the task history no longer has the {logs} that followed the first failure of {name}"
+            )
     return sorted(gaps)
 
 

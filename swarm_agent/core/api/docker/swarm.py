@@ -49,7 +49,7 @@ async def init(backend: Backend, request: Request) -> Response:
     given = (body.spec or ClusterSpec()).ca_config
     if body.force_new_cluster and (given.signing_ca_cert or given.signing_ca_key):
         raise HttpError(
-            400, "a swarm that goes on keeps its root CA: change it afterwards, with docker swarm ca --rotate"
+            400, "an existing swarm keeps its root CA: to change it afterwards, run docker swarm ca --rotate"
         )
     if body.force_new_cluster and backend.state == "active":
         _must_stay(backend.store.cluster if backend.is_manager else None, body)
@@ -79,7 +79,8 @@ def _must_stay(now: Cluster | None, body: InitRequest) -> None:
     ):
         if given and given != present:
             raise FailedPrecondition(
-                f"{option} can only be chosen for a new swarm: this one keeps its networks. Nothing was changed; run the command again without {option}"
+                f"{option} can only be chosen for a new swarm, and this swarm already has its networks. "
+                f"Nothing was changed. Run the command again without {option}"
             )
 
 
@@ -121,7 +122,8 @@ def _check_ranges(body: InitRequest) -> None:
         nodes.is_loopback or nodes.is_link_local or nodes.is_multicast or nodes.is_reserved
     ):
         raise HttpError(
-            400, f"NodeNetwork {nodes} is not a range for hosts: choose a private one, such as 10.240.0.0/12"
+            400,
+            f"NodeNetwork {nodes} cannot be used for hosts: choose a private range, such as 10.240.0.0/12",
         )
     if nodes is not None and not WIDEST <= nodes.prefixlen <= NARROWEST:
         raise HttpError(

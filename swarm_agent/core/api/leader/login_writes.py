@@ -37,7 +37,7 @@ async def set_(backend: Leader, command: SetLogin) -> Response:
         registry = registry_of(command.scope)
         if _REFUSED.search(str(err)):
             raise Unauthenticated(f"registry {registry} refuses this login: {err}") from err
-        warnings = [f"registry {registry} could not be asked whether this login is right: {err}"]
+        warnings = [f"cannot verify this login, because registry {registry} could not be queried: {err}"]
     else:
         token = (answer or {}).get("IdentityToken")
         if token:  # meant to be kept in place of the password

@@ -83,13 +83,14 @@ def _no_host_uses(view: View, wanted: subnets.IPNetwork, where: str) -> None:
     node_network = the_cluster(view).underlay.node_network
     if wanted.overlaps(ipaddress.IPv4Network(node_network)):
         raise InvalidSpec(
-            f"subnet {wanted} overlaps {node_network}, which the hosts' own network uses",
+            f"subnet {wanted} overlaps {node_network}, which is the swarm's node network",
             where,
         )
     used = subnets.collision(wanted, view.nodes.all())
     if used is not None:
         raise AlreadyExists(
-            f"subnet {wanted} overlaps a subnet that a host uses itself: {used}. Tasks could not answer clients there; choose another subnet"
+            f"subnet {wanted} overlaps a subnet that a host uses itself: {used}. Tasks could not respond to "
+            "clients in that subnet, so choose another subnet"
         )
 
 

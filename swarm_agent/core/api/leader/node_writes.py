@@ -119,6 +119,7 @@ def _may_be_forgotten(backend: Leader, node: Node) -> None:
             if task.lease:
                 what = f"a task of {task.service_name}, whose volume fails over automatically"
             raise FailedPrecondition(
-                f"node {node.id} may still run {what}: shut the node down or let it stop the task, "
-                f"and try again once the task is known to have ended, at the latest {FENCE_S:g} s after the last contact with the node"
+                f"node {node.id} may still run {what}. Shut the node down, or let it stop the task. Try "
+                f"again once the task has ended, which is at most {FENCE_S:g} s after the last contact with "
+                "the node"
             )

@@ -68,8 +68,8 @@ def _back(backend: Leader, now: Service, revision: Revision) -> list[Put | Delet
     ):
         if asked != had:
             raise FailedPrecondition(
-                f"revision {revision.number} was made with another value of label {what}: "
-                "change the label back first, or update the service to what that revision ran"
+                f"revision {revision.number} was created with a different value of the label {what}. Change "
+                "the label back first, or update the service to that revision's settings"
             )
     spec = msgspec.structs.replace(now.spec, task_template=revision.template, endpoint_spec=revision.endpoint)
     return back_to(

@@ -302,7 +302,7 @@ def with_known_digest(spec: ServiceSpec, before: ServiceSpec) -> tuple[ServiceSp
         template = msgspec.structs.replace(
             template, placement=msgspec.structs.replace(placement, platforms=platforms)
         )
-    warning = f"image {container.image} keeps its digest, as the request has no other"
+    warning = f"image {container.image} keeps its current digest, because the request names no other"
     return msgspec.structs.replace(spec, task_template=template), [warning]
 
 

@@ -164,8 +164,9 @@ def list_rollback_warnings(service: Service) -> list[str]:
         return []
     name = service.spec.name
     warning = (
-        f"this rollback changes nothing, because the last update of {name} repeated its spec: find an "
-        f"earlier one with swarmctl revisions {name}, and restore it: swarmctl rollback {name} --to NUMBER"
+        f"this rollback changes nothing, because the last update of {name} did not change its spec. Find an "
+        f"earlier revision with swarmctl revisions {name}, and restore it with swarmctl rollback {name} "
+        "--to NUMBER"
     )
     return [warning]
 

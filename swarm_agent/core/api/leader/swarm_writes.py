@@ -53,7 +53,9 @@ async def update(backend: Leader, command: UpdateSwarm) -> Response:
             encryption.must_be_possible(backend.store.nodes.all())
         before = now.spec.ca_config
         if roots != known and Roots(now.root_ca, now.next_root) != known:
-            raise FailedPrecondition("the root certificate was changed by somebody else meanwhile: try again")
+            raise FailedPrecondition(
+                "another client has changed the root certificate in the meantime: try again"
+            )
         config = msgspec.structs.replace(
             without_root(filled.ca_config),
             force_rotate=wanted.force_rotate or before.force_rotate,

@@ -42,12 +42,12 @@ async def parse_set(backend: Reader, request: Request) -> SetLogin:  # noqa: ARG
     scope = scope_of(given.server or "")
     password, token = given.password or "", given.identity_token or ""
     if bool(password) == bool(token):
-        raise HttpError(400, "a login has either a Password or an IdentityToken")
+        raise HttpError(400, "a login must have either a Password or an IdentityToken")
     if password and not given.username:
         raise HttpError(400, "a login with a Password needs a Username")
     for field, text in (("Username", given.username or ""), ("Password", password), ("IdentityToken", token)):
         if len(text) > LONGEST:
-            raise HttpError(400, f"{field} has {len(text)} characters, and may have {LONGEST}")
+            raise HttpError(400, f"{field} has {len(text)} characters, but the limit is {LONGEST}")
     return SetLogin(scope, given.username or "", password, token)
 
 

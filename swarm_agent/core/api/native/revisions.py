@@ -110,5 +110,5 @@ async def parse_rebalance(backend: Reader, request: Request) -> Rebalance:  # no
         raise HttpError(400, f"Apply: {asked['Apply']!r} is neither true nor false")
     names = asked.get("Services") or []
     if not isinstance(names, list) or not all(isinstance(n, str) for n in names):
-        raise HttpError(400, "Services is not a list of names or ids")
+        raise HttpError(400, "the field Services must be a list of names or ids")
     return Rebalance(tuple(names), parallel, bool(asked.get("Apply")))

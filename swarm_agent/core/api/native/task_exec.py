@@ -74,7 +74,8 @@ def _task(backend: Reader, request: Request, wanted: str) -> Task:
         authorizer.check_exec(store, resolve(backend.store, Task, wanted))
     if not swarm_label(the_cluster(store).spec.labels, EXEC):
         raise HttpError(
-            403, "running commands in tasks is not allowed in this swarm; swarmctl exec --allow changes that"
+            403,
+            "running commands in tasks is not allowed in this swarm; to allow it, run swarmctl exec --allow",
         )
     return resolve(backend.store, Task, wanted)
 

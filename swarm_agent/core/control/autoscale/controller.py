@@ -86,7 +86,10 @@ class ScalingController:
         else:
             peak = max(reversed(self._history), key=lambda one: one.replicas)
             count = seen.replicas if seen.is_updating else min(seen.replicas, peak.replicas)
-            reason = f"{latest.figures}, and no more were needed for {STABILIZATION_S / 60:g} minutes"
+            reason = (
+                f"{latest.figures}, and the load has not needed more replicas for {STABILIZATION_S / 60:g} "
+                "minutes"
+            )
         if count < seen.floor:
             count, reason = seen.floor, reason if seen.replicas >= seen.floor else "that is the minimum"
         # A quota that has become too small stops growth, but removes no task.

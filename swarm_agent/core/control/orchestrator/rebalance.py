@@ -161,7 +161,7 @@ def movable(service: Service) -> str:
     if wanted.strategy == "binpack":
         return "its placement strategy is binpack"
     if wanted.volume_affinity != "ignore" and _has_own_volumes(service):
-        return "each task has local volumes of its own, which would stay behind"
+        return "each task has its own local volumes, which would stay behind"
     return ""
 
 
@@ -296,9 +296,12 @@ class _Crowds:
         if more - fewer < 2:
             return ""
         if depth == len(self._descriptors):
-            return f"{more} tasks of the service on its node, {fewer} on the other"
+            return f"its node has {more} tasks of the service, and the other node has {fewer}"
         label = self._descriptors[depth]
-        return f"{more} tasks of the service where {label} is {here[depth] or 'not set'}, {fewer} where it is {there[depth] or 'not set'}"
+        return (
+            f"the service has {more} tasks where {label} is {here[depth] or 'not set'}, and {fewer} where "
+            f"it is {there[depth] or 'not set'}"
+        )
 
     def _path(self, node_id: str) -> tuple[str, ...]:
         path = self._paths.get(node_id)

@@ -76,7 +76,9 @@ def restore(files: StateFiles, current: Plan, intact: Container[str] = ()) -> li
     for task_id, task in current.tasks.items():
         if files.get(TaskEntry, task_id) is None:
             files.put(task_id, of_task(task))
-            found.append(Difference(NAMES, f"networks whose names task {task_id} finds", "were missing"))
+            found.append(
+                Difference(NAMES, f"networks whose names task {task_id} can resolve", "were missing")
+            )
     return found
 
 
@@ -118,4 +120,4 @@ def _names(network: str, before: NamesEntry | None, wanted: NamesEntry) -> list[
             f"resolved to {', '.join(before.names[name]) or 'nothing'}" if name in before.names else MISSING,
         )
         for name in differing
-    ] or [Difference(NAMES, f"names of addresses of network {network}", "were wrong")]
+    ] or [Difference(NAMES, f"reverse DNS records of network {network}", "were wrong")]

@@ -28,8 +28,8 @@ class HostLinks:
             found = uplinks.look(bridges, data_addr, host.route)
             for bridge in sorted(found - self._uplinks):
                 log.warning(
-                    f"bridge {bridge} of the engine also connects this host to others: "
-                    "containers on it can reach the swarm's control ports"
+                    f"the engine's bridge {bridge} is also this host's link to other hosts, so containers "
+                    "on it can reach the swarm's control ports"
                 )
             self._uplinks, self._read_for["uplinks"] = found, key
         return tuple(bridge for bridge in bridges if bridge not in self._uplinks)

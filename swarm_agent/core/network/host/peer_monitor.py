@@ -134,7 +134,7 @@ class PeerMonitor:
         try:
             echoes = self._open_echoes()
         except OSError as err:
-            log.warning("cannot probe peers, so lost ones get traffic until they are marked down: %s", err)
+            log.warning("cannot probe peers, so a failed peer gets traffic until it is marked down: %s", err)
             return
         with contextlib.closing(echoes):
             async with asyncio.TaskGroup() as group:

@@ -456,7 +456,7 @@ def _free_lost_tunnel_of(way_out: int, name: str, wanted: _Tunnel) -> bool:
             if have is None or (have.kind, have.vni, have.port) != ("vxlan", wanted.vni, wanted.port):
                 continue
             if have.lower >= 0 and have.lower == lower:
-                log.warning(f"removing tunnel {wanted.vni} from a namespace that has lost its name")
+                log.warning(f"removing tunnel {wanted.vni} from a network namespace whose name was deleted")
                 return route.delete_link(name)
     return False
 

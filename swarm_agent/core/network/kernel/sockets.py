@@ -107,7 +107,7 @@ def _is_loopback(address: str) -> bool:
     return address.endswith("7F") and (len(address) == 8 or address.startswith("0000000000000000FFFF0000"))
 
 
-NOBODY_SEEN = "the kernel, or a program that cannot be seen,"
+NOBODY_SEEN = "the kernel, or an unidentified program,"
 
 
 class Programs:

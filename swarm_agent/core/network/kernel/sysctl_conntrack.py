@@ -52,7 +52,7 @@ def able() -> Kernel:
             log.warning("cannot test whether this host's kernel has %s, assuming so: %s", name, error)
             return Kernel(ipv6=host_ipv6.exists())
         except NftError as error:
-            log.warning(f"this host's kernel lacks {name} for the swarm's rules, which do without: {error}")
+            log.warning(f"this host's kernel lacks {name}, so the swarm's rules do not use it: {error}")
             found[name] = False
     found["ipv6"] = found["ipv6"] and host_ipv6.exists()
     return Kernel(**found)

@@ -253,7 +253,7 @@ class UserspaceControl:
             while not answer.endswith(b"\n\n"):
                 more = program.recv(1 << 16)
                 if not more:
-                    raise OSError(f"wireguard-go ended while it was asked at {self._path}")
+                    raise OSError(f"wireguard-go exited during a request to {self._path}")
                 answer += more
         found = answer.decode()
         error = found.rstrip("\n").rpartition("errno=")[2]

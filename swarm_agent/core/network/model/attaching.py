@@ -10,11 +10,17 @@ from swarm_agent.core.objects.spec.local_networks import BRIDGE
 def missing_for(req: AttachRequest, current: Plan) -> str:
     """What this host still lacks before the task's container can be created; "" if nothing."""
     if current.node is None:
-        return "the node network is not up on this node yet; apply a network view first"
+        return (
+            "the node network is not up on this node yet, because the node has not received its network "
+            "settings"
+        )
     absent = [network_id for network_id, _, _ in req.overlays if network_id not in current.overlays]
     absent += [id_ for id_, _ in req.local if id_ != BRIDGE and id_ not in current.local_networks]
     if absent:
-        return f"network {', '.join(absent)} is not on this node yet; apply a view that has it first"
+        return (
+            f"network {', '.join(absent)} is not on this node yet, because the node has not received its "
+            "settings"
+        )
     for network_id, _, _ in req.overlays:
         if why := current.overlays[network_id].lacks_ipv6:
             return f"network {network_id} has IPv6, {why}"
@@ -22,9 +28,14 @@ def missing_for(req: AttachRequest, current: Plan) -> str:
         return f"task {req.task_id} belongs to a restricted stack, and this node has no source guard"
     task = attached_task(req, current)
     if task is not None and task.internal and task.address not in current.node.internal:
-        return f"task {req.task_id} could leave its internal networks; apply a view that has it first"
+        return (
+            f"task {req.task_id} cannot be attached yet, because this node has not received the rules that "
+            "keep it in its internal networks"
+        )
     if task is not None and req.hostname and req.task_id not in current.tasks:
-        return f"task {req.task_id} needs its own gateway network; apply a view that has it first"
+        return (
+            f"task {req.task_id} needs its own gateway network, whose settings this node has not received yet"
+        )
     return ""
 
 

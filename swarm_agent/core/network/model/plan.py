@@ -471,9 +471,14 @@ def _overlay_plan(
     mtu, subnets = overlay.mtu or _mtu(view, encrypted=overlay.encrypted), overlay.subnets
     lacks = ""
     if ipv6_subnets(subnets) and not kernel.ipv6:
-        lacks = "and this host's kernel has none: switch it on, or keep tasks of this network from the node"
+        lacks = (
+            "and this host's kernel has none: enable IPv6, or keep the tasks of this network off this node"
+        )
     elif ipv6_subnets(subnets) and mtu < SMALLEST_IPV6_MTU:
-        lacks = f"which needs packets of {SMALLEST_IPV6_MTU} bytes: between the hosts only {mtu} fit into a tunnel"
+        lacks = (
+            f"which needs packets of {SMALLEST_IPV6_MTU} bytes, but the tunnel between the hosts carries "
+            f"only {mtu}"
+        )
     if lacks:
         subnets = tuple(msgspec.structs.replace(one, subnet6="", gateway6="") for one in subnets)
     return OverlayPlan(

@@ -125,7 +125,7 @@ _CODES_BY_SECTION: Final = {
     "docs/reference/failover-rules.md#several-volumes": ["VOLUME_SECOND_SERVER"],
     "docs/reference/backup-rules.md#first-backups-and-retries": ["VOLUME_BACKUP_MISSING"],
     "docs/reference/backup-rules.md#migrations": ["MIGRATION_UNDONE"],
-    "docs/reference/backup-rules.md#a-copy-of-one-instant": [
+    "docs/reference/backup-rules.md#a-point-in-time-copy": [
         "VOLUME_BACKUP_NEAR_LIMIT",
         "VOLUME_BACKUP_OVER_LIMIT",
     ],

@@ -43,7 +43,7 @@ def parse_percentage(value: str) -> int:
 def parse_rate(value: str) -> float:
     match = re.fullmatch(r"([0-9]{1,7}(?:\.[0-9]{1,3})?)(?:/s)?", value.strip())
     if match is None or not float(match[1]):
-        raise ValueError(f"{value!r} is not a number of requests per second and task, such as 50")
+        raise ValueError(f"{value!r} is not a number of requests per second for each task, such as 50")
     return float(match[1])
 
 

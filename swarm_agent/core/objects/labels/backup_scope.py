@@ -49,7 +49,7 @@ def _list_system_trees() -> list[PurePosixPath]:
 def check_path(path: str) -> None:
     """Raise ValueError unless a normalised path may be backed up, and so be replaced by a restore."""
     if "{{" in path:
-        raise ValueError(f"{path} has a template, so it is not one directory")
+        raise ValueError(f"{path} contains a template, so it does not name a single directory")
     if is_system_path(path):
         raise ValueError(f"{path} is a socket, a device or a system path, which a restore must not replace")
 

@@ -72,7 +72,7 @@ def _text(value: str) -> str:
 def _version(value: str) -> str:
     if value in ("track", "pin") or (value.isdecimal() and int(value) > 0):
         return value
-    raise ValueError(f"{value!r} is neither track, pin nor a version number")
+    raise ValueError(f"{value!r} is not track, pin or a version number")
 
 
 def _above_zero(value: str) -> int:
@@ -130,7 +130,7 @@ def _command(value: str) -> tuple[str, ...]:
         try:
             words = msgspec.json.decode(text, type=tuple[str, ...])
         except UNDECODABLE as err:
-            raise ValueError(f"not a JSON array of words: {err}") from err
+            raise ValueError(f"the value is not a JSON array of strings: {err}") from err
     else:
         words = tuple(shlex.split(text))
     if not words or not words[0]:

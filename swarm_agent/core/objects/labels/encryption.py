@@ -58,8 +58,8 @@ def must_be_possible(nodes: Iterable[Node]) -> None:
     """Raises FailedPrecondition if a node would be cut off by encrypting what all nodes need."""
     if names := unable(nodes):
         raise FailedPrecondition(
-            f"{names} cannot encrypt and would be cut off: the kernel has no WireGuard, and wireguard-go does not run there "
-            "(systemctl status swarm-agent-wireguard)"
+            f"{names} would be cut off, because it cannot encrypt without WireGuard. Its kernel has none, "
+            "and wireguard-go is not running. On that host, run systemctl status swarm-agent-wireguard"
         )
 
 

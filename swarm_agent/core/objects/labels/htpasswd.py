@@ -23,7 +23,7 @@ _HASHES = (
 def parse_users(data: bytes) -> dict[bytes, bytes]:
     """Return the hash of each user's password. Raises ValueError."""
     if len(data) > MAX_BYTES:
-        raise ValueError(f"it has {len(data)} bytes, and may have {MAX_BYTES}")
+        raise ValueError(f"it has {len(data)} bytes, but the limit is {MAX_BYTES}")
     users: dict[bytes, bytes] = {}
     for number, line in enumerate(map(bytes.strip, data.removeprefix(b"\xef\xbb\xbf").splitlines()), 1):
         if not line or line.startswith(b"#"):

@@ -134,9 +134,12 @@ def build_routes(fields: Mapping[str, Mapping[str, Any]]) -> tuple[HttpRoute, ..
 def _find_problem(route: HttpRoute) -> tuple[str, str] | None:
     """Return the key of a label that does not fit the route's others, and the reason."""
     if route.name and not _ROUTE_NAME.fullmatch(route.name):
-        return "hosts", "the name of a route has up to 32 lower-case letters, digits, hyphens and underscores"
+        return (
+            "hosts",
+            "the name of a route may have up to 32 lower-case letters, digits, hyphens and underscores",
+        )
     if route.strip_path and not route.path:
-        return "strip-path", f"there is no prefix to remove: set {route.format_label('path')}"
+        return "strip-path", f"the route has no path prefix to strip: set {route.format_label('path')}"
     if both := set(route.hosts) & set(route.redirect_from):
         return "redirect-from", f"{min(both)} cannot be both served and redirected: remove it from hosts"
     if route.redirect_from and all(map(is_wildcard, route.hosts)):
@@ -153,10 +156,13 @@ def _find_conflict(route: HttpRoute, others: Sequence[HttpRoute]) -> tuple[str, 
         if not (shared := set(route.all_hosts) & set(other.all_hosts)):
             continue
         if route.path == other.path:
-            return "hosts", f"another route of the service has {min(shared)}{route.path} too"
+            return "hosts", f"another route of this service already serves {min(shared)}{route.path}"
         if len({route.certificate, other.certificate} - {""}) > 1:
             label = other.format_label("certificate")
-            return "certificate", f"{label} has another value, and {min(shared)} has one certificate"
+            return "certificate", (
+                f"{label} has a different value, but all routes of {min(shared)} must use the same "
+                "certificate"
+            )
     return None
 
 
@@ -227,7 +233,7 @@ def _parse_host(name: str) -> str:
         )
     if is_wildcard(host) and "." not in host[2:]:
         raise ValueError(
-            f"clients accept no certificate for {host}: use a wildcard such as *.apps.{host[2:]}"
+            f"browsers reject a certificate for {host}: use a longer wildcard, such as *.apps.{host[2:]}"
         )
     return host
 
@@ -240,7 +246,10 @@ def _convert_to_ascii(name: str) -> str:
     if all(unicodedata.ucd_3_2_0.category(character) != "Cn" for character in rest):
         with contextlib.suppress(UnicodeError):
             return name.removesuffix(rest) + idna.encode(rest, uts46=True).decode()
-    raise ValueError(f"{name[:80]!r} cannot be converted to a host name: write its form with xn--")
+    raise ValueError(
+        f"{name[:80]!r} cannot be converted to an ASCII host name: write its Punycode form, which begins "
+        "with xn--"
+    )
 
 
 def parse_port(value: str) -> int:

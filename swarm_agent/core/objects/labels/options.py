@@ -175,7 +175,8 @@ def check_swarm_labels(labels: Mapping[str, str]) -> None:
             continue
         if label.startswith(PREFIX) and (label not in SWARM_LABELS or value not in ("true", "false")):
             raise InvalidSpec(
-                f'label {label}={value}: a swarm has only these labels with this prefix: {", ".join(SWARM_LABELS)}. They are "true" or "false"',
+                f"invalid label {label}={value}: the swarm's labels with this prefix are "
+                f'{", ".join(SWARM_LABELS)}, and their value is "true" or "false"',
                 f"Labels['{label}']",
             )
 
@@ -187,7 +188,7 @@ def _check_backup_target(name: str, settings: Mapping[str, str]) -> None:
         try:
             volume_options.parse_target_name(name)
             if setting not in known:
-                raise ValueError(f"no such setting; known ones are {', '.join(known)}")
+                raise ValueError(f"no such setting; the settings are {', '.join(known)}")
             if setting not in settings:
                 raise ValueError("is required")
             OPTIONS[f"volume.backup.{setting.removeprefix('state-')}"].value.parse(settings[setting])
@@ -265,7 +266,7 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
         if parts[part] and base not in parts[part]:
             label = f"{PREFIX}{part.replace('_', '-')}"
             raise InvalidSpec(
-                f"label {label} is required by the other labels that begin with it", f"Labels['{label}']"
+                f"label {label} is missing, but other labels of its group need it", f"Labels['{label}']"
             )
     if routes:
         given["routes"] = http_routes.build_routes(routes)
@@ -281,7 +282,10 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
         if given.setdefault("volume_affinity", "require") != "require":
             label = f"{PREFIX}volume-affinity"
             cause = volume_options.GROUP_LABEL if given["volume"].group else f"{PREFIX}volume.* labels"
-            raise InvalidSpec(f"label {label} must be require with {cause}", f"Labels['{label}']")
+            raise InvalidSpec(
+                f"label {label} must have the value require when the service has {cause}",
+                f"Labels['{label}']",
+            )
     return Options(**given, versions=tuple(versions))
 
 

@@ -66,7 +66,7 @@ def parse_subnet(text: str) -> str:
 def parse_entries(value: str) -> tuple[AddressEntry, ...]:
     entries = tuple(_parse_entry(part.strip()) for part in value.split(","))
     if sum(len(entry.numbers) for entry in entries) > _MAX_BINDINGS:
-        raise ValueError(f"there are more than {_MAX_BINDINGS} pairs of an address and a port")
+        raise ValueError(f"the label lists more than {_MAX_BINDINGS} combinations of address and port")
     return entries
 
 

@@ -37,8 +37,8 @@ class ReadyCheck(msgspec.Struct, frozen=True):
 def parse_path(value: str) -> str:
     if value not in (AUTO, NONE) and (len(value) > MAX_PATH or not _PATH.fullmatch(value)):
         raise ValueError(
-            f"{value[:80]!r} is neither auto, none nor a path such as /healthz, "
-            f"with at most {MAX_PATH} characters that need no encoding in a URL"
+            f"{value[:80]!r} is not auto, none or a path such as /healthz. A path may have at most "
+            f"{MAX_PATH} characters, and none that need URL encoding"
         )
     return value
 
@@ -47,8 +47,8 @@ def check_path(path: str, routes: Sequence[HttpRoute]) -> None:
     """Raise InvalidSpec if the label names a path that cannot be requested."""
     if path not in (AUTO, NONE) and (not routes or routes[0].protocol == "h2c"):
         raise InvalidSpec(
-            f"label {LABEL}: a path needs a main route with the protocol http or https: "
-            "use a health check instead",
+            f"label {LABEL} can name a path only if the main route has the protocol http or https. Use a "
+            "health check instead",
             f"Labels['{LABEL}']",
         )
 

@@ -116,8 +116,8 @@ def parse_repository(value: str) -> str:
         raise ValueError(f"must be an absolute path, or a location that begins with {', '.join(_BACKENDS)}")
     if re.search(r"://[^/@]*:[^@]*@", location):
         raise ValueError(
-            "must not contain a password: set RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD, or the "
-            "backend's variables, in the env-secret"
+            "must not contain a password. Put RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD, or your "
+            "backend's variables, into the secret that env-secret names"
         )
     return location
 
@@ -141,8 +141,8 @@ def list_targets(swarm_labels: Mapping[str, str] | None) -> dict[str, dict[str, 
 def describe_unknown_target(name: str, targets: Mapping[str, object]) -> str:
     known = ", ".join(sorted(targets)) or "none"
     return (
-        f"backup target {name} is not in swarm_backup_targets, which has {known} (a change of that variable "
-        "needs a run of swarm.cluster.site)"
+        f"backup target {name} is not in swarm_backup_targets, which has {known}. After you change that "
+        "variable, run the playbook swarm.cluster.site"
     )
 
 
@@ -164,7 +164,10 @@ def parse_exclusions(value: str) -> tuple[str, ...]:
     for text in map(str.strip, value.split(",")):
         parts = [part for part in text.split("/") if part not in ("", ".")]
         if not text.isprintable() or ".." in parts or text.startswith("!") or set(text) & set("[]\\"):
-            raise ValueError(f"{text!r} is not a path in the volume, with only *, ? and ** as wildcards")
+            raise ValueError(
+                f"{text!r} is not a valid pattern: write a path in the volume, with only *, ? and ** as "
+                "wildcards"
+            )
         if not "".join(parts).strip("*"):
             raise ValueError(f"{text!r} is empty or excludes everything: write it like /cache, *.tmp")
         patterns.append("/" * ("/" in text.rstrip("/")) + "/".join(parts))
@@ -198,7 +201,7 @@ def build_policy(given: dict[str, Any], backup: dict[str, Any]) -> VolumePolicy:
     elif given.keys() & {"max_loss", "grace_period"}:
         raise _reject(
             "failover",
-            "must be auto for max-loss and grace-period to apply, or the stack needs x-swarm-standbys",
+            "must be auto if you set max-loss or grace-period, unless the stack has x-swarm-standbys",
         )
     if not backup or "target" in backup:  # ``backups.control.backups`` adds the target's settings
         return policy
@@ -210,8 +213,8 @@ def _check_failover(policy: VolumePolicy) -> None:
     if policy.max_loss <= least:
         raise _reject(
             "failover.max-loss",
-            f"must be set to more than {duration_text(least)}: the replication interval, plus the "
-            f"{LEASE_S:.0f} s for which a disconnected owner can still write",
+            f"must be more than {duration_text(least)}. That is the replication interval, plus the "
+            f"{LEASE_S:.0f} s for which a disconnected node can still write",
         )
 
 
@@ -230,7 +233,7 @@ def _build_backup(given: dict[str, Any], policy: VolumePolicy) -> BackupPolicy:
     if backup.consistency == "snapshot" and not policy.standbys:
         raise _reject("backup.consistency", f"is snapshot, which needs a btrfs volume: set {PREFIX}standbys")
     if "timezone" in given and not backup.schedule:
-        raise _reject("backup.schedule", "is required by the time zone")
+        raise _reject("backup.schedule", "is required if you set a time zone")
     return backup
 
 
@@ -239,7 +242,7 @@ def _check_method(backup: BackupPolicy) -> None:
     if backup.database and backup.consistency not in allowed:
         raise _reject("backup.database", f"has no effect with consistency {backup.consistency}: remove one")
     if backup.exclude and backup.consistency == "dump":
-        raise _reject("backup.exclude", "has no effect on the output of a command")
+        raise _reject("backup.exclude", "has no effect on a backup that is the output of a command")
 
 
 def _reject(key: str, text: str) -> InvalidSpec:

@@ -54,7 +54,8 @@ def check(spec: ContainerSpec, sample: ContainerSpec) -> None:
     if length > _LONGEST_HOSTNAME:
         least = "at least " if "{{" in (spec.hostname or "") else ""
         raise InvalidSpec(
-            f"invalid hostname: it has {least}{length} characters, and {_LONGEST_HOSTNAME} are allowed",
+            f"invalid hostname: it has {least}{length} characters, but at most {_LONGEST_HOSTNAME} are "
+            "allowed",
             f"{_PATH}.Hostname",
         )
     if spec.dir and not posixpath.isabs(spec.dir):

@@ -64,6 +64,7 @@ def check(spec: NetworkCreate) -> None:
     for path, given in stated.items():
         if given:
             raise InvalidSpec(
-                f"user specified configurations are not supported if the network depends on a configuration network: {path} belongs into {config_of(spec)}",
+                "user specified configurations are not supported if the network depends on a configuration "
+                f"network: {path} must be set in {config_of(spec)}",
                 path,
             )

@@ -73,7 +73,9 @@ def unpack(parts: Sequence[bytes]) -> list[ArchiveEntry]:
         raise InvalidSpec("the archive is too large")
     whole = b"".join(part[_DIGEST_BYTES:] for part in parts)
     if hashlib.sha256(whole).digest() != parts[0][:_DIGEST_BYTES]:
-        raise InvalidSpec("the configs are not the parts of one archive: deploy the stack again")
+        raise InvalidSpec(
+            "the configs with the project's files do not belong to one archive: deploy the stack again"
+        )
     try:
         entries = msgspec.msgpack.decode(whole, type=list[ArchiveEntry])
     except UNDECODABLE as error:
@@ -85,7 +87,9 @@ def unpack(parts: Sequence[bytes]) -> list[ArchiveEntry]:
 def check_entries(entries: Sequence[ArchiveEntry]) -> None:
     """Raise InvalidSpec unless writing the entries in order stays below the root and follows no link."""
     if not 0 < len(entries) <= MAX_ENTRIES or entries[0].path or entries[0].kind == "link":
-        raise InvalidSpec(f"an archive begins with a file or folder, and has at most {MAX_ENTRIES} entries")
+        raise InvalidSpec(
+            f"an archive must begin with a file or folder, and may have at most {MAX_ENTRIES} entries"
+        )
     kinds: dict[str, str] = {"": entries[0].kind}
     for entry in entries[1:]:
         path = entry.path

@@ -35,7 +35,10 @@ def is_inside_shared(target: str, mounts: Iterable[tuple[str, str | None]]) -> b
 
 
 def refuse_exposure(source: str) -> InvalidSpec:
-    return _refuse(f"the mount of {source} would expose the full Docker socket; mount less than that")
+    return _refuse(
+        f"the mount of {source} would expose the full Docker socket; mount a subdirectory that does not "
+        "contain the socket"
+    )
 
 
 def refuse_shared(target: str) -> InvalidSpec:

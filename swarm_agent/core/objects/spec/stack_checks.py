@@ -54,8 +54,8 @@ def _advise_on_size(service: ServiceSpec, size: int) -> str:
         return "move large values into configs"
     fitting = max(0, STACK_SERVICE_BYTES - (size - of_ports)) * len(ports) // of_ports
     return (
-        f"it publishes {len(ports)} ports, of which about {fitting // 100 * 100} fit. "
-        "Publish fewer, or use network_mode: host"
+        f"it publishes {len(ports)} ports, but only about {fitting // 100 * 100} fit. Publish fewer, or use "
+        "network_mode: host"
     )
 
 

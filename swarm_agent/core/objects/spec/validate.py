@@ -120,7 +120,7 @@ def predefined(spec: ServiceSpec) -> None:
             continue
         if len(targets) > 1:
             raise InvalidSpec(
-                f"a service on network {word} can be on no other network", "TaskTemplate.Networks"
+                f"a service on network {word} cannot also be on another network", "TaskTemplate.Networks"
             )
         if f"{PREFIX}http.hosts" in spec.labels:
             raise _at_odds("http.hosts", f"the reverse proxy cannot reach a service on network {word}")
@@ -183,10 +183,16 @@ def asked(spec: ServiceSpec) -> None:
     if wanted.singleton and "start-first" in orders:
         raise _at_odds("singleton", "a strict singleton cannot be updated start-first: two tasks would run")
     if wanted.singleton and wanted.pid == "host":
-        raise _at_odds("singleton", "with the host's process ids, processes could outlive the task's lease")
+        raise _at_odds(
+            "singleton",
+            "a strict singleton cannot share the host's process ids, because its processes could outlive "
+            "the task",
+        )
     if wanted.volume is not None and wanted.volume.failover == "auto" and wanted.pid == "host":
         raise _at_odds(
-            "pid", "with the host's process ids, processes could outlive the lease that a failover relies on"
+            "pid",
+            "a task with automatic failover cannot share the host's process ids, because its processes "
+            "could keep writing after a failover",
         )
     for dependency in wanted.depends_on:
         if dependency.service == spec.name:
@@ -506,8 +512,9 @@ def ipam(spec: NetworkCreate) -> None:
     by_ipv6 = len(defaults.ipam_configs(spec, ipv6=True))
     if by_ipv6 > by_ipv4:
         raise Unimplemented(
-            f"more IPv6 subnets ({by_ipv6}) than IPv4 subnets ({by_ipv4}) are not supported by this version of swarm-agent: a container's IPv6 address "
-            "follows from its IPv4 address. Add IPv4 subnets (--subnet), or leave IPv6 subnets out"
+            f"the network has more IPv6 subnets ({by_ipv6}) than IPv4 subnets ({by_ipv4}), which is not "
+            "supported, because a container's IPv6 address is derived from its IPv4 address. Add IPv4 "
+            "subnets with --subnet, or remove IPv6 subnets"
         )
 
 
@@ -529,18 +536,21 @@ def _ipv6_ipam(spec: NetworkCreate, config: IPAMConfig, subnet: ipaddress.IPv6Ne
         )
     if subnet.overlaps(ipaddress.IPv6Network(ipv6.NODE_SUBNET)):
         raise InvalidSpec(
-            f"ipam configuration: subnet {subnet} overlaps that of the network between nodes, {ipv6.NODE_SUBNET}",
+            f"ipam configuration: subnet {subnet} overlaps the subnet of the node network, "
+            f"{ipv6.NODE_SUBNET}",
             f"{where}.Subnet",
         )
     if config.ip_range:
         raise Unimplemented(
-            "a range of IPv6 addresses (--ip-range) is not supported: a container's IPv6 address follows from its IPv4 address"
+            "a range of IPv6 addresses (--ip-range) is not supported, because a container's IPv6 address is "
+            "derived from its IPv4 address"
         )
     for what, address, field in _stated(config):
         _address_in(subnet, what, address, f"{where}.{field}")
         if not ipv6.is_free_for_use(str(subnet), address):
             raise InvalidSpec(
-                f"ipam configuration: {what} {address} may belong to a container: choose one from {subnet[1]} to {subnet[(1 << 24) - 1]}",
+                f"ipam configuration: {what} {address} is in the range that containers use: choose one from "
+                f"{subnet[1]} to {subnet[(1 << 24) - 1]}",
                 f"{where}.{field}",
             )
 

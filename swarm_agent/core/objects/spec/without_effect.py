@@ -28,11 +28,12 @@ def in_service(spec: ServiceSpec) -> list[str]:
         if named := resource.named_resource_spec:
             kind = named.get("Kind")
             found.append(
-                f"no task will be placed, as items of generic resources cannot be requested by name: request an amount of {kind} instead"
+                "no task will be placed, because a generic resource cannot be requested by name: request an "
+                f"amount of {kind} instead"
             )
     limit = (wanted and wanted.limits and wanted.limits.memory_bytes) or 0
     if 0 < limit < SMALLEST_MEMORY:
-        found.append("no task will start, as engines refuse memory limits below 6 MiB")
+        found.append("no task will start, because Docker Engine refuses memory limits below 6 MiB")
     for mount in defaults.container(template).mounts or ():
         sections = {"bind": mount.bind_options, "volume": mount.volume_options, "tmpfs": mount.tmpfs_options}
         found += [

@@ -41,7 +41,7 @@ class KeptCopy(_Part, frozen=True, kw_only=True):
 
 
 class InstantCopy(_Part, frozen=True, kw_only=True):
-    """What a backup's copy of one instant has cost (feature level 12). Durations are nanoseconds."""
+    """What a backup's point-in-time copy has cost (feature level 12). Durations are nanoseconds."""
 
     size: int = 0
     is_snapshot: bool = False  # of a pool, which has neither of the limits
@@ -67,7 +67,7 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     former_size: int = 0  # of that backup
     is_empty: bool = False  # a dump of a few bytes whose size nobody has accepted
     instant: InstantCopy | None = None  # Level 12. Only in ``last_backup`` and in the report of a backup.
-    # Level 13. "instant": a copy of one instant replaced the dump. "files": no such copy was possible.
+    # Level 13. "instant": a point-in-time copy replaced the dump. "files": no such copy was possible.
     fallback: str = ""
 
 

@@ -54,7 +54,7 @@ def _choose(build: ServiceBuild, nodes: Sequence[Node]) -> tuple[str, ...]:
     usable = [platform for platform in stated if any(is_compatible(platform, each) for each in candidates)]
     if stated and not usable:
         raise InvalidSpec(
-            f"{build.service} would be built for {', '.join(stated)}, "
-            f"but its nodes are {', '.join(candidates)}: change platform: or build.platforms:"
+            f"{build.service} would be built for {', '.join(stated)}, but its nodes are "
+            f"{', '.join(candidates)}. Change its field platform or build.platforms"
         )
     return tuple(usable or candidates)

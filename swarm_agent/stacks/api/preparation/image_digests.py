@@ -56,8 +56,13 @@ async def pin_images(
         tag, newest = get_image(pulled[name]), current.get(get_image(pulled[name]))
         if newest and get_image(one).partition("@")[2] not in ("", newest["Descriptor"]["digest"]):
             place, path = fields[name].locate([["image"]])
-            advice = "to pull it, use --resolve-image always, or resolve_image: always in Ansible"
-            text = f"{tag} has a new image, but a service with data keeps its digest: {advice}"
+            advice = (
+                "To pull the new one, pass --resolve-image always, or set resolve_image: always in Ansible"
+            )
+            text = (
+                f"{tag} has a new image, but the service keeps its old image, because it stores data. "
+                f"{advice}"
+            )
             notes.append(Remark(*place, path, text))
     pinned = {
         name: kept.get(name) or _with_digest(one, found[get_image(one)]) for name, one in pulled.items()

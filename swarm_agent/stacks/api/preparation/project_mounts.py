@@ -53,10 +53,16 @@ async def resolve_relative_mounts(
     if not paths:
         return project
     if not readiness.is_managing(backend) or backend.store.feature_level < features.LEVEL_10:
-        text = "must exist on the nodes: sending it needs a manager at feature level 10, or configs:"
+        text = (
+            "must exist on the nodes, because only managers at feature level 10 can send it. Upgrade them, "
+            "or declare it under configs"
+        )
         return replace(project, notes=(*project.notes, *(path.remark(text) for path in paths)))
     if len(paths) > MAX_PATHS:
-        text = f"is past the limit of {MAX_PATHS} relative paths: mount whole folders, or divide the stack"
+        text = (
+            f"exceeds the limit of {MAX_PATHS} relative paths in a stack: mount whole folders, or split the "
+            "stack"
+        )
         raise BadProject((paths[MAX_PATHS].remark(text),))
     store = backend.store
     policy = get_policy(store, project.name)
@@ -105,7 +111,10 @@ def _check_consent(
     allowed = {one for one in consent.allow_empty if posixpath.basename(one) != ENV_FILE}
     unknown = sorted((allowed | consent.send_files) - {path.absolute for path in paths})
     place = next(iter(project.fields.values())).place
-    cautions = (Remark(*place, "", f"an option names {one}, which is no relative mount") for one in unknown)
+    cautions = (
+        Remark(*place, "", f"an option names {one}, but the project has no such relative mount")
+        for one in unknown
+    )
     return replace(project, cautions=(*project.cautions, *cautions))
 
 
@@ -134,8 +143,8 @@ async def _find_left_data(
         report, host = reports[node.id], node.description.hostname
         if report.error and (unchecked := [one for one in new if _may_mount(backend.store, node.id, one)]):
             text = (
-                f"may have data on {host}, which could not check it ({report.error}): "
-                "try again when the node is ready, exclude it with a constraint, or write a named volume"
+                f"may have data on {host}, but that node could not check the path ({report.error}). Try "
+                "again when the node is ready, exclude the node with a constraint, or use a named volume"
             )
             raise BadProject(tuple(path.remark(text) for path in unchecked))
         left += [LeftData(host, one) for one in report.folders]

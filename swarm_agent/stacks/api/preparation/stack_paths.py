@@ -46,7 +46,7 @@ async def apply_host_paths(backend: Reader, project: Project, *, is_admin: bool)
     elif not is_admin or get_policy(store, project.name) is not None:
         refusal = "only admins may map them, in stacks without a policy"
     elif len(paths) > host_paths.MAX_PATHS:
-        raise InvalidSpec(f"the stack has more than {host_paths.MAX_PATHS} host paths, so divide it")
+        raise InvalidSpec(f"the stack has more than {host_paths.MAX_PATHS} host paths, so split the stack")
     reading.warnings.clear()  # the project has them, in their condensed form
     surveys = {} if refusal else await scoped_parts.survey_paths(backend, sorted(paths))
     services = []
@@ -83,10 +83,10 @@ def _describe(store: Store, survey: PathSurvey, *, create: bool) -> str:
             return ""
         return f"is only on {_name_nodes(store, survey.present)}, so the tasks run there"
     if survey.unknown:
-        return f"was not found, but may be on {_name_nodes(store, survey.unknown)}, which could not check it"
+        return f"was not found, but may be on {_name_nodes(store, survey.unknown)}, where the check failed"
     if survey.existed or not create:
-        return "is on no node and will not be created, so new tasks wait for it"
-    return "is on no node: it is created as a directory for the first start, and the tasks stay with it"
+        return "exists on no node and will not be created, so new tasks wait until it exists"
+    return "exists on no node, so the first task creates it as a directory, and later tasks run on that node"
 
 
 def _name_nodes(store: Store, ids: tuple[str, ...]) -> str:

@@ -34,10 +34,14 @@ async def show_progress(backend: Reader, request: Request) -> Response:
     try:
         given = msgspec.json.decode(await request.body(), type=AwaitedControl)
     except UNDECODABLE as err:
-        raise HttpError(400, f"not a request for the outcome of an action: {err}") from err
+        raise HttpError(400, f"invalid request for the outcome of an action: {err}") from err
     match = re.fullmatch(r"(stop|start|restart|scale)-([0-9]{1,20})-([0-9]{1,20})", given.change)
     if match is None or not given.services:
-        raise HttpError(400, "Change must be that of the action's response, and Services must not be empty")
+        raise HttpError(
+            400,
+            "the request needs the field Change from the action's response, and at least one entry in "
+            "Services",
+        )
     store, now = backend.store, backend.now()
     listed = select_services(store, ControlServices("start", services=given.services))
     services = list({one.id: one for one in listed}.values())

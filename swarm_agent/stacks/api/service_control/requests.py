@@ -55,10 +55,12 @@ async def parse(backend: Reader, request: Request) -> ControlServices:
     try:
         given = msgspec.json.decode(await request.body(), type=ControlRequest)
     except UNDECODABLE as err:
-        raise HttpError(400, f"not a request to stop, start, restart or scale services: {err}") from err
+        raise HttpError(400, f"invalid request to stop, start, restart or scale services: {err}") from err
     is_scaling = given.action == "scale"
     if bool(given.replicas) != is_scaling or (is_scaling and given.services):
-        raise HttpError(400, "the action scale needs Replicas, and the other actions take Services")
+        raise HttpError(
+            400, "the action scale needs the field Replicas, and the other actions need the field Services"
+        )
     names = tuple(given.replicas) or given.services
     if not (names or given.stack):
         raise HttpError(400, "name a stack or services")

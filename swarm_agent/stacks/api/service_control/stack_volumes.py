@@ -119,7 +119,7 @@ def _find_reason(store: Store, service: Service, name: str, mount: Mount) -> str
     if any(one.digest or one.shared for one in (volumes.classify_mount(mount), *existing)):
         return "its driver or options keep the data elsewhere"
     if name.startswith(stack + DATA_INFIX):
-        return "it has the data of a path in the project, which counts as a host path"
+        return "it stores a folder of the project, which is treated like a host path"
     return next((f"service {other} uses it" for other in _list_other_users(store, stack, name)), "")
 
 

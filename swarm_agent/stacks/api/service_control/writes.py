@@ -67,9 +67,9 @@ async def _check_discards(backend: Leader, command: ControlServices) -> None:
     if discards := await list_discards(backend, (), ending):
         lost = "; ".join(f"{name} in {', '.join(paths)}" for name, paths in discards.items())
         raise FailedPrecondition(
-            f"nothing was changed, because a {command.action} would delete the data of {lost}: an anonymous "
-            "volume ends with its task. To keep it, deploy with x-swarm-defaults: recommended. If it is of "
-            f"no value, list the path in the label {PREFIX}ephemeral-volumes, or pass --force"
+            f"nothing was changed, because a {command.action} would delete the data of {lost}. An anonymous "
+            "volume is deleted with its task. To keep the data, deploy with x-swarm-defaults: recommended. "
+            f"To discard it, pass --force, or list the path in the label {PREFIX}ephemeral-volumes"
         )
 
 
@@ -134,7 +134,7 @@ class _ControlDraft:
                 self._note(service, "stop")
                 if is_unfinished(service) and dependencies.has_older_task(self._store, service):
                     self.warnings.append(
-                        f"the update of {name} is unfinished: it will start with the new spec"
+                        f"the update of {name} is unfinished, so the service will start with its new spec"
                     )
                 self.warnings += (
                     f"{one.spec.name} depends on {name}, and keeps running"
@@ -171,7 +171,7 @@ class _ControlDraft:
         if not self._has_tasks(service) or options(service.spec.labels).schedule is not None:
             self._start(service)
         elif runs_once(service.spec, self._awaited) and not self._is_named:
-            self._note(service, "none", f"is a one-time task; to begin it again: swarmctl restart {name}")
+            self._note(service, "none", f"is a one-time task; to run it again: swarmctl restart {name}")
         elif is_unfinished(service) and dependencies.has_older_task(self._store, service):
             raise FailedPrecondition(
                 f"the update of service {name} is unfinished, and a restart would replace the tasks of the "

@@ -133,8 +133,8 @@ class CheckoutCoverage:
 
 def note_sent(project: Project, sent: Iterable[MountedPath]) -> Project:
     text = (
-        "is sent as a config so that it can be restored, and changes only with a deployment: "
-        "if the host updates it, set it to false in x-swarm-backup, or mount its folder"
+        "is deployed as a config, so that it can be restored, and changes only when you deploy. If a "
+        "program on the host updates the file, set it to false in x-swarm-backup, or mount its folder"
     )
     return replace(project, notes=(*project.notes, *(path.remark(text) for path in sent)))
 

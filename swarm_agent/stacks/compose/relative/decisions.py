@@ -53,11 +53,15 @@ from swarm_agent.stacks.compose.stack import BadProject, Project
 
 FILE_NAME = re.compile(r"[^.].*\.(?!d$)[a-zA-Z][a-zA-Z0-9]*|[A-Z][a-z]+file|\.env|\.ht[a-z]+")
 _MAX_NAMES = 5
-_TOO_LARGE = f"takes the project's mounted files past {MAX_BYTES >> 20} MiB or {MAX_ENTRIES} entries"
+_TOO_LARGE = (
+    f"makes the project's mounted files exceed the limit of {MAX_BYTES >> 20} MiB or {MAX_ENTRIES} entries"
+)
 _REFUSALS = {
     "too large": f"{_TOO_LARGE}: COPY it into the image, or use a named volume for data",
-    "database file": "is a database, which is not sent as a writable file: keep it in a named volume, "
-    "or add :ro to deploy this copy",
+    "database file": (
+        "is a database file, and writable databases are not sent to the swarm. Keep it in a named "
+        "volume, or add :ro to deploy a read-only copy"
+    ),
 }
 _STATES = {
     "missing": "does not exist",
@@ -232,10 +236,13 @@ class MountResolver:
         if found.kind == "error":
             self._errors.append(path.remark(f"cannot be read: {found.error}"))
         elif found.kind == "too large" and self._has_volume(path):
-            advice = f"if it holds live data, list it under {DATA_KEY}, so that it is no longer sent"
-            self._errors.append(path.remark(f"{_TOO_LARGE}: remove the large files, or, {advice}"))
+            advice = f"If it holds live data, list it under {DATA_KEY} instead, so that it is no longer sent"
+            self._errors.append(path.remark(f"{_TOO_LARGE}: remove the large files. {advice}"))
         elif found.kind == "database file" and (volume := self._deployed.find_covered(path)):
-            text = f"is a database, and would hide the service's own in volume {volume}: remove this mount"
+            text = (
+                f"is a local database, and would hide the service's own database in volume {volume}: remove "
+                "this mount"
+            )
             self._errors.append(path.remark(text))
         elif found.kind in _REFUSALS and not (path.is_file and found.kind == "database file"):
             self._errors.append(path.remark(_REFUSALS[found.kind]))
@@ -251,7 +258,7 @@ class MountResolver:
             self._rewriter.ship(path, entries, is_writable=True)
         self._rewriter.use_volume(path)
         self._notes.append(
-            path.describe(f"is data, so it is not sent, and volume {path.volume} stays as it is")
+            path.describe(f"is treated as data, so it is not sent, and volume {path.volume} is not changed")
         )
 
     def _describe_vanished(self, path: MountedPath, found: LocalPath) -> str:
@@ -289,7 +296,7 @@ class MountResolver:
         if found.present:
             where = f"on {join_names(found.present)}, and tasks run only where it exists"
         elif source == bound and (found.unknown or (found.was_used and is_data)):
-            where = "as before, though no node that responds has it"
+            where = "as in the last deployment, although no reachable node has that path"
         else:
             return False
         if len(found.present) == 1:
@@ -312,14 +319,22 @@ class MountResolver:
         links = {one.path: one.data.decode(errors="replace") for one in found.entries if one.kind == "link"}
         if outside := [name for name, destination in links.items() if _leads_outside(name, destination)]:
             self._notes.append(
-                path.remark(f"has links to files that are not sent with it: {join_names(outside)}")
+                path.remark(f"has symbolic links whose targets are not sent: {join_names(outside)}")
             )
         if path.volume in self._deployed.mounted and path.volume != volume:
-            self._warn(path, f"is sent from here, and replaces volume {path.volume}, which keeps its data")
+            self._warn(
+                path,
+                f"is now sent from this machine, and is mounted instead of volume {path.volume}. That "
+                "volume keeps its data",
+            )
         if not path.is_writable:
             return
         if unknown := self._look_up(path.absolute).unknown:
-            self._warn(path, f"is sent from here, but may also exist on {join_names(unknown)} (no response)")
+            self._warn(
+                path,
+                f"is sent from this machine, but may also exist on {join_names(unknown)}, which did not "
+                "respond",
+            )
         self._warn_of_replaced(path)
 
     def _send(self, path: MountedPath, entries: Sequence[ArchiveEntry]) -> str:
@@ -327,7 +342,7 @@ class MountResolver:
         is_folder = bool(entries) and entries[0].kind == "folder"
         seeded = writable.choose_seeded(path, is_folder=is_folder)
         if seeded is None and path.is_declared:
-            raise InvalidSpec("a restricted stack cannot have a single file as data: mount a folder")
+            raise InvalidSpec("a restricted stack cannot mount a single file as data: mount its folder")
         self._rewriter.ship(path, entries, is_writable=seeded is not None)
         if seeded is not None:
             self._rewriter.use_volume(seeded)
@@ -352,7 +367,7 @@ class MountResolver:
         cure = f"write {DATA_KEY}: [{path}] at the top of the file"
         cure = cure if is_folder or writable.may_seed_file(path) else "mount its folder"
         text = (
-            f"is deployed as a read-only copy{cause}: if the service writes to it, {cure}; otherwise add :ro"
+            f"is deployed as a read-only copy{cause}. If the service writes to it, {cure}. Otherwise add :ro"
         )
         is_surprise = is_folder and not writable.is_stated_read_only(path)
         (self._cautions if is_surprise else self._notes).append(path.describe(text))
@@ -364,9 +379,9 @@ class MountResolver:
         first, *others = self._seeded
         subject = f"and {len(others)} more such mounts tie their" if others else "ties its"
         subject = "and one more such mount tie their" if len(others) == 1 else subject
-        advice = f"list live data under {DATA_KEY}; if nothing is ever written, add :ro"
+        advice = f"List live data under {DATA_KEY}, or add :ro if nothing is written"
         self._notes.append(
-            first.describe(f"{subject} services to one node once a task changes the files: {advice}")
+            first.describe(f"{subject} services to one node once a task changes the files. {advice}")
         )
 
     def _list_former(self, path: MountedPath) -> list[str]:
@@ -377,14 +392,13 @@ class MountResolver:
     def _refuse_lost(self, path: MountedPath) -> bool:
         if self._look_up(path.absolute).was_used:
             text = (
-                f"was the host path {path.absolute}, which no node that responds has now: "
-                "bring it back, or write a named volume to start without its data"
+                f"was the host path {path.absolute}, but no reachable node has that path now. Bring it "
+                "back, or use a named volume to start without its data"
             )
         elif former := self._list_former(path):
             text = (
-                "would start without its data, because the stack wrote to the host path "
-                f"{join_names(former)}: mount that path instead. "
-                "To do without the data, write a named volume, or add :ro to files"
+                f"would start without its data, which is in the host path {join_names(former)}. Mount that "
+                "path instead. To start without the data, use a named volume, or add :ro"
             )
         else:
             return False
@@ -396,8 +410,8 @@ class MountResolver:
             return
         if unknown := self._look_up(path.absolute).unknown:
             text = (
-                f"may have data on {join_names(unknown)}, which did not respond or needs an upgrade: "
-                "try again when the node is ready, exclude it with a constraint, or write a named volume"
+                f"may have data on {join_names(unknown)}, which did not respond or needs an upgrade. Try "
+                "again when the node is ready, exclude the node with a constraint, or use a named volume"
             )
             self._errors.append(path.remark(text))
             return
@@ -428,7 +442,7 @@ class MountResolver:
         if set(self._deployed.list_replaced(path)) - {source}:
             return False
         self._rewriter.bind(path, source, create=True)
-        self._notes.append(path.describe(f"is part of {outer}: it is created as the host path {source}"))
+        self._notes.append(path.describe(f"is inside {outer}, so it is created as the host path {source}"))
         return True
 
     def _warn_of_unsent(self, path: MountedPath, found: LocalPath) -> None:
@@ -442,10 +456,10 @@ class MountResolver:
             text = f"{files}, because it has a database or an unreadable folder: move {listed} away"
         elif found.kind == "data" and not databases and found.unsent != ():
             text = (
-                f"{files}, because it is volume {path.volume}. To copy them into it from now on, "
-                f"{sent_files.format_option('send-files', str(path))}: "
-                "its other files stay, and a copy is kept of each that is replaced. "
-                f"If they are only local test data, list it under {DATA_KEY}"
+                f"{files}, because its data is in volume {path.volume}. To copy the local files into the "
+                f"volume from now on, {sent_files.format_option('send-files', str(path))}. The volume keeps "
+                "its other files, and a copy of each replaced file. If the local files are only test data, "
+                f"list the folder under {DATA_KEY}"
             )
         else:
             self._notes += [path.remark(files)] if unsent else []
@@ -459,31 +473,38 @@ class MountResolver:
             self._warn(path, "stays empty, because no service writes to it: correct its name, or create it")
         elif is_new and found.kind == "database":
             self._warn(
-                path, "has a database or an unreadable folder, and is not sent: the volume starts empty"
+                path,
+                "is not sent, because it has a database or an unreadable folder. Its volume starts empty",
             )
         elif is_new and found.kind == "folders":
-            self._warn(path, "has empty subfolders, which the volume lacks: the service has to create them")
+            self._warn(
+                path,
+                "has empty subfolders, which are not created in the volume. The service has to create them",
+            )
         if spread := sorted({use.service.name or "" for use in path.uses if _is_spread(use.service)}):
             text = (
-                f"is a separate volume on each node of {join_names(spread)}: its tasks do not share the files"
+                f"becomes a separate volume on each node that runs {join_names(spread)}, so those tasks do "
+                "not share its files"
             )
             self._notes.append(path.remark(text))
         if is_new and (former := list(filter(path.resembles, self._deployed.abandoned))):
-            advice = "if that is its data, mount it by that path"
-            self._warn(path, f"starts empty, but a removed service used {join_names(former)}: {advice}")
+            advice = "If your data is there, mount that path instead"
+            self._warn(path, f"starts empty, but a removed service used {join_names(former)}. {advice}")
         self._warn_of_replaced(path)
 
     def _warn_of_covering(self, path: MountedPath) -> None:
         if volume := self._deployed.find_covered(path):
             text = (
-                f"is a new mount inside volume {volume}, and hides what the service has written there: "
-                "if that is live data, remove this mount"
+                f"is a new mount inside volume {volume}, and hides what the service has written there. If "
+                "the service needs that data, remove this mount"
             )
             self._cautions.append(path.remark(text))
 
     def _warn_of_replaced(self, path: MountedPath) -> None:
         for source in dict.fromkeys(self._deployed.list_replaced(path)):
-            self._warn(path, f"replaces the host path {source}: if that has data, mount it by that path")
+            self._warn(
+                path, f"replaces the host path {source}. If your data is there, mount that path instead"
+            )
 
     def _warn_of_nesting(self) -> None:
         for outer in self._data:
@@ -491,14 +512,16 @@ class MountResolver:
             for inner in (one for one in self._open if one.absolute.startswith(outer.absolute + "/")):
                 if users - {use.service.name for use in inner.uses}:
                     self._warn(
-                        inner, f"is separate from the volume of {outer}: mount it wherever it is needed"
+                        inner,
+                        f"is not part of the volume of {outer}, so mount it in every service that needs "
+                        "its files",
                     )
         for inner in self._data:
             parent = next((one for one in self._list_outer(inner) if one not in self._data), None)
             if parent is not None:
                 text = (
-                    f"is volume {inner.volume}, so the services that mount {parent} do not see its files: "
-                    f"mount {inner} wherever they are needed"
+                    f"is stored in its own volume {inner.volume}, so the services that mount {parent} do "
+                    f"not see its files. Mount {inner} in every service that needs them"
                 )
                 is_incidental = set(parent.relative.split("/")) <= {".", ".."}  # the whole project
                 (self._notes if is_incidental else self._cautions).append(inner.describe(text))

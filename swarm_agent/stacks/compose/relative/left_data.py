@@ -36,7 +36,7 @@ def describe(path: MountedPath, left: Sequence[LeftData], *, has_volume: bool, w
     """
     places = " and in ".join(f"{folder.path} on {node}" for node, folder in left[:_MAX_NAMED])
     node, folder = next((one for one in left if one.folder.container), left[0])
-    start = f"is volume {path.volume}, and not" if has_volume else "would not have"
+    start = f"uses volume {path.volume}, and not" if has_volume else "would not have"
     remedy = "write a named volume" if was_bound else "rename that folder"
     text = (
         f"{start} the data that Compose project {folder.project} has in {places}. "

@@ -37,8 +37,8 @@ def mount_devices(tree: YamlNode, project: ComposeFields, names: StackNames) -> 
         if volume.name in mounted or is_left:
             volume.fields.note(
                 "driver_opts",
-                f"volume {volume.name} exists, so it keeps its directory on the server. To use the project's "
-                f"folder instead, which lacks that data, mount {_get_option(volume, 'device')} directly",
+                f"volume {volume.name} already exists, so it keeps using its directory on the server. To "
+                f"use the project's folder without that data, mount {_get_option(volume, 'device')} directly",
                 (volume.name, _get_source(mount)),
             )
         else:

@@ -68,7 +68,7 @@ def test_policy_is_refused_while_a_privileged_task_runs(tmp_path):
         for user in "12":  # so that neither spec has the label
             await swarm.post("admin", swarm.update_target(), build_service(User=user))
         policy = {"Policies": {"shop": {"images": "nginx"}}}
-        assert "has not completed" in await swarm.refuse("admin", POLICIES, policy, 400)
+        assert "is still updating" in await swarm.refuse("admin", POLICIES, policy, 400)
 
     run(tmp_path, story)
 

@@ -48,7 +48,7 @@ def test_policy_is_refused_while_a_task_runs_without_the_required_limit(tmp_path
     async def story(swarm):
         await keep_first_revision_running(swarm)
         body = {"Policies": {"shop": {"images": "nginx", "max_memory": "2G"}}}
-        assert "has not completed" in await swarm.refuse("admin", POLICIES, body, 400)
+        assert "is still updating" in await swarm.refuse("admin", POLICIES, body, 400)
 
     run(tmp_path, story)
 

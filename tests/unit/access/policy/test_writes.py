@@ -154,7 +154,7 @@ def test_history_from_before_the_policy_cannot_be_restored(tmp_path):
         )
         await swarm.deploy("admin", build_service())
         message = await swarm.refuse("admin", POLICIES, {"Policies": {"shop": {"images": "nginx"}}}, 400)
-        assert "has not completed" in message
+        assert "is still updating" in message
         swarm.complete_update()
         assert (await swarm.restrict())["Warnings"] == [
             "service shop_web can no longer roll back to its previous spec"
@@ -315,14 +315,14 @@ def test_backup_target_cannot_use_a_restricted_secret(tmp_path):
         ("shop", {"bind_mounts": ["/etc/localtime:ro"]}, "only the host path, /etc/localtime."),
         ("shop", {"bind_mounts": ["/srv/www:/usr/share/www:ro"]}, "only the host path, /srv/www."),
         ("shop", {"bind_mounts": ["/srv/*"]}, "list each path"),
-        ("shop", {"max_memory": 512}, "512 bytes are less than the 4M"),
+        ("shop", {"max_memory": 512}, "512 bytes, but one task needs at least 4M"),
         ("shop", {"images": [""]}, "images"),
         ("shop", {"ports": ["80:8080"]}, "not a published port"),
         ("shop", {"ports": [70000]}, "not a published port"),
         ("shop", {"hosts": ["https://shop.example.com"]}, "not a host name"),
         ("shop", {"hosts": ["*"]}, "not a host name"),
-        ("shop", {"networks": [{"name": "proxy"}]}, "a text or a number"),
-        ("shop", {"secrets": ["*"]}, "list each one"),
+        ("shop", {"networks": [{"name": "proxy"}]}, "a string or a number"),
+        ("shop", {"secrets": ["*"]}, "list each name"),
         ("shop", {"bind_mounts": ["/var"]}, "root access"),
         ("shop", {"bind_mounts": ["//etc/../run/docker.sock"]}, "root access"),
         ("shop", {"labels": ["traefik.enable"]}, "must map each label"),

@@ -152,7 +152,7 @@ def test_only_regular_files_are_fetched_and_none_is_replaced_silently(node):
             ("link",): "is a symbolic link",
             ("pipe",): "is a special file",
             ("row*",): "has no 'row*'",
-            ("sub/../empty",): "contains ..",
+            ("sub/../empty",): 'must not contain ".."',
             ("empty", "--backup=0000ffff"): "has no backup '0000ffff'",
             ("empty", "--backup=--help"): "neither latest nor an id",
             ("empty", "--output=absent/"): "cannot write absent/empty",

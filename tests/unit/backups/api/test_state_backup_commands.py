@@ -61,8 +61,8 @@ async def fail(home, capsys, *words):
 
 def test_backup_succeeds_only_with_a_complete_new_backup(tmp_path, capsys):
     async def scenario(home):
-        assert "no backup target has state_secret" in await fail(home, capsys, "backup")
-        assert "belong together" in await fail(home, capsys, "backup", str(tmp_path / "file"))
+        assert "no backup target has the setting state_secret" in await fail(home, capsys, "backup")
+        assert "both FILE and --key-file" in await fail(home, capsys, "backup", str(tmp_path / "file"))
         await declare(home, capsys)
         assert "swarm state: not backed up yet" in await swarmctl(home, capsys, "volume", "ls")
         record(home, STORED)

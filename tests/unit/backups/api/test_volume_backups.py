@@ -53,7 +53,7 @@ def test_labels_must_name_existing_secrets_and_volumes(tmp_path):
     async def scenario(home):
         dump = build_service(("data", "logs"), consistency="dump", command="pg_dumpall")
         assert "secret not found: other" in await deploy(home, build_service(secret="other"))
-        assert "a dump belongs to one volume" in await deploy(home, dump)
+        assert "a dump can back up only one volume" in await deploy(home, dump)
         dump["Labels"]["swarm-agent.volume.backup.volumes"] = "date"
         assert "names date, but the service writes to shop_data, shop_logs" in await deploy(home, dump)
         dump["Labels"]["swarm-agent.volume.backup.volumes"] = "data"

@@ -12,7 +12,7 @@ from tests.unit.core.api.backend_double import play
 from tests.unit.stacks.api.test_cost_of_volumes import prepare
 
 MANUAL = Path(__file__).parents[4] / "docs/reference/backup-rules.md"
-DUMP, INSTANT, FILES, STOP = "a dump of", "one instant", "while they are in use", "consistency: stop"
+DUMP, INSTANT, FILES, STOP = "a dump of", "point-in-time", "while they are in use", "consistency: stop"
 OFFICIAL, HOME, MYSQL = "docker-entrypoint.sh", "/var/lib/postgresql", "/var/lib/mysql"
 DATA, BITNAMI = f"{HOME}/data", "/opt/bitnami/scripts"
 
@@ -92,7 +92,7 @@ IMAGES = {
     "louislam/uptime-kuma": describe(
         FILES, "/usr/bin/dumb-init --", "node server/server.js", "/app/data", is_declared=False
     ),
-    # The node makes a copy of one instant when this server refuses replication.
+    # The node makes a point-in-time copy when this server refuses replication.
     "supabase/postgres": describe(DUMP, OFFICIAL, "postgres -D /etc/postgresql", DATA, f"PGDATA={DATA}"),
 }
 

@@ -83,7 +83,7 @@ def test_unreadable_repository_is_not_replaced(node, fault, monkeypatch):
 def test_unmounted_directory_gets_no_repository(node, tmp_path):
     (tmp_path / "mnt").mkdir()
     node.policy = replace(node.policy, repository=str(tmp_path / "mnt"))
-    with pytest.raises(VolumeError, match="check that the storage is mounted"):
+    with pytest.raises(VolumeError, match="Check that the storage is mounted"):
         node.run("check", repository_exists=True)
     assert not any((tmp_path / "mnt").iterdir())
 

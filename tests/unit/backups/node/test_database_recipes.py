@@ -253,7 +253,7 @@ def test_dump_is_verified_and_listed_and_its_directory_cannot_be_excluded(node):
         query("set", "order", "paid")
         stored = node.back_up()
         node.policy = replace(node.policy, exclude=("/store",))
-        check_failure(node, "leaves out the data directory '/store/db'")
+        check_failure(node, "lists the data directory '/store/db'")
     assert node.run("verify").backups[0].id == stored
     files = asyncio.run(read_files())
     assert (list(files), files[b"_data/notes"]) == ([b"_data/notes", b"dump"], b"beside the database")

@@ -216,7 +216,8 @@ def test_disturbed_copy_is_discarded_and_repeated_a_few_times(node, monkeypatch,
     node.start(MAPPED)
     disturb_freezes(monkeypatch, instant.ATTEMPTS + 1, disturb)
     with pytest.raises(
-        VolumeError, match="thawed too early" if disturbance == "thaw" else "started or stopped"
+        VolumeError,
+        match="resumed before the copy was complete" if disturbance == "thaw" else "started or stopped",
     ):
         copy_volume(node)
     assert copy_volume(node)
@@ -347,7 +348,7 @@ def test_guessed_store_that_does_not_fit_is_stored_as_files(node, monkeypatch):
     assert (copy.is_skipped, "'/store/pages'" in copy.reason, node.freezes) == (True, True, 0)
     assert node.run("list-backups").backups[0].fallback == "files"
     node.write("queue", LEVELDB)
-    with pytest.raises(VolumeError, match="cannot make a copy of one instant"):
+    with pytest.raises(VolumeError, match="cannot make a point-in-time copy"):
         node.back_up()
 
 

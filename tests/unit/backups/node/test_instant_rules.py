@@ -86,8 +86,8 @@ def test_undisturbed_pass_is_the_copy(node):
     ("ending", "cause"),
     [
         ("disturbed", "not frozen writes to 'wal'"),
-        ("thawed", "thawed too early"),
-        ("slow", "thawed too early"),
+        ("thawed", "resumed before the copy was complete"),
+        ("slow", "resumed before the copy was complete"),
         ("new writer", "new writer"),
     ],
 )

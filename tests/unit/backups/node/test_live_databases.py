@@ -163,8 +163,10 @@ def test_excluded_server_leaves_the_other_one_its_dump(tmp_path, monkeypatch, ot
 
 
 def test_server_without_a_recipe_is_refused_below_level_12(tmp_path):
-    assert "no recipe for MongoDB" in find(tmp_path, {"server": "mongod"}, "/data/db").reason
-    with pytest.raises(VolumeError, match="no recipe for MongoDB, so no live method is safe"):
+    assert "no built-in backup method for MongoDB" in find(tmp_path, {"server": "mongod"}, "/data/db").reason
+    with pytest.raises(
+        VolumeError, match="no built-in backup method for MongoDB, so it cannot be backed up safely"
+    ):
         find(tmp_path, {"server": "mongod"}, "/data/db", may_freeze=False)
 
 

@@ -66,7 +66,7 @@ def test_container_with_a_user_does_not_become_another_one(node):
     node.engine.container["Config"]["User"] = str(USER - 1)
     assert "Permission denied" in node.run("backup").backups[0].instant.reason
     node.step = replace(node.step, may_freeze=False)
-    with pytest.raises(VolumeError, match=r"Permission denied.*no live method is safe"):
+    with pytest.raises(VolumeError, match=r"Permission denied.*it cannot be backed up safely while it runs"):
         node.back_up()
 
 

@@ -106,7 +106,7 @@ def test_backup_of_files_has_no_dump(node):
 @pytest.mark.parametrize(
     ("field", "low", "lower", "reason"),
     [
-        ("memory", HostMemory(4 * GIB, 600 * MIB), HostMemory(4 * GIB, 100 * MIB), "need the node's memory"),
+        ("memory", HostMemory(4 * GIB, 600 * MIB), HostMemory(4 * GIB, 100 * MIB), "which its services need"),
         ("free", 6 * GIB, 3 * GIB, "must stay free"),
     ],
 )

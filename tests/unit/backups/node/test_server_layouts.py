@@ -123,7 +123,9 @@ def test_postgresql_without_replication_is_copied_from_one_instant(node, option)
     with server.serve():
         backup, count = server.back_up()
         node.step = replace(node.step, may_freeze=False)
-        with pytest.raises(VolumeError, match=r"refuses replication.*so no live method is safe"):
+        with pytest.raises(
+            VolumeError, match=r"refuses replication.*so it cannot be backed up safely while it runs"
+        ):
             node.back_up()
     assert backup.instant.reason.startswith("PostgreSQL cannot be dumped: it refuses replication")
     node.restore_for(server.command, server.env)

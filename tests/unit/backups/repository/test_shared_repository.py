@@ -82,7 +82,7 @@ def test_state_of_a_restored_swarm_is_marked_unless_it_was_chosen(tmp_path, caps
         assert not await is_restored_by_default(home)
         rehearsal = await store("0.50-r")
         note = (await swarmctl(home, capsys, *fetch)).partition("\nnote: ")[2]
-        assert "comes from a restored swarm" in note
+        assert "comes from a swarm that was itself restored" in note
         assert production in note
         assert await is_restored_by_default(home)
         (tmp_path / "swarm.backup").write_text("another backup")

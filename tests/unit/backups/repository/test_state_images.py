@@ -161,7 +161,7 @@ def test_images_return_from_the_target(run, capsys):
         assert (site.has(OLD), site.has(NEW)) == (True, True)
         assert f"restored image {NAME}@{NEW.digest} of service web" in capsys.readouterr().out
         await site.restore()
-        assert capsys.readouterr().out == "the managers lack no image, so none was restored\n"
+        assert capsys.readouterr().out == "no image is missing, so none was restored\n"
 
     run(story)
 
@@ -255,7 +255,7 @@ def test_state_is_stored_if_the_images_take_too_long(run, monkeypatch):
         monkeypatch.setattr(asyncio, "timeout", lambda seconds: timeout(0.1 if seconds == 1800 else seconds))
         monkeypatch.setattr(image_backup, "_hash_file", lambda _: asyncio.Event().wait())
         report = await site.back_up(backup=replace(site.policy, timeout=3600 * SECOND))
-        assert "without the uploaded images: they take more than 30m" in report.error
+        assert "without the uploaded images: storing them takes more than 30m" in report.error
         assert (report.lacks_images, site.count_snapshots()) == (True, (2, 0))
 
     run(story)
@@ -301,7 +301,9 @@ def test_damaged_state_names_the_earlier_backups(run):
         first, before = (await site.back_up()).backups[0].id, site.list_packs()
         second = (await site.back_up()).backups[0].id
         damage(site.list_packs() - before)
-        with pytest.raises(Failed, match=f"cluster_backup_id=ID for swarm.cluster.restore: {first} of 20"):
+        with pytest.raises(
+            Failed, match=f"cluster_backup_id=ID in the playbook swarm.cluster.restore: {first} of 20"
+        ):
             await asyncio.to_thread(
                 backups.fetch, "", site.make_arguments(backup="latest", directory=site.root)
             )

@@ -73,7 +73,7 @@ def test_a_task_without_any_touches_nothing() -> None:
 
 def test_what_is_gone_is_said() -> None:
     contents, _ = place(Piece("a.2", b"old"))
-    with pytest.raises(NotFound, match="version 3 of secret a does not exist any more"):
+    with pytest.raises(NotFound, match="version 3 of secret a was removed"):
         asyncio.run(contents.provide(TASK, revision([secret("a", "x")])))
 
 

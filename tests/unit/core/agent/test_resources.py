@@ -46,7 +46,7 @@ def test_the_configuration_names_them(tmp_path: Path) -> None:
         ('gpu = ["a", "a"]', "generic_resources.gpu: a name is listed twice"),
         ('gpu = ["a,b"]', "generic_resources.gpu: 'a,b' is not a valid name"),
         ('gpu = [" "]', "generic_resources.gpu: ' ' is not a valid name"),
-        ('"g=u" = 1', "generic_resources.g=u: a kind starts with"),
+        ('"g=u" = 1', "generic_resources.g=u: the name of a resource kind must start with"),
         ("gpu = 1.5", "generic_resources"),
     ],
 )

@@ -226,7 +226,7 @@ def test_a_follower_answers_reads_itself_and_says_when_they_are_stale(tmp_path: 
             assert said[b"swarm-stale"] == f"{home.backend.store.index} 7".encode(), path
         for path in ("/services/new", "/networks/new"):
             status, why = await home.refusal("GET", path)
-            assert (status, "not found, as far as this manager knows" in why) == (404, True), why
+            assert (status, "not found. However, this manager's state" in why) == (404, True), why
         assert "has had no leader for 7 s" in (await home.get("/info"))["Warnings"][-1]
 
     play(tmp_path, story)

@@ -167,7 +167,9 @@ def test_back_to_any_kept_revision(tmp_path: Path, capsys: pytest.CaptureFixture
         assert (await home.refusal("POST", "/swarm-agent/services/web/rollback?to=2"))[0] == 400
         await update(home, {**image("web:2"), "Labels": {"swarm-agent.pre-start": "migrate"}})
         refused = await home.refusal("POST", "/swarm-agent/services/web/rollback?to=1")
-        assert "revision 1 was made with another value of label swarm-agent.pre-start" in refused[1]
+        assert (
+            "revision 1 was created with a different value of the label swarm-agent.pre-start" in refused[1]
+        )
 
     play(tmp_path, story)
 
@@ -283,15 +285,15 @@ def test_advice_and_a_drain_can_be_read(tmp_path: Path, capsys: pytest.CaptureFi
         with_nodes(home, "host2")
         said = await swarmctl(home, capsys, "rebalance")
         assert said.splitlines()[0] == "would move 1 of 3"
-        assert "host1 -> host2  3 tasks of the service on its node, 0 on the other" in said
+        assert "host1 -> host2  its node has 3 tasks of the service, and the other node has 0" in said
         said = await swarmctl(home, capsys, "drain", "host1")
         assert said.splitlines()[0] == "host1 is active, 3 tasks left"
         refused = await home.refusal("POST", "/swarm-agent/rebalance", {"Now": True})
         assert refused == (400, "unknown field Now: the fields are Services, Parallel, Apply")
         for body, text in (
             ([], "the body must be a JSON object"),
-            ({"Services": "web"}, "Services is not a list of names or ids"),
-            ({"Services": [5]}, "Services is not a list of names or ids"),
+            ({"Services": "web"}, "the field Services must be a list of names or ids"),
+            ({"Services": [5]}, "the field Services must be a list of names or ids"),
             ({"Parallel": True}, "Parallel: True is not a number from 1 to 1000"),
             ({"Parallel": 1 << 70}, "is not a number from 1 to 1000"),
             ({"Apply": "no"}, "Apply: 'no' is neither true nor false"),
@@ -350,7 +352,7 @@ def test_a_task_that_goes_where_its_volume_is_not_is_told_of(
         assert "empty or older copy" in (await home.get("/tasks"))[0]["Status"]["Err"]
         assert "host2  previous  web" in await swarmctl(home, capsys, "volume", "ls", "--node", "host2")
         for name, node, error in (
-            ("data", "", "Node is missing"),
+            ("data", "", "Node is required"),
             ("data", "host9", "node host9 not found"),
             ("data", "host2", "host2 is paused"),
             ("other", "host1", "no task has used a local volume named other"),

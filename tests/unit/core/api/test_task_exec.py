@@ -37,7 +37,7 @@ def test_it_is_refused_until_the_swarm_allows_it(tmp_path: Path) -> None:
         home.backend.put(a_task("t1", NODE_ID))
         refused = (
             403,
-            "running commands in tasks is not allowed in this swarm; swarmctl exec --allow changes that",
+            "running commands in tasks is not allowed in this swarm; to allow it, run swarmctl exec --allow",
         )
         for method, path in (
             ("POST", ""),
@@ -120,6 +120,6 @@ def test_a_swarms_labels_are_checked(tmp_path: Path, labels: dict[str, Any]) -> 
         spec = {**swarm["Spec"], "Labels": labels}
         status, why = await home.refusal("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)
         assert status == 400
-        assert "only these labels with this prefix: swarm-agent.exec, swarm-agent.encrypted" in why
+        assert "labels with this prefix are swarm-agent.exec, swarm-agent.encrypted" in why
 
     play(tmp_path, story)

@@ -97,7 +97,7 @@ def test_the_first_that_answers_signs() -> None:
 @pytest.mark.parametrize(
     ("server", "why"),
     [
-        (lambda: Server(make_root()), "not of the swarm's root"),
+        (lambda: Server(make_root()), "not signed by the swarm's root"),
         (lambda: Server(subject=Subject("n1", "manager", "c")), "not for Subject"),
         (lambda: Server(subject=Subject("n2", "worker", "c")), "not for Subject"),
     ],

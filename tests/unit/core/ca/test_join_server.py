@@ -305,7 +305,7 @@ def test_somebody_elses_server() -> None:
         context = join_server.server_context(identity_of(make_root()))
         server = await asyncio.start_server(answer, "127.0.0.1", 0, ssl=context)
         addr = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        with pytest.raises(JoinRefused, match="is not a manager of this kind of swarm"):
+        with pytest.raises(JoinRefused, match="is not a swarm-agent manager"):
             await fetch_root(Https(), addr, new_token("a" * 50))
         server.close()
         await server.wait_closed()

@@ -72,7 +72,7 @@ def test_a_root_of_ones_own(make: Callable[[], Any]) -> None:
         (lambda: own_root(starts=DAY), "is not valid before"),
         (lambda: own_root(is_ca=False), "is not the certificate of a CA"),
         (lambda: own_root(plain=True), "is not the certificate of a CA"),
-        (lambda: own_root(below=0), "allows only 0 CAs below it"),
+        (lambda: own_root(below=0), "has a path length limit"),
         (lambda: own_root(more=SIGNS_NOTHING), "nodes would refuse certificates of the desired CA"),
         (lambda: own_root(more=ONLY_EXAMPLE), "nodes would refuse certificates of the desired CA"),
         (lambda: own_root(hashed=hashes.SHA224()), "unsupported signature algorithm"),
@@ -188,7 +188,7 @@ def test_expired_root_is_extended_for_its_rotation(was_rotating: bool) -> None:
 
 def test_expired_root_of_an_external_ca_has_to_be_renewed() -> None:
     old = given_root(own_root(days=400)[0], "", NOW, external=True)
-    with pytest.raises(InvalidSpec, match="first give a renewed certificate"):
+    with pytest.raises(InvalidSpec, match="First pass a renewed certificate"):
         wanted_roots(Roots(old, None), CAConfig(), CAConfig(force_rotate=1), Later())
 
 

@@ -167,7 +167,7 @@ def test_advice_says_how_many_and_why_and_moves_nothing(cluster: ModelCluster) -
         cluster.store, cluster.controllers.memory, cluster.now, cluster.id, [cluster.service(sid)]
     )
     assert Counter((s.before, s.after) for s in found) == {("n1", "n4"): 1, ("n2", "n4"): 1, ("n3", "n4"): 1}
-    assert found[0].text == "4 tasks of the service on its node, 0 on the other"
+    assert found[0].text == "its node has 4 tasks of the service, and the other node has 0"
     cluster.advance(600)
     assert "n4" not in {t.node_id for t in cluster.running(sid)}, "the default is to advise"
 
@@ -274,7 +274,7 @@ def test_a_service_that_is_told_later_to_even_itself_out_does(cluster: ModelClus
 @pytest.mark.parametrize(
     ("labels", "source", "said"),
     [
-        ({}, "data-{{.Task.Slot}}", "each task has local volumes of its own, which would stay behind"),
+        ({}, "data-{{.Task.Slot}}", "each task has its own local volumes, which would stay behind"),
         ({"swarm-agent.volume-affinity": "ignore"}, "data-{{.Task.Slot}}", ""),
         ({}, "data", ""),
     ],

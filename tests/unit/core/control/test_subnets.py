@@ -119,7 +119,7 @@ def test_ipv6_subnets_are_compared_too() -> None:
         id="n", spec=NetworkCreate(name="both"), subnets=(a_subnet("10.9.0.0/24", "2001:db8:1::/64"),)
     )
     (told,) = warnings([both], mine)
-    assert told.startswith("this host is on 2001:db8:1::/64 (eth0), which tasks on these networks cannot")
+    assert told.startswith("this host is on 2001:db8:1::/64 (eth0), which tasks cannot")
 
 
 def test_many_networks_are_passed_over_quickly() -> None:
@@ -191,7 +191,7 @@ def test_a_joining_host_is_told_which_overlays_hide_its_subnets() -> None:
     assert warnings(networks, host(VPN, lan("192.168.1.0/24"))) == []
     (one,) = warnings(networks, host(lan("10.0.2.128/25")))
     assert one == (
-        "this host is on 10.0.2.128/25 (eth0), which tasks on these networks cannot reach, as they overlap it: net2"
+        "this host is on 10.0.2.128/25 (eth0), which tasks cannot reach from these overlapping networks: net2"
     )
     (many,) = warnings(networks, host(lan("10.0.0.0/16")))
     assert many.endswith(": net0, net1, net2 and 3 more")

@@ -57,7 +57,7 @@ def test_close_between_requests_is_not_a_protocol_error():
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        (POST + b"X: " + b"y" * 100 + b"\r\n\r\n", "head is larger than 100"),
+        (POST + b"X: " + b"y" * 100 + b"\r\n\r\n", "request's headers are larger than 100"),
         (POST + b"Content-Length: 5\r\n\r\n", "body is larger than 4"),
         (CHUNKED + b"ffffff\r\nabcde", "body is larger than 4"),
         (POST + b"Content-Length: 4\r\n\r\nab", "complete message body"),

@@ -51,7 +51,7 @@ def test_five_managers() -> None:
 
 def test_the_only_manager_is_sent_to_its_own_log_and_disk() -> None:
     said = say([], 7946)
-    assert said.startswith("this manager is the only one and does not lead: see its log")
+    assert said.startswith("this manager is the only one, but has not become the leader. Read")
     assert "disk" in said
     assert "7946" not in said  # nobody is to be reached
     assert FORCE not in said  # it would change nothing

@@ -146,7 +146,10 @@ def test_addresses_are_the_managers(journal: StateFiles) -> None:
     assert ask("10.0.9.11")["Address"] == "10.0.9.11/24"
     assert ask("10.0.9.11")["Address"] == "10.0.9.11/24", "a release that was lost must not matter"
     assert ask("10.0.9.1", RequestAddressType="com.docker.network.gateway")["Address"] == "10.0.9.1/24"
-    assert "only the swarm's managers assign addresses" in ask("")["Error"]
+    assert (
+        "this container has no address from the swarm's managers, and only they assign addresses"
+        in ask("")["Error"]
+    )
     assert "not in 10.0.9.0/24" in ask("10.0.10.1")["Error"]
 
 

@@ -58,7 +58,7 @@ async def nothing_before_start(network: NodeNetwork) -> None:
 
 async def attach_needs_a_view(network: NodeNetwork) -> None:
     await network.start()
-    with refuses(FailedPrecondition, "apply a network view first"):
+    with refuses(FailedPrecondition, "has not received its network settings"):
         await network.attach(AttachRequest("t1", "10.240.4.11"))
 
 
@@ -76,7 +76,7 @@ async def attach_waits_until_an_internal_task_is_kept_in(network: NodeNetwork) -
     asked = AttachRequest("t1", "10.240.4.11", (("app", "10.0.9.11", ()),))
     await network.start()
     await network.apply(shut)
-    with refuses(FailedPrecondition, "could leave its internal networks"):
+    with refuses(FailedPrecondition, "rules that keep it in its internal networks"):
         await network.attach(asked)
     local = (TaskAddress("t1", "10.240.4.11", ("app",)),)
     await network.apply(msgspec.structs.replace(shut, local=local))

@@ -145,6 +145,6 @@ def test_names_that_another_program_changed_are_restored_and_told(tmp_path: Path
     assert [d.entry for d in entries.restore(files, PLAN)] == [
         "address of the name server",
         "names of network app",
-        "networks whose names task t1 finds",
+        "networks whose names task t1 can resolve",
     ]
     assert entries.restore(files, PLAN) == []

@@ -140,7 +140,7 @@ def test_ipv6_needs_packets_of_its_smallest_size() -> None:
     assert small.node.ipv6 is None
     assert not small.ports["tcp", 8080].ipv6
     request = AttachRequest("t1", "10.240.4.11", (("app", "10.0.9.11", ()),))
-    assert "only 1230 fit into a tunnel" in missing_for(request, small)
+    assert "carries only 1230" in missing_for(request, small)
 
 
 def test_which_hosts_forward_ipv6() -> None:

@@ -154,6 +154,6 @@ def test_a_refusal_and_an_end_of_wireguard_go_are_errors(tmp_path: Path) -> None
         with pytest.raises(OSError, match="refused the settings") as refused:
             control.write(DeviceChange(port=1))
         assert refused.value.errno == 22
-        with pytest.raises(OSError, match="ended while it was asked"):
+        with pytest.raises(OSError, match="exited during a request to"):
             control.read()
         thread.join()

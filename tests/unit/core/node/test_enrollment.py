@@ -59,5 +59,5 @@ def test_an_engine_in_a_docker_swarm_is_shared_only_if_the_configuration_says_so
     ("theirs", "ours"), [({}, None), ({}, 4789), ({"Cluster": {"DataPathPort": 4790}}, 4790)]
 )
 def test_two_swarms_do_not_share_a_data_path_port(theirs: dict[str, Any], ours: int | None) -> None:
-    with pytest.raises(HttpError, match=r"uses UDP port 47\d\d between hosts: choose another one"):
+    with pytest.raises(HttpError, match=r"uses UDP port 47\d\d between hosts. Choose another port"):
         init(AgentConfig(guest=True), {"LocalNodeState": "active", **theirs}, data_path_port=ours)

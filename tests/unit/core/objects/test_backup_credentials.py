@@ -15,7 +15,7 @@ def test_variables_are_read_like_an_env_file():
     [
         (b"\nhunter2", "line 2 is not NAME=VALUE"),
         (b"hunter2==", "unsupported variable"),
-        (b"RESTIC_PASSWORD_COMMAND=hunter2", "own labels"),
+        (b"RESTIC_PASSWORD_COMMAND=hunter2", "use the backup labels"),
         (b"B2_ACCOUNT_KEY=hunter2\xff", "not UTF-8"),
         (b"B2_ACCOUNT_KEY=hunter2\0", "not UTF-8"),
     ],

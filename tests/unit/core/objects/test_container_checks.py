@@ -84,7 +84,10 @@ def test_a_hostname_that_becomes_too_long() -> None:
         ({"Placement": {"Preferences": [{"Spread": {"SpreadDescriptor": "node.zone"}}]}}, "tasks are not spread over 'node.zone'"),
         (
             {"Resources": {"Reservations": {"GenericResources": [{"NamedResourceSpec": {"Kind": "gpu", "Value": "a"}}]}}},
-            "no task will be placed, as items of generic resources cannot be requested by name: request an amount of gpu",
+            (
+"no task will be placed, because a generic resource cannot be requested by name: request an "
+            "amount of gpu"
+),
         ),
         ({"Resources": {"Limits": {"MemoryBytes": 5 << 20}}}, "no task will start"),
     ],

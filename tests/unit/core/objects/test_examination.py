@@ -23,7 +23,7 @@ ID_LENGTH = 25
 
 
 def trouble(number: int, code: str = "STATE_DIFFERS") -> Trouble:
-    what = "the leader has assigned it, but this node has not received it"
+    what = "the leader has assigned the task, but this node has not received it"
     return Trouble(code=code, entry=f"task {number:0{ID_LENGTH}}", what=what)
 
 

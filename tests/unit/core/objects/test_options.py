@@ -70,7 +70,7 @@ def test_what_labels_ask_for(labels: dict[str, str], expected: Options) -> None:
         ),
         (
             {"schedule__timezone": "UTC"},
-            "label swarm-agent.schedule is required by the other labels that begin with it",
+            "label swarm-agent.schedule is missing, but other labels of its group need it",
         ),
         (
             {"min_healthy": "101%"},
@@ -79,7 +79,7 @@ def test_what_labels_ask_for(labels: dict[str, str], expected: Options) -> None:
         ({"placement__affinity": "db"}, "'db' is not an affinity"),
         ({"publish__addresses": "eth0"}, "Write IPv4 addresses or subnets, such as 127.0.0.1, 10.0.0.0/24"),
         ({"publish__addresses": "10.0.0.1/24"}, "has host bits set"),
-        ({"secret__db": "²"}, "'²' is neither track, pin nor a version number"),
+        ({"secret__db": "²"}, "'²' is not track, pin or a version number"),
         ({"pre_start": "[]"}, "the command is empty"),
         ({"pre_start": "run 'it"}, "No closing quotation"),
         ({"restart__max_delay": "9" * 400 + "h"}, "is longer than 292 years"),
@@ -87,7 +87,7 @@ def test_what_labels_ask_for(labels: dict[str, str], expected: Options) -> None:
         ({"depends_on": ":healthy"}, "names no service"),
         (
             {"secret__db": "newest"},
-            "label swarm-agent.secret.db: 'newest' is neither track, pin nor a version number",
+            "label swarm-agent.secret.db: 'newest' is not track, pin or a version number",
         ),
     ],
 )

@@ -40,8 +40,11 @@ def test_single_label_wins(labels, changed):
         ({"standby-group": ""}, "is not the name of a group"),
         ({"standby-group": "a b"}, "is not the name of a group"),
         ({"no-standby": "a,,b"}, "must list volumes and paths"),
-        ({"volume.replication-interval": "5m"}, "max-loss must be set to more than 5m12s"),
-        ({"volume-affinity": "prefer"}, "must be require with swarm-agent.standby-group"),
+        ({"volume.replication-interval": "5m"}, "max-loss must be more than 5m12s"),
+        (
+            {"volume-affinity": "prefer"},
+            "must have the value require when the service has swarm-agent.standby-group",
+        ),
     ],
 )
 def test_invalid_labels_are_rejected(labels, error):

@@ -79,5 +79,5 @@ def test_backup_continues_at_its_index_on_an_empty_disk():
     core = restart(disk, recovered)
     assert (core.conf.members, core.conf.removed_ids()) == ((ME,), {1, 3, 4})
     assert (core.hard_state, recovered.snapshot_pieces) == (HardState(4, 0, 70), (b"a", b"b"))
-    with pytest.raises(MembershipRefused, match="a log already"):
+    with pytest.raises(MembershipRefused, match="a Raft log"):
         begin_from(*open_log(disk), ME, meta, [])

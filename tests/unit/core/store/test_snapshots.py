@@ -155,7 +155,7 @@ def test_a_snapshot_above_our_level_is_refused_and_changes_nothing(
     do(store, Put(task(1), 0))
     before = rows(store)
     with pytest.raises(
-        ReleaseTooOld, match=rf"level 1, the swarm is at level {next_level.NUMBER}.*agent\.toml"
+        ReleaseTooOld, match=f"level 1, but the swarm is at level {next_level.NUMBER}.*agent\\.toml"
     ):
         store.restore(9, pieces)
     assert f"level {next_level.NUMBER}" in store.refused

@@ -168,7 +168,7 @@ def test_block_that_outlasts_the_freeze_fails(control, tmp_path, monkeypatch, ou
     monkeypatch.setattr(freezer, "_wait_for_gap", find)
     monkeypatch.setattr(freezer, "_locate", lambda _: control)
     if outlasts:
-        with pytest.raises(VolumeError, match="took longer"):
+        with pytest.raises(VolumeError, match="took too long"):
             asyncio.run(freeze())
     else:
         asyncio.run(freeze())

@@ -118,7 +118,7 @@ def test_unexpected_snapshots_are_reported_and_not_deleted(pool, confirmed):
         runner = StepRunner(lambda: pytest.fail("it ran"), None, None, None, pool, monitor.check)
         for action, operation in (("pull", "replicate"), ("prune", "prune")):
             step = VolumeStep(id="1", action=action, operation=operation, volume="data")
-            assert "other snapshots" in (await runner._attempt(step)).error
+            assert "differ from those" in (await runner._attempt(step)).error
         assert monitor.state.unexpected == {"data": FoundSnapshots(confirmed=confirmed, numbers=(9, 10))}
         monitor.expect({}, {"data": ExpectedSnapshots(others=(9, 10))}, has_unsent=False)
         await monitor.check("data")
@@ -134,11 +134,11 @@ def test_older_volume_is_neither_started_nor_copied(pool):
         await monitor.check("unreplicated")
         assert monitor.state == PoolState(older={"new": 0})
         runner = StepRunner(lambda: pytest.fail("it ran"), None, None, None, pool, monitor.check)
-        with pytest.raises(Unavailable, match="older here"):
+        with pytest.raises(Unavailable, match="older than its standby's copy"):
             await runner.prepare_start("new", True)
         steps = [VolumeStep(id="1", action=one, volume="new") for one in ("serve", "backup", "reattach")]
         for step in (*steps, VolumeStep(id="1", action="snapshot", volume="data", names=("data", "new"))):
-            assert "older here" in (await runner._attempt(step)).error
+            assert "older than its standby's copy" in (await runner._attempt(step)).error
 
     asyncio.run(main())
 

@@ -65,10 +65,10 @@ def test_snapshots_that_outlast_the_freeze_are_never_served(node, monkeypatch):
     @contextlib.asynccontextmanager
     async def thaw_early(*_):
         yield
-        raise VolumeError("the snapshots took longer")
+        raise VolumeError("the snapshots took too long")
 
     monkeypatch.setattr(freezer, "freeze", thaw_early)
-    with pytest.raises(VolumeError, match="took longer"):
+    with pytest.raises(VolumeError, match="took too long"):
         asyncio.run(node.execute(SNAPSHOT))
     with pytest.raises(VolumeError, match="no complete snapshot 7"):
         asyncio.run(node.executor._server._prepare(SNAPSHOT, transfers._Request("1", "data", 0)))

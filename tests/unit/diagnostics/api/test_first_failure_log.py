@@ -47,7 +47,10 @@ def test_logs_have_the_first_failure_and_state_what_is_missing(tmp_path, capsys,
         await crash_repeatedly(home)
         output, notes = await run_logs(home, capsys, "--since", "24h", "web")
         assert output.splitlines() == [f"web.1@host1 | {text}" for text in (CAUSE, *["stale lock"] * 3)]
-        gap = "note: the task history lacks the logs of 4 tasks after the first failure of web.1\n"
+        gap = (
+            "note: the task history no longer has the logs of 4 tasks that followed the first failure of "
+            "web.1\n"
+        )
         assert notes == f"note: the log begins at 2026-01-01T00:00:00Z\n{gap}"
         assert (await run_logs(home, capsys, "-n", "5", "web")).err == gap
         assert (await run_logs(home, capsys, home.backend.lines[0].task.id)).err == ""

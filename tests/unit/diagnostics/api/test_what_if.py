@@ -92,7 +92,7 @@ def test_loss_of_the_only_proxy_host_is_named(tmp_path: Path, capsys: pytest.Cap
         home.backend.put(replace(web, spec=replace(web.spec, labels=route)))
         said, harm = await what_if(home, capsys, "lose", "host2")
         assert (harm, "down    the routes of web, because no other proxy host is up" in said) == (True, True)
-        assert "no proxy host is left without host2" in (await what_if(home, capsys, "lose"))[0]
+        assert "the loss of host2 leaves no proxy host" in (await what_if(home, capsys, "lose"))[0]
         make_proxy(home, "host3")
         assert not (await what_if(home, capsys, "lose", "host2"))[1]
 

@@ -211,7 +211,7 @@ def test_what_is_missing_without_a_leader_may_exist(tmp_path: Path) -> None:
     async def story(home: House) -> None:
         home.backend.stale_s = 7.2
         status, _, text = await raw(home, f"{PAGES}/services/none")
-        assert (status, "as far as this manager knows" in text) == (404, True)
+        assert (status, "state may be out of date" in text) == (404, True)
 
     play(tmp_path, story)
 

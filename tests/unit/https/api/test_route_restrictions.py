@@ -57,8 +57,8 @@ def test_rollback_says_that_the_password_file_stays(shop):
     async def story(s):
         await deploy_user(s, "ann", auth="secret:users")
         await deploy_user(s, "bob", auth="secret:users")
-        assert "keep version 2 of secret shop_users" in "".join(await roll_back(s))
+        assert "keep using version 2 of secret shop_users" in "".join(await roll_back(s))
         await deploy_user(s, "bob", auth="secret:users", log="all")
-        assert "keep version" not in "".join(await roll_back(s))
+        assert "keep using version" not in "".join(await roll_back(s))
 
     shop(story)

@@ -70,7 +70,7 @@ BAD = {
     "needs an RSA key": CERT + ca.key_pem(ed25519.Ed25519PrivateKey.generate()),
     "P-256": make_pem(key=ec.generate_private_key(ec.SECP256K1())),
     "no DNS name": ROOT.certificate + ROOT.key,
-    "may have 15000": CERT + KEY + b"".join(split(make_pem())[0] for _ in range(30)),
+    "the limit is 15000": CERT + KEY + b"".join(split(make_pem())[0] for _ in range(30)),
 }
 
 

@@ -246,11 +246,11 @@ def test_context(texts, context):
     [
         ("{dockerfil: a}", "did you mean dockerfile"),
         ("{dockerfile: a, dockerfile_inline: b}", "cannot both be set"),
-        ("{secrets: [absent]}", "there is no absent in the section secrets"),
-        ("{secrets: [outside]}", "a build needs exactly one of file: and environment:"),
+        ("{secrets: [absent]}", "secret absent is not declared in the top-level section secrets"),
+        ("{secrets: [outside]}", "to have exactly one of the fields file and environment"),
         ("{secrets: [unset]}", "variable UNSET is not set"),
-        ("{additional_contexts: [a=service:b]}", "service: is not supported"),
-        ("{platforms: [amd64]}", "is not a platform"),
+        ("{additional_contexts: [a=service:b]}", "service:NAME is not supported"),
+        ("{platforms: [amd64]}", "is not a valid platform"),
     ],
 )
 def test_invalid_section_is_rejected(section, error):
@@ -363,7 +363,7 @@ def test_saved_image_with_other_layers_is_rejected(user):
     inspected = (user.folder / "inspect").read_text()
     user.produce(layer=make_tar({"app": b"other"}))
     user.write(inspect=inspected)
-    with pytest.raises(ImageError, match="another image"):
+    with pytest.raises(ImageError, match="a different image"):
         user.deploy()
     assert not user.store.names
 

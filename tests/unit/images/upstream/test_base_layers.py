@@ -125,7 +125,7 @@ def test_moved_tag_delivers_the_common_layers(run, registry):
 
 @pytest.mark.parametrize(
     ("tag", "cause"),
-    [("absent", "404"), ("other", "other layers than the build"), ("zstd", "zstd are not supported")],
+    [("absent", "404"), ("other", "differ from those of the build"), ("zstd", "zstd are not supported")],
 )
 def test_unusable_image_is_uploaded(run, registry, tag, cause):
     def story(laptop):
@@ -214,7 +214,7 @@ def test_deployer_gains_no_stored_layer_that_an_image_only_lists(run, registry):
         laptop.deploy(stack="foreign")
         (registry.folder / BLOB).write_bytes(gzip.compress(bytes(len(UPPER))))
         laptop.allow(registry.name)
-        assert "other data" in laptop.fetch(f"{registry.name}:1")[1]
+        assert "does not match layer" in laptop.fetch(f"{registry.name}:1")[1]
         assert ImageStoreClient(laptop).find_sizes([digest(UPPER)]) == {}
 
     run(story)

@@ -127,7 +127,7 @@ def test_index_has_the_volumes_of_the_platforms_of_the_nodes(registry):
 def test_changed_document_is_rejected(registry):
     digest = registry.add_image(CONFIG)["digest"]
     registry.add_image({}, digest)
-    with pytest.raises(Unavailable, match="another document"):
+    with pytest.raises(Unavailable, match="document from the registry does not match"):
         read(f"{registry.host}/app@{digest}")
 
 

@@ -41,13 +41,13 @@ def test_host_access_follows_the_file(shop):
         assert features.needed_by(get_revision(s)) == features.LEVEL_11
         await deploy(s, "privileged: false, pid: host")
         assert get_access(s) == (None, "host")
-        assert "must run in one service" in await deploy(s, "privileged: true, pid: 'service:b'")
+        assert "have to run in one service" in await deploy(s, "privileged: true, pid: 'service:b'")
         assert get_access(s) == (True, None)
         await deploy(s, "privileged: true", DOCKER)
         assert get_access(s) == (True, None)
         strict = "pid: host, deploy: {labels: {swarm-agent.singleton: strict}}"
         await deploy(s, "")
-        assert "could outlive the task's lease" in await deploy(s, strict)
+        assert "could outlive the task" in await deploy(s, strict)
 
     shop(story)
 

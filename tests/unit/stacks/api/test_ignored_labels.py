@@ -87,5 +87,5 @@ def test_backup_warns_about_bind_mounts_and_commands(tmp_path):
     ]
     pipe, restore, bind = collect_warnings(tmp_path, spec)
     assert "leave out host path /srv/uploads" in bind
-    assert "so | is an argument" in pipe
+    assert "so | is passed as a plain argument" in pipe
     assert "restore-command" in restore

@@ -16,7 +16,7 @@ from tests.unit.stacks.api.test_writable_mounts import start
 
 run = test_relative_mounts.run
 BLANKED = "would lose the deployed values of"
-FALLS_BACK = "the defaults of unset variables replace the deployed values of"
+FALLS_BACK = "change to their defaults"
 
 
 async def deploy(shop, *options):
@@ -337,7 +337,7 @@ def test_variable_from_the_shell_may_be_left_out_with_a_warning(run, monkeypatch
             assert (await shop.home.ask("POST", "/swarm-agent/stacks/shop/deploy", body))[0] == 200
         monkeypatch.delenv("PW")
         output = await deploy(shop, "--strict")
-        assert "unset variables blank the deployed values of PW" in output
+        assert "the deployed values of PW become empty" in output
         assert "shop_web updated" in output
 
     run(story)

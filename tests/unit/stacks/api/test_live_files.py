@@ -185,7 +185,7 @@ def test_data_is_left_alone_whatever_the_checkout_has(run, first):
             assert "list it under x-swarm-data" in await shop.ctl("plan", "shop")
         declare(shop, DECLARED)
         output = "\n".join(await shop.deploy("--strict"))
-        assert ("is data" in output, "warning" in output, "exit" in output) == (True, False, False)
+        assert ("is treated as data" in output, "warning" in output, "exit" in output) == (True, False, False)
         assert (shop.service.revision_id, shop.service.spec.labels[DATA_LABEL]) == (revision, VOLUME)
         shutil.rmtree(shop.folder / "data")
         assert "nothing has changed" in await shop.deploy("--strict")

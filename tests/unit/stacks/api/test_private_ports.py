@@ -98,7 +98,7 @@ def test_address_of_a_port_overrides_the_defaults(shop):
     [
         ("'81:80', '127.0.0.1:81:80'", "port 81/tcp is published both at all addresses and at 127.0.0.1"),
         ("'80', '127.0.0.1::80'", "the automatic port for 80/tcp is published both"),
-        ("'192.0.2.1:81:80', '127.0.0.1:81:90'", "needs the same target and mode"),
+        ("'192.0.2.1:81:80', '127.0.0.1:81:90'", "must all have the same target and mode"),
         ("'81:80', {target: 90, host_ip: localhost}", "'localhost' is not an IP address"),
         ("'81:80', '[fe80::1]:82:80'", "link-local"),
     ],
@@ -143,7 +143,7 @@ def test_corrected_port_keeps_its_tasks_and_survives_a_rollback(shop, scope):
             output = await s.ctl("rollback", "shop", "-d")
         else:
             output = str(await update(s.home, "shop_web", await get_spec(s), "&rollback=previous"))
-        assert "keeps the address of port 82/tcp" in output
+        assert "would make port 82/tcp of service" in output
         assert list_served(s) == SERVED
         assert "opens port 82/tcp" in await deploy(s, PUBLIC)
         assert list_served(s) == {"81/tcp": "", "82/tcp": ""}

@@ -168,7 +168,7 @@ def test_data_folder_becomes_a_volume(run, names):
             shop.put(f"data/{name}")
         output = await shop.mount("./data:/data")
         assert "its data is kept in volume shop_dir.data" in output
-        assert ("the volume starts empty" in output) == (names not in ("", ".gitkeep"))
+        assert ("Its volume starts empty" in output) == (names not in ("", ".gitkeep"))
         assert (shop.sources, len(shop.home.backend.store.configs)) == (["shop_dir.data"], 0)
 
     run(story)
@@ -196,7 +196,7 @@ def test_data_folder_is_required_unless_the_file_decides(run, mount, more, affin
 def test_data_folder_on_several_nodes_is_reported(run, deploy):
     async def story(shop):
         output = await shop.mount("./data:/data", more=f"deploy: {{{deploy}}}")
-        assert "./data is a separate volume on each node of shop_web" in output
+        assert "./data becomes a separate volume on each node that runs shop_web" in output
 
     run(story)
 
@@ -304,7 +304,7 @@ def test_writable_folder_with_only_logs_becomes_a_volume(run, other, mode, is_da
 
 def test_errors_for_common_habits_name_the_next_step(run):
     async def story(shop):
-        assert "for a path, write ./data/db" in await shop.mount("data/db:/data")
+        assert "write ./data/db" in await shop.mount("data/db:/data")
         await shop.mount()
         assert "add one to the command, or write name:" in await shop.ctl("plan")
 

@@ -56,7 +56,10 @@ def test_redeployment_replaces_no_task(shop, path, setting):
         assert list_tasks(s) == before
         if setting == "recommended":
             s.write("compose.yaml", RECOMMENDED + text)
-            assert "switching the defaults would change ${COMPOSE_PROJECT_NAME}" in (await s.deploy())[0]
+            assert (
+                "switching the defaults would change the value of ${COMPOSE_PROJECT_NAME}"
+                in (await s.deploy())[0]
+            )
             s.write("compose.yaml", RECOMMENDED + text.replace("${COMPOSE_PROJECT_NAME:-none}", "none"))
             assert "service shop_db updated" in await s.deploy()
             assert (await s.deploy())[0] == "nothing has changed"

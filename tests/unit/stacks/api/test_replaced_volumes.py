@@ -26,7 +26,7 @@ def test_only_a_new_data_volume_gets_a_warning(shop, mounts, warns):
         await s.deploy()
         write(s, mounts)
         output = await s.ctl("plan", "shop")
-        assert ("warning: database shop_db gets shop_b in place of shop_a" in output) == warns, output
+        assert ("warning: database shop_db would switch to shop_b" in output) == warns, output
         assert "service shop_db updated" in await s.deploy("--strict")
 
     shop(story)

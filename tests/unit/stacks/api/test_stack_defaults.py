@@ -167,7 +167,7 @@ def test_unlimited_logs_are_stored_from_level_11(shop, level):
         ("x-swarm-defaults: safe\n" + FILE, "'safe' is not one of recommended, docker"),
         (
             "services: {a: {image: a, deploy: {labels: {swarm-agent.defaults: recommended}}}}",
-            "write x-swarm-defaults: at the top level",
+            "set x-swarm-defaults at the top level",
         ),
     ],
 )
@@ -184,7 +184,7 @@ def test_invalid_choice_is_rejected(shop, text, error):
     ("text", "error"),
     [
         ("services: {a: {image: a}, b: {image: a, network_mode: 'service:a'}}", "in one service"),
-        ("services: {b: {image: a, network_mode: 'container:vpn'}}", "connect to vpn instead"),
+        ("services: {b: {image: a, network_mode: 'container:vpn'}}", "connect to vpn in place"),
         (
             "services: {b: {image: a, volumes: ['old:/data']}}\nvolumes: {old: {external: true}}",
             "run docker volume create old on a node",
@@ -368,6 +368,6 @@ def test_switch_is_refused_while_an_older_node_has_the_data(shop):
         s.home.backend.settle()
         s.home.backend.put(*(replace(node, feature_level=10) for node in s.home.backend.store.nodes.all()))
         s.write("compose.yaml", RECOMMENDED + text)
-        assert "anonymous volumes: first upgrade host" in await s.ctl("deploy", "shop", "-d")
+        assert "anonymous volumes: first upgrade the agent on host" in await s.ctl("deploy", "shop", "-d")
 
     shop(story)

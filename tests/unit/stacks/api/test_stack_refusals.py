@@ -65,7 +65,7 @@ def test_error_names_how_many_ports_fit_into_a_service():
         stack_checks.check_size("shop", StackSpec(services=(service,)), {})
 
     check(12_400)
-    with pytest.raises(InvalidSpec, match="it publishes 12500 ports, of which about 12400 fit"):
+    with pytest.raises(InvalidSpec, match="it publishes 12500 ports, but only about 12400 fit"):
         check(12_500)
 
 

@@ -59,7 +59,7 @@ def test_renamed_service_starts_empty_on_a_new_volume_and_the_old_one_is_named(s
         await s.deploy()
         write(s, "wp", volume="fresh")
         output = await s.ctl("deploy", "shop", "-d", "--prune")
-        assert "/html is no longer mounted: it stays in volume shop_blog_html-" in output
+        assert "/html is no longer mounted, but is kept in volume shop_blog_html-" in output
         assert list_sources(s, "wp") == ["fresh"]
 
     shop(story)

@@ -127,7 +127,7 @@ def test_job_does_not_run_again(shop, schedule):  # noqa: F811
         shown = await roll_back(s)
         assert list_tasks(s, "migrate") == before
         assert list_images(s) == {"web": "web:1", "migrate": "job:1" if schedule else "job:2"}
-        assert ("job shop_migrate stays as it is" in shown) == (not schedule)
+        assert ("job shop_migrate is not rolled back" in shown) == (not schedule)
 
     shop(story)
 
@@ -267,8 +267,8 @@ def test_changes_by_hand_are_announced(shop):  # noqa: F811
         await deploy(s, {"web": {"image": "web:2"}})
         await update(s, "web", lambda spec: spec["Mode"]["Replicated"].update(Replicas=3))
         shown = await roll_back(s)
-        assert "service shop_web was changed since its last deployment" in shown
-        assert "service shop_own stays, because no deployment created it" in shown
+        assert "service shop_web was changed after its last deployment" in shown
+        assert "service shop_own is not removed, because it was not created by a deployment" in shown
         assert (list_images(s), list_running(s, "web")) == ({"web": "web:1", "own": "a:1"}, ["web:1"])
 
     shop(story)

@@ -44,10 +44,10 @@ def test_changed_network_fails_strict_and_is_drift(shop):  # noqa: F811
 
 
 UNMET = {
-    "names postgress, but there is no such service": with_deploy(
+    "wait for service postgress, which does not exist": with_deploy(
         labels={"swarm-agent.depends-on": "postgress:healthy"}
     ),
-    "has 253 addresses, and the stack's services and tasks need 253": with_deploy(replicas=252),
+    "has 253 addresses, but the stack needs 253": with_deploy(replicas=252),
     "has 5 addresses": with_deploy(replicas=4)[:-1]
     + ", networks: {default: {ipam: {config: [subnet: 10.9.0.0/29]}}}}",
     "service shop_web: no task will start": with_deploy(resources={"limits": {"memory": "5M"}}),

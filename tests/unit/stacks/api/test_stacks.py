@@ -308,7 +308,7 @@ def test_a_known_tag_keeps_its_digest_while_the_registry_is_away(shop: Run) -> N
         await s.deploy()
         s.write("compose.yaml", SHOP)
         told = await s.deploy()
-        assert "warning: image db:1 keeps its digest, as the request has no other" in told
+        assert "warning: image db:1 keeps its current digest, because the request names no other" in told
         assert await s.ctl("diff", "shop") == "shop is as it was deployed\n"
         service = await s.home.get("/services/shop_db")
         assert service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == digest

@@ -58,14 +58,16 @@ def test_folder_keeps_what_the_service_writes(run):
         assert (mounts, (volume / "app.conf").read_text()) == ((), "one")
         (volume / "state").write_text("kept")
         shop.put("conf/app.conf", b"two")
-        assert "replaces volume" not in await shop.mount("./conf:/conf", more="scale: 2")
+        assert "is mounted instead of volume" not in await shop.mount("./conf:/conf", more="scale: 2")
         await start(shop)
         assert [(volume / name).read_text() for name in ("app.conf", "state")] == ["two", "kept"]
         (shop.folder / "conf/app.conf").unlink()
         await shop.mount("./conf:/conf")
         assert shop.sources == [VOLUME]
         shop.put("conf/app.conf", b"three")
-        assert f"replaces volume {VOLUME}, which keeps its data" in await shop.mount("./conf:/conf:ro")
+        assert f"is mounted instead of volume {VOLUME}. That volume keeps its data" in await shop.mount(
+            "./conf:/conf:ro"
+        )
 
     run(story)
 
@@ -109,7 +111,9 @@ def test_file_keeps_what_the_service_writes(run):
         await start(shop)
         assert file.read_text() == "edited"
         assert [one.read_text() for one in (volume / ".swarm-agent-replaced").glob("file.*")] == ["keys"]
-        assert f"replaces volume {name}, which keeps its data" in await shop.mount("./acme.json:/a:ro")
+        assert f"is mounted instead of volume {name}. That volume keeps its data" in await shop.mount(
+            "./acme.json:/a:ro"
+        )
 
     run(story)
 
@@ -138,7 +142,7 @@ def test_file_in_a_read_only_folder_has_a_mount_point(run):
         for name in ("conf/app.conf", "a.json", "b.json"):
             shop.put(name)
         output = await shop.mount("./conf:/conf:ro", "./a.json:/conf/a.json", "./b.json:/b.json")
-        assert output.count("if nothing is ever written, add :ro") == 1
+        assert output.count("add :ro if nothing is written") == 1
         assert ((await shop.provide())["/conf"] / "a.json").is_file()
 
     run(story)

@@ -53,11 +53,15 @@ OVERSIZED = {
     "tag directives": ("%TAG directives", "".join(f"%TAG !e{n}! a\n" for n in range(200)), {}),
     "aliased number": ("200000 values", f"x-a: &a {'9' * 3000}\nx-b: [{'*a,' * 3000}]", {}),
     "escapes": ("200000 values", WITH_ENV_FILE, {"a_env": 'A="' + r"\n" * 200_000 + '"'}),
-    "published port": ("is not a port", repeat_service(f"ports: [{{published: '{'9' * 5000}'}}]", 1), {}),
+    "published port": (
+        "is not a valid port",
+        repeat_service(f"ports: [{{published: '{'9' * 5000}'}}]", 1),
+        {},
+    ),
     "restart attempts": ("is not one of", repeat_service(f"restart: 'on-failure:{'9' * 5000}'", 1), {}),
     "errors": ("100 errors", repeat("unknown@: 1", 1000), {}),
     "number": ("0.yml:2: a number has more than", f"\nx-a: {'9' * 5000}", {}),
-    "port number": ("is no port", repeat_service(f"ports: ['{'9' * 5000}']", 1), {}),
+    "port number": ("is not a valid port", repeat_service(f"ports: ['{'9' * 5000}']", 1), {}),
     "size": ("is not a size", repeat_service(f"mem_limit: {'9' * 500}g", 1), {}),
 }
 

@@ -111,9 +111,12 @@ def test_built_image_stays_built():
     ("fields", "advice"),
     [
         ({"volumes": ["/var/lib/mysql", "/app/node_modules"]}, "write db-mysql:/var/lib/mysql"),
-        ({"volumes": ["data:/data:ro"], "scale": 2}, "[node.hostname == HOST] in db"),
-        ({"volumes": ["data:/data"]}, "volume-affinity: require} in db"),
-        ({"healthcheck": {"test": "curl http://db"}, "scale": 2}, "write localhost"),
+        (
+            {"volumes": ["data:/data:ro"], "scale": 2},
+            "pin db to one node with deploy.placement.constraints: [node.hostname == HOST]",
+        ),
+        ({"volumes": ["data:/data"]}, "volume-affinity to require in the deploy.labels of db"),
+        ({"healthcheck": {"test": "curl http://db"}, "scale": 2}, "use localhost"),
     ],
 )
 def test_advice_does_not_fail_strict(fields, advice):
@@ -130,14 +133,14 @@ def test_volume_affinity_is_advised_only_once():
 
 def test_volumes_from_names_its_replacement():
     (warning,) = read(db={"volumes": ["data:/data"]}, web={"volumes_from": ["db"]}).warnings
-    assert "write volumes: [NAME:/path] in both services" in warning.text
+    assert "mount the same named volume in both services" in warning.text
 
 
 def test_minor_fields_share_one_warning():
     minor = {"pull_policy": "missing", "cpu_shares": 2, "expose": [80], "ports": ["0.0.0.0::80", "81"]}
     first, second = read(db=minor, web={**minor, "network_mode": "service:db"}).warnings
-    assert first.text.endswith("rarely matters: cpu_shares, pull_policy")
-    assert "connect to db instead of localhost" in second.text
+    assert first.text.endswith("usually harmless: cpu_shares, pull_policy")
+    assert "Connect to db instead of localhost" in second.text
 
 
 def test_deployed_service_gains_no_name_that_would_replace_its_tasks():

@@ -46,7 +46,7 @@ def test_existing_volume_keeps_its_relative_device():
     for known in ({"deployed": list_deployed(read())}, {"volumes": frozenset({"shop_media"})}):
         project = read(volume=bind("./media"), **known)
         assert (list_paths(project, "/p"), project.warnings) == ([], ())
-        assert any("keeps its directory on the server" in note.text for note in project.notes)
+        assert any("keeps using its directory on the server" in note.text for note in project.notes)
 
 
 def test_deployed_mount_stays_when_the_volume_appears():

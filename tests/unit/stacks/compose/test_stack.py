@@ -296,14 +296,17 @@ def test_all_faults_are_reported_with_their_places() -> None:
             networks: [back]
         """
     assert faults(text) == [
-        "/app/0.yml:7: services.web: '80:x' is no port: write target, published:target or address:published:target",
-        "/app/0.yml:10: services.db.networks: there is no back in the section networks: of the file",
+        (
+            "/app/0.yml:7: services.web: '80:x' is not a valid port: write target, published:target or "
+            "address:published:target"
+        ),
+        "/app/0.yml:10: services.db.networks: network back is not declared in the top-level section networks",
     ]
     assert faults(text.replace("80:x", "80:80")) == [
         "/app/0.yml:2: services.web.image: image is missing",
         "/app/0.yml:5: services.web.deploy.replicas: 'many' is not a whole number",
         "/app/0.yml:3: services.web.imagee: there is no such field; did you mean image",
-        "/app/0.yml:10: services.db.networks: there is no back in the section networks: of the file",
+        "/app/0.yml:10: services.db.networks: network back is not declared in the top-level section networks",
     ]
 
 
@@ -311,9 +314,9 @@ def test_all_faults_are_reported_with_their_places() -> None:
     ("text", "said"),
     [
         ("services: [", "not valid YAML"),
-        ("just text", "must be a mapping"),
+        ("just text", "must be a YAML mapping"),
         ("services: {a: {image: x}, a: {image: y}}", "a is already defined in line 1"),
-        ("services: {a: *b}", "there is no anchor"),
+        ("services: {a: *b}", "this YAML alias has no anchor"),
         ("[" * 100, "nested more than 64 deep"),
         ("services: {a: {image: '${X'}}", "closing brace is missing"),
         ("services: {a: {image: '${X:?say which}'}}", "variable X needs a value: say which"),
@@ -341,7 +344,7 @@ def test_what_a_swarm_cannot_do_is_said_with_its_line() -> None:
 def test_a_number_that_loses_its_form_is_pointed_out() -> None:
     stack = read("services: {web: {image: a, environment: {VERSION: 1.10, PORT: 80}}}")
     assert [remark.text for remark in stack.warnings] == [
-        "YAML changes the spelling of this number or boolean: quote it to keep it as it is"
+        "YAML reads this value as a number or boolean and changes its spelling: put it in quotes"
     ]
 
 
@@ -353,7 +356,10 @@ def test_variables_without_a_value_in_env_files_are_pointed_out() -> None:
     text = "services: {web: {image: a, env_file: e_env}}".replace("e_env", "e.env")
     project = read(text, e_env="A=1\nPW=pa$word\nB='pa$word'\nC=${A}${D:-}\n")
     assert [str(warning) for warning in project.warnings] == [
-        "/app/e.env:2: PW: a variable in the value is not set and counts as empty; to keep the dollar sign, put the value in single quotes"
+        (
+            "/app/e.env:2: PW: a variable in the value is not set and is replaced by an empty string; to "
+            "keep the dollar sign, put the value in single quotes"
+        )
     ]
 
 

@@ -94,7 +94,7 @@ def test_service_that_cannot_fail_over_stays_out_with_its_fellow_writers(blocked
         ([1], "must be a single value"),
         ({"count": "many"}, "x-swarm-standbys.count: 'many' is not a number"),
         ({"cuont": 1}, "did you mean count"),
-        ({"volumes": {"dta": False}}, "is not in the section volumes:"),
+        ({"volumes": {"dta": False}}, "is not declared in the top-level section volumes"),
         ({"volumes": {"data": "never"}}, "is neither true nor false"),
         ({"volumes": {"/srv": True}}, "a host path cannot have a standby"),
     ],

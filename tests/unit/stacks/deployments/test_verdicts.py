@@ -140,7 +140,10 @@ def test_rollback_is_not_awaited_after_a_later_deployment(shop):
 
 def test_first_guarded_deployment_stays(shop):
     outcome = shop.wait(shop.deploy(web="crashes:1", guarded=True))
-    assert (outcome["State"], outcome["Message"].endswith("it stays for inspection")) == ("failed", True)
+    assert (outcome["State"], outcome["Message"].endswith("it stays in place for inspection")) == (
+        "failed",
+        True,
+    )
     shop.behaves_as["crashes:1"] = "web:1"
     shop.sleep(30)
     assert shop.release(web="crashes:1") == "succeeded"

@@ -37,7 +37,7 @@ def test_invalid_archive_is_rejected(entries, monkeypatch):
 
 def test_parts_of_two_versions_are_rejected():
     old, new = (pack([ArchiveEntry("", "file", 0o644, byte * 1_100_000)]) for byte in (b"a", b"b"))
-    with pytest.raises(InvalidSpec, match="not the parts of one archive"):
+    with pytest.raises(InvalidSpec, match="not belong to one archive"):
         unpack([old[0], new[1]])
 
 

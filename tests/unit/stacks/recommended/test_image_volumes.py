@@ -94,7 +94,7 @@ def test_mounts_follow_the_volumes_of_a_new_image():
     second = fill(build(image="app:2"), ServiceFacts(first, ("/b", "/c")))
     assert list_kept(second) == ["/b", "/c"]
     (warning,) = kept_volumes.list_warnings(first, second)
-    assert "the data of /a is no longer mounted: it stays in volume shop_web_a-" in warning
+    assert "the data of /a is no longer mounted, but is kept in volume shop_web_a-" in warning
     assert list_kept(fill(build(image="app:2", choice="docker"), ServiceFacts(first, ("/b", "/c")))) == ["/b"]
     assert kept_volumes.carry_over(first, second) is first
 

@@ -112,7 +112,7 @@ def test_manual_scaling_is_explained(tmp_path):
     async def story(shop):
         await shop.deploy(build_spec(1))
         assert shop.count == 2
-        assert "so it has 2 and not 5" in (await shop.scale(5))[0]
+        assert "so it has 2 replicas and not 5" in (await shop.scale(5))[0]
         assert "suspended" in (await shop.scale(0))[0]
         assert shop.count == 0
         assert "starts with 10 replicas" in (await shop.scale(50))[0]

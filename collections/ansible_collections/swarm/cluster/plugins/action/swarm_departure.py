@@ -53,7 +53,7 @@ class ActionModule(ActionBase):
                 return self._give_up(nodes, lasting[0]) if lasting else result
             # A node that reconnects after a change of leader is an obstacle only for a moment.
             if result.get("paused_by") and before and before.get("paused_by"):
-                advice = "It continues once that is corrected. Then run the playbook again."
+                advice = "The removal continues once that is corrected. Then run the playbook again."
                 return {
                     "failed": True,
                     "msg": "\n".join(["the removal is paused:", *result["paused_by"], advice]),

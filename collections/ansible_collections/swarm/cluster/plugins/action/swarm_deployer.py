@@ -25,7 +25,7 @@ def choose_inspected(inspections: Mapping[str, Variables], *, is_check: bool) ->
     if passed and is_check:
         return {"hosts": passed[:1], "manager": ""}
     lines = [
-        "no manager can take the release, so nothing was changed",
+        "no manager is available for the deployment, so nothing was changed",
         *(f"{host}: {reason}" for host, reason in reasons.items()),
         "Start the managers, or run the playbook swarm.cluster.site without --tags",
     ]

@@ -31,7 +31,7 @@ def problems(host, checks, skew, max_skew, min_free_mb, guest=False, any_archite
         found.append("root is needed: connect as root or set ansible_become to true")
     if abs(skew) > max_skew:
         found.append(
-            "the clock is %s %s the controller's: set it (timedatectl set-ntp true), certificates and leases depend on it"
+            "the clock is %s %s the controller's. Certificates and leases depend on it, so run timedatectl set-ntp true"
             % (_duration(abs(skew)), "ahead of" if skew > 0 else "behind")
         )
     if "engine" in checks or "agent" in checks:
@@ -60,7 +60,7 @@ def engine_problems(host, guest, pending):
         found.append("%s: repair or remove it" % host["daemon_json"]["error"])
     if host["metrics"]["conflicts_with_engine"]:
         found.append(
-            "%s is also the Docker Engine's metrics-addr: change that or swarm_agent_metrics_addr"
+            "%s is also the Docker Engine's metrics-addr: change either that setting or swarm_agent_metrics_addr"
             % host["metrics"]["address"]
         )
     engine = host["engine"]
@@ -75,8 +75,9 @@ def engine_problems(host, guest, pending):
         )
     if engine.get("conflicts") and not guest:
         found.append(
-            "dockerd has flags for %s, and would not start with the same keys in daemon.json: remove the flags (systemctl cat docker) "
-            "and restart the engine, or remove the keys from swarm_engine_settings and daemon.json" % ", ".join(engine["conflicts"])
+            "dockerd has flags for %s, and would not start with the same keys in daemon.json. Remove the flags, which "
+            "systemctl cat docker shows, and restart the engine. Alternatively, remove the keys from "
+            "swarm_engine_settings and daemon.json" % ", ".join(engine["conflicts"])
         )
     if engine["swarm"] not in ("inactive", "") and not guest:
         found.append(
@@ -120,7 +121,7 @@ def agent_problems(host, min_free_mb, any_architecture, pending):
     if host["agent_python"]["error"]:
         found.append(host["agent_python"]["error"])
     if not host["libc"][0]:
-        found.append("the C library is not glibc: there are no packages for it")
+        found.append("the host's C library is not glibc, and swarm-agent has no packages for other C libraries")
     found += kernel_problems(host)
     for directory, free in sorted(host["free_mb"].items()):
         if free < min_free_mb:
@@ -187,7 +188,7 @@ class ActionModule(ActionBase):
         if "member" in (arguments.get("checks") or []):
             found += run_facts.list_cache_problems(task_vars)
             if node_states.read_state(self._templar, task_vars) != node_states.PRESENT:
-                found.append("its swarm_node_state is not present, which only swarm.cluster.site applies: leave the host out of this play")
+                found.append("its swarm_node_state is absent or lost, which only the playbook swarm.cluster.site handles: leave the host out of this play")
         if host["confinement"]:
             for text in _confinement.list_warnings(host["confinement"], installed=host["units"]["swarm-agent.service"]["there"]):
                 self._display.warning("%s %s" % (task_vars["inventory_hostname"], text))

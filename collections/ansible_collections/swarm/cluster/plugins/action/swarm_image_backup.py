@@ -75,7 +75,7 @@ class ActionModule(ActionBase):
                 self._connection.fetch_file(remote, str(pack))
                 self._low_level_execute_command(self._connection._shell.remove(remote), sudoable=False)
                 for digest in directory.read_pack(ranges, pack):
-                    errors.setdefault(digest, "what arrived does not match the digest")
+                    errors.setdefault(digest, "the received data does not match its digest")
         return errors
 
     def _restore(self, directory: BlobDirectory, wanted: Blobs, images: dict[str, Blobs]) -> None:

@@ -229,7 +229,7 @@ def unwanted(nodes, unnamed, names):
 def even_managers(count):
     if count and count % 2 == 0:
         return (
-            "%d managers tolerate the loss of no more managers than %d do: use an odd number" % (count, count - 1)
+            "%d managers tolerate no more failures than %d: use an odd number" % (count, count - 1)
         )
     return None
 
@@ -383,7 +383,7 @@ class ActionModule(ActionBase):
         if not found and not is_removal:
             found = find_host_problems(playbook, groups, selected, removes, step, names)
             if found and left_out:
-                found.append("it leaves out %s, whose swarm_node_state is not present" % ", ".join(left_out))
+                found.append("it leaves out %s, whose swarm_node_state is absent or lost" % ", ".join(left_out))
         known = load_playbook_options()
         allowed = inventory_groups.read_allowed(self._templar, variables)
         found += option_problems(playbook, extra, known, allowed)

@@ -25,8 +25,8 @@ ARGUMENTS = {
 }
 # What to do about a host that cannot take part in its swarm, the most costly solution last.
 BROKEN = (
-    "Fix this problem, then run systemctl restart swarm-agent. Only if it cannot be fixed, run docker swarm leave --force: this ends the "
-    "host's membership and its tasks, and on the last manager, the swarm's state is lost"
+    "Correct this problem, then run systemctl restart swarm-agent. Only if that is impossible, run docker swarm leave "
+    "--force. That ends the host's membership and its tasks, and on the last manager it erases the swarm's state"
 )
 UNLOCK = (
     "On it, run docker -H unix:///run/swarm-agent/docker.sock swarm unlock; docker swarm unlock-key on another manager prints the key. "
@@ -294,8 +294,8 @@ def require_manager(client):
     if state == "active":
         managers = ", ".join(m["Addr"] for m in info["Swarm"].get("RemoteManagers") or ())
         raise ApiError(
-            "this host is a worker of its swarm and only managers know services and nodes: "
-            "run the task on a manager (delegate_to). Managers: %s" % (managers or "unknown")
+            "this host is a worker, and only managers know the swarm's services and nodes. Run the task on a manager "
+            "(delegate_to). Managers: %s" % (managers or "unknown")
         )
     if state == "locked":
         raise ApiError("this manager is locked: unlock it first (docker swarm unlock)")

@@ -164,7 +164,7 @@ def find_outdated_services(
 def _format_remedy(labels: Json, reference: Reference, number: int) -> str:
     label, selection = format_label(*reference), get_selection(labels, *reference)
     if label in list_own_labels(labels):
-        return "it gets that version when its own task runs"
+        return "it gets that version when the playbook's task for this service runs"
     if selection == "track":
         return f"it was rolled back; to try again, give it the label {label}={number}"
     if selection:

@@ -65,7 +65,7 @@ def describe_quorum(nodes: list[Json]) -> str:
     if not lost:
         return ""
     spare = len(voters) - len(lost) - (len(voters) // 2 + 1)
-    effect = "the next failure of a manager stops the swarm's management"
+    effect = "the swarm cannot be changed if one more manager fails"
     if spare > 0:
         effect = f"the swarm tolerates only {spare} more manager failure{'s' * (spare > 1)}"
     names = ", ".join(f"{node['Description']['Hostname']} ({node['ID']})" for node in lost)
@@ -142,7 +142,7 @@ class FormerNodeRemover:
         labels = sorted(key for key in node["Spec"].get("Labels") or () if not key.startswith("swarm-agent."))
         note = f". Its labels ({', '.join(labels)}) return only from swarm_node_labels" if labels else ""
         verb = "would be" if self._module.check_mode else "was"
-        return f"{verb} removed, because the host has lost that node's state{note}"
+        return f"{verb} removed, because its host no longer has that node's state{note}"
 
     def _demote(self, path: str) -> None:
         def update() -> None:

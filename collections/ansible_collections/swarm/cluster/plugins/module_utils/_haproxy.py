@@ -59,8 +59,8 @@ def list_problems(proxy: dict[str, Any]) -> list[str]:
         problems = [f"its mirrors' {problem}" for problem in problems]
     if proxy.get("conflicting_unit"):
         problems.append(
-            f"the package haproxy would replace {PACKAGE_UNIT}, which runs another HAProxy: move it to "
-            "/etc/systemd/system and run systemctl reenable haproxy"
+            f"installing the package haproxy would overwrite {PACKAGE_UNIT}, which runs another HAProxy. "
+            "Move that unit to /etc/systemd/system, and run systemctl reenable haproxy"
         )
     for port, user in sorted({one["port"]: one for one in proxy["users"]}.items()):
         cause = (

@@ -163,7 +163,7 @@ class _Downloads:
         _rank, name, url = min(candidates)
         data = self._get(login, url, {})[1]
         if hashlib.sha256(data).hexdigest() not in pin.hashes:
-            raise FetchError(f"{name} does not have the SHA-256 of the lock file")
+            raise FetchError(f"the SHA-256 of {name} does not match the lock file")
         return FetchedWheel(name, data)
 
     def _open(self, login: _Login, request: urllib.request.Request) -> Any:

@@ -498,7 +498,11 @@ def _check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
         raise ApiError(f"the repository has no backup {wanted!r}")
     if wanted == "latest" and not any(backup.get("Latest", True) for backup in backups):
         normal = backups[-1].get("ShrunkFrom")
-        cause = f"the latest backup has suddenly shrunk since backup {normal}" if normal else _SEVERAL_SWARMS
+        cause = (
+            f"the latest backup is much smaller than the earlier backup {normal}"
+            if normal
+            else _SEVERAL_SWARMS
+        )
         if backups[-1].get("Empty"):
             cause = f"the latest backup is a dump of only {backups[-1]['Size']} bytes"
         raise ApiError(f"{cause}: set backup to an id from swarmctl volume backups")

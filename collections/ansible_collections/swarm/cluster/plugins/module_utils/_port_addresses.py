@@ -23,7 +23,9 @@ def merge_ports(publish: list[dict[str, Any]]) -> list[dict[str, Any]]:
             merged.append(port)
         elif not all(has_address) or any(first[key] != port[key] for key in ("target_port", "mode")):
             raise Invalid(
-                f"publish[{index}]", "entries for one port each need a host_ip, and the same target and mode"
+                f"publish[{index}]",
+                "several entries for one port must each have a host_ip, and must have the same target "
+                "and mode",
             )
     return merged
 

@@ -109,7 +109,10 @@ class MoveAdvisor:
     def _describe_obstacle(self, volume: Json, error: str) -> str:
         text = f"Volume {volume['Name']} cannot move yet: {error}."
         if "swarm_agent_volumes" in error:
-            return f"{text} Keep this host in the inventory for that run. This playbook then names the move."
+            return (
+                f"{text} Keep this host in the inventory for that run. Afterwards, this playbook prints the "
+                "command that moves the volume."
+            )
         own = [claim for claim in volume["Claims"] if claim["NodeID"] == self._node["ID"]]
         if volume.get("OnDrain") or not own:
             return text

@@ -100,8 +100,8 @@ def _validate(request: RepositoryRequest) -> None:
         )
     if request.offline and (request.version or request.repository == "docker"):
         raise RepositoryError(
-            "swarm_engine_packages_dir replaces all repositories: unset it, or else swarm_engine_repository "
-            "and swarm_engine_version"
+            "swarm_engine_packages_dir cannot be combined with swarm_engine_repository or "
+            "swarm_engine_version, because it replaces all repositories"
         )
 
 

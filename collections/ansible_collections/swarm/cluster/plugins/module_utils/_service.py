@@ -188,7 +188,7 @@ def _mode(params, put):
     if replicas == -1:  # as if it were not stated
         replicas = None
     if params.get("max_concurrent") is not None and mode != "replicated-job":
-        raise Invalid("max_concurrent", "only services with mode replicated-job have it")
+        raise Invalid("max_concurrent", "applies only to services with the mode replicated-job")
     if mode in ("global", "global-job"):
         if replicas is not None:
             raise Invalid("replicas", "a %s service has one task on each node; leave replicas out" % mode)

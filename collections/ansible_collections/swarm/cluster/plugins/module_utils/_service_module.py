@@ -98,7 +98,9 @@ class ServiceModule:
         if self.params["exclusive"] and self.params["state"] == "present":
             if self.params["image"] is None:
                 raise Invalid(
-                    "image", "is required with exclusive, because the task is the whole specification"
+                    "image",
+                    "is required with exclusive, because the task's options are then the service's "
+                    "whole specification",
                 )
             self.params.update(
                 mode=self.params["mode"] or "replicated",
@@ -189,7 +191,7 @@ class ServiceModule:
     def present(self) -> Json:
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
             if set(self.params["resume"]) - {"changes", "revision", "log", "retry"} != {"id", "stale"}:
-                raise Invalid("resume", "is not what an earlier run has returned")
+                raise Invalid("resume", "must be a value that an earlier run of this module has returned")
             return self.wait(
                 self.params["resume"],
                 {
@@ -279,9 +281,7 @@ class ServiceModule:
         except ApiError as error:
             if error.status not in (404, 501):
                 raise
-        self.module.warn(
-            "until all managers are upgraded, a change of registry_auth alone needs force_update"
-        )
+        self.module.warn("a change of only registry_auth needs force_update until all managers are upgraded")
         return False
 
     def create(self, replaced: Json | None = None) -> Json:
@@ -337,7 +337,7 @@ class ServiceModule:
         answer = self.request(path, query, spec, self.client.change)
         if self.missing:  # in check mode
             self.module.warn(
-                "the swarm has no {} yet, so whether service {} would be accepted is not known".format(
+                "the swarm has no {} yet, so service {} cannot be checked".format(
                     ", ".join(self.missing), self.name
                 )
             )

@@ -37,7 +37,7 @@ def network(option, path):
         raise Invalid(path, "must be the name of a network, or a mapping with its name")
     unknown = set(option) - {"name", "aliases", "options"}
     if unknown:
-        raise Invalid("%s.%s" % (path, sorted(unknown)[0]), "is unknown; known are name, aliases and options")
+        raise Invalid("%s.%s" % (path, sorted(unknown)[0]), "is not a known key; the keys are name, aliases and options")
     aliases = option.get("aliases") or []
     if isinstance(aliases, str):  # as Ansible converts a list option
         aliases = aliases.split(",")

@@ -190,7 +190,7 @@ class StackModule:
     def resumed(self) -> Json:
         """An earlier run has made the change, and this one goes on waiting."""
         if set(self.params["resume"]) - {"deployment", "change", "log", "retry"} != {"changed"}:
-            raise Invalid("resume", "is not what an earlier run has returned")
+            raise Invalid("resume", "must be a value that an earlier run of this module has returned")
         result = {"changed": False, "changes": []}
         # Before 2.22, ansible-core has masked the parts of these names that equal a secret.
         saved, secrets = self.params["resume"]["changed"], self.module.no_log_values

@@ -43,13 +43,13 @@ def describe_conflicts(conflicts: Iterable[Json]) -> Iterator[tuple[str, str]]:
             )
         elif reason == "second_writer":
             text = (
-                f"would write to {names} beside the undeclared service {holder}. Remove that first, "
-                "by pruning or with state: absent, or declare it again"
+                f"would write to {names} at the same time as service {holder}, which is no longer declared. "
+                "First remove that service, by pruning or with state: absent, or declare it again"
             )
         elif reason == "exchange":
             text = (
                 f"needs a port or route that service {holder} still has, and no order of the entries frees "
-                "it. Exchange them in two runs, of which the first only removes it from one entry"
+                "it. Swap them in two runs: first remove it from one entry, and then add it to the other"
             )
         else:
             text = f"service {holder} also {' and '.join(map(_describe_use, group))}"

@@ -47,7 +47,7 @@ class StandbySwitcher:
     def _predict(self) -> list[str]:
         volumes = self._list_volumes()
         for obstacle in filter(None, map(self._find_obstacle, volumes)):
-            self._module.warn(f"Before the maintenance of {self._hostname}, a run would wait: {obstacle}")
+            self._module.warn(f"The maintenance of {self._hostname} would have to wait: {obstacle}")
         return [volume["Name"] for volume in self._list_owned(volumes)]
 
     def _list_volumes(self) -> list[Json]:

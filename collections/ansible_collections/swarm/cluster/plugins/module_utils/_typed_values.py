@@ -71,7 +71,7 @@ def warn_about_options(given: Mapping[str, Any], spec: Mapping[str, Json], prefi
 
 def _warn_about_option(name: str, value: Any, path: str) -> None:
     if name in _SECRET_TEXT and isinstance(value, (dict, list)):
-        problem = "a mapping or list becomes text in Python's notation, which is not JSON"
+        problem = "a mapping or list would be converted to Python's notation, which is not JSON"
         warn_about_value(path, f"convert the value with to_json or to_yaml: {problem}")
     elif name in (*_WORD_LISTS, *_SECRET_TEXT, *_NAMES):
         warn_if_unquoted(value, path, (bool, float))

@@ -69,8 +69,11 @@ class VolumeRemoval:
                 yield name
         if errors:
             raise VolumeRemovalError(
-                "the stack is removed, but these volumes are not; "
-                "delete each with swarmctl volume rm --force NAME\n" + "\n".join(errors)
+                (
+                    "the stack is removed, but these volumes remain; delete each with swarmctl volume rm "
+                    "--force NAME\n"
+                )
+                + "\n".join(errors)
             )
 
     def _delete_copies(self, name: str) -> None:

@@ -197,7 +197,7 @@ def _check_values(kind: str, params: Json) -> None:
         text_map(params["environment"], "environment")
         _stack_module.check_only(params)
     if kind == "service" and params["state"] == "present" and not params["image"]:
-        raise Invalid("image", "is required, because an entry is the whole specification")
+        raise Invalid("image", "is required, because an entry must describe the whole object")
 
 
 def _build_spec(params: Json) -> Json:

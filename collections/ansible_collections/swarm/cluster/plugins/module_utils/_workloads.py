@@ -178,7 +178,9 @@ class Workloads:
         for one in plan.replaced[run.entry.key]:
             self.report.add_removal(one)
             if run.entry.params.get("rollback_on_failure") and one.stack != run.entry.name:
-                run.warnings.append(f"a rollback cannot bring back {one.label}, which is not of this stack")
+                run.warnings.append(
+                    f"a rollback cannot bring back {one.label}, which does not belong to this stack"
+                )
         self.report.add_run(run, is_new=plan.members[run.entry.key].isdisjoint(plan.objects))
 
     def _has_succeeded(self, planned: EntryRun) -> bool:

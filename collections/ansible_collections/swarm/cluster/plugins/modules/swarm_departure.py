@@ -127,8 +127,8 @@ TOO_OLD = (
     "swarm.cluster.upgrade"
 )
 CONTINUES = (
-    "The swarm continues the removal when it can. Run the playbook again to wait for it. To cancel it, run "
-    "the playbook swarm.cluster.site with the hosts present"
+    "The swarm continues the removal when it can. Run the playbook again to wait for it. To cancel it, "
+    "remove the hosts' swarm_node_state and run the playbook swarm.cluster.site"
 )
 
 

@@ -181,9 +181,9 @@ def describe_overwritten(settings: dict, wanted: dict, record: dict) -> str:
         for key in lost
     ]
     return (
-        "another role or program has removed or changed %s, which this role had set and now sets again. If both keep writing the file, "
-        "each run restarts the engine, and without live-restore all its containers. Add to the other role's variables, such as "
-        "docker_daemon_options of geerlingguy.docker: %s" % (", ".join(lost), "; ".join(needed))
+        "another role or program has removed or changed %s, and this role now sets it again. If both keep writing the "
+        "file, each run restarts the engine, which stops all containers unless live-restore is on. Add this to the other "
+        "role's variables, such as docker_daemon_options of geerlingguy.docker: %s" % (", ".join(lost), "; ".join(needed))
     )
 
 

@@ -150,7 +150,7 @@ def finish(client: _client.Client, job: Json) -> Json:
         if not waiting:
             break
         if time.monotonic() > deadline:
-            raise ApiError("no manager has taken over {}: see swarmctl doctor".format(", ".join(waiting)))
+            raise ApiError("no manager has stored {} yet: see swarmctl doctor".format(", ".join(waiting)))
         time.sleep(1)
     for name in sorted({name for image in images for name in image["Services"]}):
         try:

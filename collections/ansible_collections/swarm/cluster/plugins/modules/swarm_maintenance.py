@@ -214,8 +214,9 @@ class MaintenanceModule:
             return
         if names := _removal.list_diverged(self.client.get("/swarm-agent/volumes"), self.node_id):
             self.module.warn(
-                f"{self.hostname} has kept copies with data that the current ones may lack: "
-                f"{', '.join(names)}. They stay on the host, but the swarm forgets them with the node."
+                f"{self.hostname} has kept copies with data that the current copies may lack: "
+                f"{', '.join(names)}. They stay on the host, but the swarm no longer tracks them once the "
+                "node is removed."
             )
 
     def check_moved(self) -> None:
@@ -246,8 +247,8 @@ class MaintenanceModule:
         elif is_reachable:
             advice = [
                 (
-                    "The node is down. Start its agent with the playbook swarm.cluster.site; this playbook "
-                    "then names the move."
+                    "The node is down. Start its agent with the playbook swarm.cluster.site. Afterwards, "
+                    "this playbook prints the command that moves the data."
                 )
             ]
         else:
@@ -392,7 +393,9 @@ class MaintenanceModule:
                 for path in self.anonymous_volumes.find_paths(service, self.node["ID"])
             )
         except ApiError as error:
-            self.module.warn(f"Anonymous volumes end with their tasks, and were not checked: {error}")
+            self.module.warn(
+                f"Anonymous volumes are deleted with their tasks, and could not be checked: {error}"
+            )
             return
         if found:
             self.module.warn(

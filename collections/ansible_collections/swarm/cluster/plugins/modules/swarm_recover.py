@@ -122,7 +122,7 @@ def run(module):
     mode = "connected" if module.params["allow_calls"] else "isolated"
     if state == "active":
         if (swarm.get("Rehearsal") or "") != (mode if module.params["rehearsal"] else ""):
-            raise ApiError("the host's swarm differs from the options rehearsal and allow_calls, and cannot change: use a blank host")
+            raise ApiError("the host is already in a swarm with other values of rehearsal or allow_calls, which cannot be changed: use a blank host")
         must_be_of_the_backup(module, swarm)
         return {"changed": False, "node_id": swarm["NodeID"]}
     if state != "inactive":

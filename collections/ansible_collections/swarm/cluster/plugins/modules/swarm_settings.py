@@ -449,7 +449,7 @@ def configure_notifications(client, params):
         return []
     for position, url in enumerate((urls or {}).values(), 1):
         if not isinstance(url, str):
-            raise Invalid("notification_urls", "must have one URL for each name, which entry %d has not" % position)
+            raise Invalid("notification_urls", "must have one URL for each name, but entry %d does not" % position)
     if not reach_level(client, NOTIFICATIONS_LEVEL, "notifications", urls or heartbeat_url):
         return []
     body = {"Receivers": urls or {}, "Replace": urls is not None, "HeartbeatURL": heartbeat_url}

@@ -121,7 +121,10 @@ def find_problem(params: dict[str, Any]) -> str:
     if sys.version_info < MIN_PYTHON:
         return "the migration needs Python 3.9 or later on the manager"
     if (params["step"] in ("switch", "back")) != bool(params["groups"]):
-        return "switch and back need groups (their names, or all), and the other steps take none"
+        return (
+            "the steps switch and back need the option groups, with names or all. The other steps do not "
+            "take it"
+        )
     if min(params["timeout"], params["drain"]) <= 0:
         return "timeout and drain must be positive"
     if params["job"] and not Path(params["job"]).name.startswith(PREFIX):

@@ -210,8 +210,10 @@ class UnitModule:
             while not engine.get("/info").get("LiveRestoreEnabled"):
                 if time.monotonic() > deadline:
                     return (
-                        "the reload did not turn live-restore on, so a restart would stop all containers. "
-                        "Correct the cause, or restart the engine when they may stop. Its last log lines:\n%s"
+                        "the reload did not turn live-restore on, so a restart would stop all containers. Correct the "
+                        "error in the engine's log, or restart the engine when its containers may stop. Its last log "
+                        "lines:\n"
+                        "%s"
                         % _process.last_words(name)
                     )
                 time.sleep(0.2)

@@ -81,7 +81,9 @@ def list_reboot_reasons(root: Path = Path("/")) -> list[str]:
     # Packages keep the modification time of their build.
     kernels = (path for path in sorted(root.glob("boot/vmlinu[xz]-*")) if path.lstat().st_ctime > booted_at)
     found += [f"{path.name} was installed since the boot" for path in kernels]
-    return found + [f"a process uses the former {path}" for path in sorted(set(_list_replaced(root)))]
+    return found + [
+        f"a process still uses the old version of {path}" for path in sorted(set(_list_replaced(root)))
+    ]
 
 
 def _list_replaced(root: Path) -> Iterator[str]:

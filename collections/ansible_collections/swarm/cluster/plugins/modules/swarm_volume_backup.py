@@ -161,13 +161,14 @@ def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
     for member in () if volumes.module.check_mode else started["Volumes"]:
         last = volumes.find(member).get("LastBackup") or {}
         if last.get("Fallback") and (reason := last.get("Instant", {}).get("Reason")):
-            method = "plain files" if last["Fallback"] == "files" else "a copy of one instant"
+            method = "plain files" if last["Fallback"] == "files" else "a point-in-time copy"
             volumes.module.warn(f"{member}: backup {last['ID']} fell back to {method}: {reason}")
         if last.get("ShrunkFrom"):
             volumes.details["shrunk"][member] = last["ShrunkFrom"]
             volumes.module.warn(
-                f"{member}: backup {last['ID']} has suddenly shrunk since backup {last['ShrunkFrom']}, so "
-                "retention is suspended. If the size is right, back up with accept_size: true"
+                f"{member}: backup {last['ID']} is much smaller than the earlier backup "
+                f"{last['ShrunkFrom']}, so retention is suspended. If the size is right, back up with "
+                "accept_size: true"
             )
 
 

@@ -78,8 +78,10 @@ def list_problems(
             found.append(f"{host.name} matches several nodes: {_describe(own)}. {_advise_address(host)}")
         elif host.state == ABSENT and host.error and (own or unowned):
             found.append(
-                f"{host.name} is absent, but its data cannot move because it does not respond "
-                f"({host.error}). Start it or, if it is off for good, set its swarm_node_state to lost"
+                (
+                    f"cannot remove {host.name}: it is unreachable ({host.error}), so its volumes cannot be "
+                    "moved. Start it. If it is off for good, set its swarm_node_state to lost"
+                )
                 + ("" if own else f". {_ALREADY_REMOVED}")
             )
         elif host.state == LOST and not own and unowned:

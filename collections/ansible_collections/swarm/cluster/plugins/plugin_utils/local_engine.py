@@ -57,7 +57,7 @@ def find_engine_problem(info: Mapping[str, Any], kernel: str) -> str:
     if "name=rootless" in (info.get("SecurityOptions") or ()):
         return "it is rootless"
     if info.get("KernelVersion") != kernel or "Docker Desktop" in info.get("OperatingSystem", ""):
-        return "it runs in another or a virtual machine. Run the test there"
+        return "it runs on another machine or in a virtual machine. Run the test there"
     return ""
 
 

@@ -62,8 +62,8 @@ _ALIASES = {"swarm_agent_join_port": "swarm_agent_front_door_port"}
 _UNORDERED = ("swarm_trusted_fronts", "swarm_trusted_fronts_proxy_protocol", "swarm_agent_skip_entries")
 _KEEP = "swarm_keep_settings"
 _ADVICE = (
-    "the hosts of the managers' group form one swarm, also with --limit: give all managers the same values, "
-    "as in group_vars/all.yml, or give each swarm an inventory of its own, or its own "
+    "all hosts of the managers' group form one swarm, even with --limit. Give all managers the same values, "
+    "for example in group_vars/all.yml. For several swarms, give each its own inventory, or its own "
     "swarm_managers_group and swarm_workers_group"
 )
 

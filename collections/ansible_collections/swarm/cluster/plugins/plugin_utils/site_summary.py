@@ -102,7 +102,7 @@ def describe_unread(
     lines = [
         f"Variables beside your playbook were not read: {', '.join(names)}. See the warning above.",
         kept and f"These hosts kept the settings that the inventory does not define: {', '.join(kept)}.",
-        new and f"These new hosts got default settings in their place: {', '.join(new)}.",
+        new and f"These new hosts got the default settings instead: {', '.join(new)}.",
         skips_pruning and "No workloads were pruned.",
     ]
     return [line for line in lines if isinstance(line, str)]

@@ -126,7 +126,10 @@ class VariableCheck:
         facts = {host: run_facts.get_facts(self._variables["hostvars"][host]) for host in self._members}
         has_member = any(one["stored"]["node_id"] or one["swarm"]["node_id"] for one in facts.values() if one)
         if is_new or (not has_member and all(facts[host] for host in self._managers)):
-            return ["no swarm was created, because it would lack settings", *self._earlier["unused"]]
+            return [
+                "no swarm was created, because it would lack some of your settings",
+                *self._earlier["unused"],
+            ]
         return []
 
     def _list_settings(self, playbook: str, roles: set[str]) -> Settings:
@@ -172,8 +175,8 @@ def _warn_of_values(settings: Settings) -> Iterator[str]:
     for _host, own, name in settings:
         if facts := variable_references.list_missing_facts(own, name):
             yield (
-                f"{name} has a value without {', '.join(facts)}, so no facts are gathered for it: "
-                "remove its fallback, or gather facts in an earlier play"
+                f"no facts are gathered for {name}, because it has a value even without {', '.join(facts)}. "
+                "Remove its fallback, or gather facts in an earlier play"
             )
         if name in workload_variables.VARIABLES and own[name] is None:
-            yield f"{name} is null, so it is ignored and nothing of it is pruned: write [] for an empty list"
+            yield f"{name} is null, so it is ignored and nothing is pruned: write [] for an empty list"

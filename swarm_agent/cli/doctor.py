@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import Failed, Run, add_command, call
+from swarm_agent.cli.incidents import fold_findings, format_incident
 from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
 from swarm_agent.core.objects.causes.manual_sections import get_section
 from swarm_agent.core.objects.durations import parse_duration
@@ -17,8 +18,6 @@ from swarm_agent.core.objects.spec.defaults import DAY
 EXIT_FINDINGS = 3
 _TIMEOUT_S = 120.0  # the leader waits for slow nodes
 _MUTES = "/swarm-agent/mutes"
-_LOST_VOLUME = "VOLUME_UNAVAILABLE"
-_ALTERNATIVE = " (or, for this volume: "
 
 
 def doctor(path: str, arguments: argparse.Namespace) -> None:
@@ -28,44 +27,48 @@ def doctor(path: str, arguments: argparse.Namespace) -> None:
     if arguments.json:
         print(json.dumps(answer, indent=2))
     else:
-        for finding in _drop_repeated_advice(found) if is_terminal() else found:
-            _show(finding)
+        count = _show_incidents(answer, verbose=arguments.verbose) if is_terminal() else _show_each(found)
         for one in muted if arguments.all else ():
             _show(one["Finding"])
             print(wrap(f"    {_until(one['Mute'])}", "  "))
         what = "no findings" if not found else f"{len(found)} finding{'' if len(found) == 1 else 's'}"
+        if count < len(found):
+            what = f"{count} problem{'' if count == 1 else 's'}"
         if muted:
             what += f", {len(muted)} muted{'' if arguments.all else ' (--all shows them)'}"
         nodes, paths = len(answer["Nodes"]), answer["Measured"]
         scope = f"{answer['Examined']} of {nodes} nodes examined, {paths} paths between them measured"
         print(wrap(f"{what}; {scope}"), flush=True)
+        if found and is_terminal():
+            is_folded = count < len(found) and not arguments.verbose
+            unfold = f"; swarmctl doctor -v lists all {len(found)} findings" if is_folded else ""
+            print(wrap(f"swarmctl help CODE explains a code{unfold}"), flush=True)
         for note in answer.get("Notes", ()):
             print(escape_controls(f"note: {note}"), file=sys.stderr)
     if found:
         sys.exit(EXIT_FINDINGS)
 
 
-def _drop_repeated_advice(found: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Give the commands for a lost volume only in its own finding, and that for its whole stack only once."""
-    lost = [one["What"] for one in found if one["Code"] == _LOST_VOLUME]
-    shortened, seen = [], set()
+def _show_incidents(answer: dict[str, Any], *, verbose: bool) -> int:
+    """Print each cause once, and return their number."""
+    incidents = fold_findings(answer["Findings"], answer.get("Incidents", ()))
+    for incident in incidents:
+        print(*format_incident(incident), sep="\n")
+        for finding in answer["Findings"] if verbose else ():
+            if finding.get("Key") in incident["Findings"]:
+                _show(finding, "  ")
+        print()
+    return len(incidents)
+
+
+def _show_each(found: list[dict[str, Any]]) -> int:
     for finding in found:
-        text = finding["What"]
-        if finding["Code"] != _LOST_VOLUME:
-            for whole in lost:
-                text = text.replace(whole, f"{whole.partition(': ')[0]} (see {_LOST_VOLUME})")
-        elif _ALTERNATIVE in text:
-            advice = text.partition(": ")[2].partition(_ALTERNATIVE)[0]
-            text = text.replace(advice, "as above") if advice in seen else text
-            seen = {advice}
-        else:
-            seen = set()
-        shortened.append({**finding, "What": text})
-    return shortened
+        _show(finding)
+    return len(found)
 
 
-def _show(finding: dict[str, Any]) -> None:
-    print(*(wrap(escape_controls(line), "  ") for line in format_finding(finding)), sep="\n")
+def _show(finding: dict[str, Any], indent: str = "") -> None:
+    print(*(wrap(indent + escape_controls(line), "  ") for line in format_finding(finding)), sep="\n")
 
 
 def format_finding(finding: dict[str, Any]) -> list[str]:
@@ -175,6 +178,9 @@ def register(commands: Any) -> None:
     command = add_command(commands, "doctor", "check the swarm for problems and suggest fixes", doctor)
     command.add_argument("--json", action="store_true", help="print JSON")
     command.add_argument("--all", action="store_true", help="show muted findings, too")
+    command.add_argument(
+        "-v", "--verbose", action="store_true", help="on a terminal, also list the findings of each cause"
+    )
     verbs = command.add_subparsers(dest="verb", metavar="[COMMAND]", title="commands")
     verb = add_command(verbs, "trace", "trace a request to a published port", _without_options(trace))
     verb.add_argument("client", metavar="CLIENT", help="source IP address")
@@ -219,6 +225,8 @@ def _without_options(run: Run) -> Run:
     def checked(path: str, arguments: argparse.Namespace) -> None:
         if arguments.json or arguments.all:
             raise Failed(f"--json and --all do not go with swarmctl doctor {arguments.verb}")
+        if arguments.verbose:
+            raise Failed(f"--verbose does not go with swarmctl doctor {arguments.verb}")
         run(path, arguments)
 
     return checked

@@ -62,7 +62,7 @@ def plain(text: str) -> str:
 
 def wrap(text: str, indent: str = "") -> str:
     """Break text for the standard output at the terminal's width. In a pipe, it stays as it is."""
-    return break_lines(text, _measure_width(sys.stdout), indent) if sys.stdout.isatty() else text
+    return break_lines(text, measure_width(sys.stdout), indent) if sys.stdout.isatty() else text
 
 
 def break_lines(text: str, width: int, indent: str = "") -> str:
@@ -89,7 +89,7 @@ def break_lines(text: str, width: int, indent: str = "") -> str:
     return "\n".join(lines)
 
 
-def _measure_width(stream: TextIO) -> int:
+def measure_width(stream: TextIO) -> int:
     with contextlib.suppress(OSError, ValueError):
         return int(os.environ.get("COLUMNS") or 0) or os.get_terminal_size(stream.fileno()).columns or 80
     return 80
@@ -109,7 +109,7 @@ class _TerminalStream:
         parts = _LAYOUT.split(text)
         parts[::2] = map(escape_controls, parts[::2])
         shown = "".join(parts)
-        self._stream.write(break_lines(shown, _measure_width(self._stream), "  ") if self._wraps else shown)
+        self._stream.write(break_lines(shown, measure_width(self._stream), "  ") if self._wraps else shown)
         return len(text)
 
     def writelines(self, lines: Iterable[str]) -> None:

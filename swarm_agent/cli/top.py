@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call, exchange
-from swarm_agent.cli.doctor import format_headline
+from swarm_agent.cli.incidents import fold_findings
 from swarm_agent.cli.services import explained
 from swarm_agent.cli.stats import draw_sparkline, fetch_history, format_bounds
 from swarm_agent.cli.terminal import draw, plain
@@ -135,9 +135,10 @@ def _align(rows: list[Row], width: int) -> list[str]:
     return ["  ".join(row[column].ljust(size) for column, size in widths.items()).rstrip() for row in cells]
 
 
-def _list_findings(findings: list[dict[str, Any]], height: int) -> list[str]:
-    """The worst findings, in a quarter of the screen."""
-    lines = [f"! {format_headline(finding)}" for finding in findings]
+def _list_findings(facts: dict[str, Any], height: int) -> list[str]:
+    """The worst findings, each cause once, in a quarter of the screen."""
+    incidents = fold_findings(facts["Troubles"], facts.get("Incidents", ()))
+    lines = [f"! {one['Code']}  {one['Title']}" for one in incidents]
     room = max(2, height // 4)
     if len(lines) > room:
         lines[room - 1 :] = [f"! and {len(lines) - room + 1} more: swarmctl doctor"]
@@ -159,7 +160,7 @@ def screen(facts: dict[str, Any], view: TopView, why: list[str], width: int, hei
     top = [
         f"{ready}/{len(facts['Nodes'])} nodes ready, {facts['Managers']}/{facts['ManagersOf']} managers available, {len(facts['Services'])} services"
         + (f", NO LEADER for {facts['Leaderless']:.0f} s" if facts["Leaderless"] else ""),
-        *_list_findings(facts["Troubles"], height),
+        *_list_findings(facts, height),
         "",
     ]
     if view.asked:

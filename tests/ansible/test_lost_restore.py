@@ -5,12 +5,14 @@ import re
 from datetime import datetime
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
-from swarm_agent.cli import doctor
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.stacks import backups
 from swarm_agent.cli.volumes import replacement
+from swarm_agent.core.objects.findings import Finding
+from swarm_agent.diagnostics.findings.incidents import list_incidents
 from tests.ansible.test_stack_backup_commands import swarmctl  # noqa: F401
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.sim_host import ApiError
@@ -221,11 +223,14 @@ def test_doctor_gives_each_restore_once_on_a_terminal(swarm, deploy):
     site = deploy({"db": service("files:/u", **together), "redis": service("cache:/c", **together)})
     lose_cache(swarm, site)
     swarm.sim.run(asyncio.sleep(60))
+    store, now = swarm.cluster.store, swarm.cluster.store.now
     findings = swarm.sim.run(swarm.cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
-    text = " ".join(one["What"] for one in doctor._drop_repeated_advice(findings))
-    commands = ("stack restore shop --lost", f"volume restore {CACHE}", f"volume restore {FILES}")
-    assert [text.count(command) for command in commands] == [1, 1, 1]
-    assert text.count("which is down (see VOLUME_UNAVAILABLE)") == 2
+    # An identity with named stacks gets no finding about the host.
+    own = [msgspec.convert(one | {"CausedBy": ""}, Finding) for one in findings if one["Service"]]
+    incidents = list(list_incidents(store, own, now))
+    assert sorted(key for one in incidents for key in one.findings) == sorted(one.key for one in own)
+    text = " ".join(row for one in incidents for row in one.lines["To do"])
+    assert [text.count(f"volume restore {name}") for name in (CACHE, FILES)] == [1, 1]
 
 
 def test_restore_works_with_an_agent_that_lacks_the_routes(swarm, deploy, swarmctl, monkeypatch):

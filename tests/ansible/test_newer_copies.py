@@ -178,7 +178,7 @@ def test_copy_from_before_the_backup_does_not_prevent_the_advice_for_a_lost_node
     code, output = story.follow(str(refusal.value).replace("STACK", "shop"), "stack restore")
     assert (code, output.endswith("then pass --lost --force\n")) == (2, True)
     (down,) = story.list_findings("NODE_DOWN")
-    assert down["Do"].endswith("swarmctl node remove --lost w2")
+    assert down["Do"].endswith("swarmctl help NODE_DOWN")
     assert story.follow(story.read_advice(FILES), "stack restore")[0] == 0
     assert story.has_later_writes(FILES)
     volumes = story.run(story.cluster.api("GET", "/swarm-agent/volumes"))

@@ -4,6 +4,8 @@ import contextlib
 import io
 import json
 import locale
+import os
+import re
 from types import SimpleNamespace
 from typing import NamedTuple
 from unittest import mock
@@ -89,6 +91,18 @@ class Project(Swarmctl):
             except SystemExit as end:
                 code = end.code
         return Output(code, out.getvalue(), err.getvalue())
+
+    def show(self, line):
+        """Return the lines that a command leaves on a terminal of 80 columns, whatever its exit code."""
+        screen = Terminal()
+        with (
+            mock.patch.dict(os.environ, COLUMNS="80", TERM="xterm"),
+            contextlib.redirect_stdout(screen),
+            contextlib.redirect_stderr(screen),
+            contextlib.suppress(SystemExit),
+        ):
+            cli.main(["--socket", self.socket, *line.split()])
+        return re.sub(r"\x1b\[\d*m", "", screen.getvalue()).splitlines()
 
     def succeed(self, line, answer=None):
         output = self.run(line, answer)

@@ -30,6 +30,7 @@ class RestorePlanView(ApiAnswer, frozen=True, kw_only=True):
 
     ``BackupProblem``: why no backup was found. The restore can start anyway, because its own node may reach
     a repository that the listing did not.
+    ``Split``: a warning if the rest of the volume's group stays as it is, unless other requests restore it.
     """
 
     volumes: list[PlannedVolumeView] = []
@@ -37,3 +38,4 @@ class RestorePlanView(ApiAnswer, frozen=True, kw_only=True):
     warnings: list[RestoreRemark] = []
     refusal: RestoreRemark | None = None
     backup_problem: RestoreRemark | None = None
+    split: RestoreRemark | None = None

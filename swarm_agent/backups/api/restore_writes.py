@@ -84,6 +84,7 @@ async def _plan(backend: Leader, command: StartVolumeOperation) -> RestorePlanVi
             *plans.list_fallbacks(found),
         ],
         backup_problem=own if isinstance(own, RestoreRemark) else None,
+        split=plans.find_split(store, changed),
     )
 
 
@@ -227,7 +228,9 @@ def _begin(
     node = resolve(store, Node, command.node) if command.node else None
     if command.copy:
         volume, node_id = volume_operations.load_exactly(planner, name), node.id if node else ""
-        copies = kept_copies.match_copies(store, volume, command.copy, node_id, alone=command.alone)
+        copies = kept_copies.match_copies(
+            store, volume, command.copy, node_id, alone=command.alone, whole_group=command.whole_group
+        )
         return planner.plan_copy_restore(copies, force=command.force)
     backup, own = _complete_backup(store, command), sources[name]
     companions = {other: source.id for other, source in sources.items() if other != name}

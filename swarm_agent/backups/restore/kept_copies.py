@@ -1,4 +1,4 @@
-"""Chooses the kept copies from which the volumes of a task are restored together. Pure."""
+"""Chooses the kept copies from which the volumes of a task or group are restored together. Pure."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from swarm_agent.data.map import data_map, managed, other_copies
 
 
 def match_copies(
-    view: View, volume: ManagedVolume, wanted: str, node_id: str, *, alone: bool
+    view: View, volume: ManagedVolume, wanted: str, node_id: str, *, alone: bool, whole_group: bool = False
 ) -> dict[str, KeptCopy]:
-    """A copy for each volume of the task, all on one node and from one instant. Raises UserError."""
+    """A copy for each volume of the task or group, all on one node and from one instant. Raises UserError."""
     kept, unrecorded = (
         {c.node_id: c for c in copies if c.id == wanted and node_id in ("", c.node_id)}
         for copies in (other_copies.list_restorable(view, volume), other_copies.list_unrecorded(view, volume))
@@ -27,13 +27,15 @@ def match_copies(
         raise InvalidSpec(f"the copy {wanted} exists on {hosts}: choose one with --node")
     (copy,) = found.values()
     matched = {volume.id: copy}
-    for name in () if alone else data_map.list_siblings(view, volume.id):
+    siblings = [] if alone else data_map.list_siblings(view, volume.id)
+    for name in data_map.list_group(view, volume.id)[1:] if whole_group else siblings:
         other = view.volumes.get(name)
         partner = other_copies.find_partner(view, volume, copy, other) if other else None
         if partner is None:
             host = managed.get_hostname(view, copy.node_id)
+            remedy = "without --group, the other volumes keep their data" if whole_group else ALONE
             raise FailedPrecondition(
-                f"node {host} has no copy of volume {name} from the same time as {wanted}: {ALONE}"
+                f"node {host} has no copy of volume {name} from the same time as {wanted}: {remedy}"
             )
         matched[name] = partner
     return matched

@@ -16,7 +16,8 @@ Any restore warns:
 6. of such a newer copy;
 7. of a healthy volume, if it is forced or other data is lost, because then only that may be meant;
 8. of an anonymous cache inside a restored volume, if it is forced. Otherwise ``outside_data`` refuses it;
-9. of a backup whose usual method was impossible.
+9. of a backup whose usual method was impossible;
+10. that it splits a group, if available volumes stay on another node, or do not return to their kept copies.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from swarm_agent.backups.control.coverage import DataStore
 from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects import backup_choice
+from swarm_agent.core.objects import backup_choice, features
 from swarm_agent.core.objects.backup_choice import BackupOwner
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
@@ -53,7 +54,7 @@ class RestoreRemark(msgspec.Struct, frozen=True, rename="pascal"):
     """A warning or refusal. ``Advice`` has commands of swarmctl; other clients choose theirs by ``Code``.
 
     ``Code``: healthy, healthy-companion, newer-copy, anonymous-volume, no-backup, no-default, uncovered,
-    fallback, excluded or read-only. ``Name``: of the volume or path.
+    fallback, split, excluded or read-only. ``Name``: of the volume or path.
     """
 
     code: str
@@ -255,6 +256,36 @@ def list_fallbacks(chosen: Mapping[str, VolumeBackup | RestoreRemark]) -> Iterat
         if isinstance(backup, VolumeBackup) and backup.fallback in _FALLBACKS:
             text = f"{name}: backup {backup.id} is {_FALLBACKS[backup.fallback]}"
             yield RestoreRemark("fallback", name, text, f"for others, see swarmctl volume backups {name}")
+
+
+def find_split(view: View, begun: Sequence[ManagedVolume]) -> RestoreRemark | None:
+    """Apply rule 10 to the records that begin a restore. The first one is the requested volume."""
+    name, operation = begun[0].id, begun[0].operation
+    volume, names = view.volumes.get(name), {one.id for one in begun}
+    if volume is None or operation is None:
+        return None
+    members = filter(None, map(view.volumes.get, sorted(set(data_map.list_group(view, name)) - names)))
+    others = [one for one in members if describe_present(view, one.id).state == "healthy"]
+    copy, node = operation.copy, advice.name_node(view, operation.target)
+    partners = [one for one in others if copy and other_copies.find_partner(view, volume, copy, one)]
+    if not (left := [one for one in others if one.owner != operation.target or one in partners]):
+        return None
+    text = (
+        f"this splits the group of {name}, and leaves {', '.join(one.id for one in left)} "
+        f"with the present data on {left[0].hostname}"
+    )
+    if copy is None:
+        remedy = (
+            f"to keep the group together, restore without --node, and run swarmctl volume move {name} {node}"
+        )
+    elif partners == others and view.cluster and view.cluster.feature_level >= features.LEVEL_14:
+        command = f"swarmctl volume restore {name} --group --copy {copy.id} --node {node}"
+        remedy = f"to restore the whole group, run {command}"
+    elif partners:
+        remedy = f"restore the kept copies of {', '.join(one.id for one in partners)} on {node} too"
+    else:
+        remedy = f"to reunite the group afterwards, run swarmctl volume move {name} {left[0].hostname}"
+    return RestoreRemark("split", name, text, remedy)
 
 
 def choose_backup(

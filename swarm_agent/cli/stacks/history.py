@@ -7,7 +7,7 @@ import sys
 
 from swarm_agent.cli.client import call
 from swarm_agent.cli.stacks.paths import to_stack_path
-from swarm_agent.cli.terminal import is_terminal, plain, print_table
+from swarm_agent.cli.terminal import is_terminal, plain, print_table, wrap
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.images import shorten_digest
 from swarm_agent.core.objects.json_types import Json
@@ -25,9 +25,17 @@ def list_deployments(path: str, arguments: argparse.Namespace) -> None:
             changes, images = _describe_changes(one), _describe_images(one)
             cells = (f"{number:>4}", at, changes, by and f"by {plain(by)}", images and f"images: {images}")
             print("  ".join(filter(None, cells)))
-    sys.stdout.flush()
+    print_failovers(stack)
     for service, urls in stack.get("URLs", {}).items():  # stdout has one line for each deployment
         print(f"{service}: {' '.join(urls)}", file=sys.stderr)
+
+
+def print_failovers(stack: Json) -> None:
+    """Scripts rely on the lines of the standard output, so they get the failovers on standard error."""
+    sys.stdout.flush()
+    for one in stack.get("Failovers", ()):
+        text = plain(f"{one['Text']}; see swarmctl doctor")
+        print(wrap(text, "  "), file=sys.stdout if is_terminal() else sys.stderr, flush=True)
 
 
 def _format_row(deployment: Json, stack: str) -> tuple[str, ...]:

@@ -12,6 +12,7 @@ import msgspec
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.progress import count_old, summarize
 from swarm_agent.cli.projects.short_names import find_stack
+from swarm_agent.cli.stacks.history import print_failovers
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.cli.tasks import build_stack_filter
 from swarm_agent.cli.terminal import is_terminal, plain, print_table, wrap
@@ -84,11 +85,22 @@ def list_services(
         headers.insert(-1, "PROGRESS")
         rows = [(*row[:-1], summarize(one)[0], row[-1]) for row, one in zip(rows, services, strict=True)]
     print_table(headers, rows)
-    for service in services:
-        for text in _list_problems(service):
-            print(wrap(plain(f"{service['Name']}: {text}"), "  "))
-    for group in stack.get("Standbys", {}).get("Groups", ()):
-        print(wrap(plain(group["Text"]), "  "))
+    groups = stack.get("Standbys", {}).get("Groups", ())
+    for text in (*_format_problems(services, groups), *(group["Text"] for group in groups)):
+        print(wrap(plain(text), "  "))
+    print_failovers(stack)
+
+
+def _format_problems(services: list[Json], groups: Sequence[Json]) -> list[str]:
+    """On a terminal, give each text once, and leave the wait for a failover to the line of its group."""
+    if not is_terminal():
+        return [f"{one['Name']}: {text}" for one in services for text in _list_problems(one)]
+    waiting = {name for group in groups for name in group.get("Waiting", ())}
+    names: dict[str, list[str]] = {}
+    for one in services:
+        for text in one.get("Warnings", ()) if one["Name"] in waiting else _list_problems(one):
+            names.setdefault(text, []).append(one["Name"])
+    return [f"{', '.join(own)}: {text}" for text, own in names.items()]
 
 
 def _list_ports(service: Json) -> list[str]:

@@ -14,7 +14,7 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli import backups as state
 from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.terminal import is_terminal, plain, print_table, wrap
-from swarm_agent.cli.volumes import replacement
+from swarm_agent.cli.volumes import groups, replacement
 from swarm_agent.cli.volumes.operations import FinishedOperation, add_operation_arguments, run_operation
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.units import format_bytes, format_shrinking
@@ -216,11 +216,15 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "Secret": arguments.secret,
         "EnvSecret": arguments.env_secret,
         "Force": arguments.force,
-    } | ({"Alone": True} if arguments.alone else {})
+    } | ({"Alone": True} if arguments.alone else {"Group": True} if arguments.group else {})
     plan = replacement.RestorePlanner(partial(call, path)).plan(arguments.volume, body)
+    if arguments.group and "Split" not in plan:  # an older agent ignores the key
+        raise Failed(groups.TOO_OLD)
+    split = plan.get("Split")
     replacement.print_replacements(plan["Volumes"], is_copy=arguments.copy is not None)
-    replacement.print_warnings(plan["Warnings"])
-    if replacement.ask(arguments, plan["Volumes"]) and (backup := plan["Volumes"][0].get("Backup")):
+    replacement.print_warnings([*plan["Warnings"], *filter(None, [split])])
+    has_asked = replacement.ask(arguments, plan["Volumes"], is_split=bool(split))
+    if has_asked and (backup := plan["Volumes"][0].get("Backup")):
         body["Backup"] = backup["ID"]  # not one that was made while the question was open
     if finished := run_operation(path, arguments, "restore", body):
         print_restored(finished, arguments.volume)
@@ -276,7 +280,9 @@ def register(verbs: Any) -> None:
     )
     source.add_argument("--copy", metavar="ID", help="a kept copy's name or snapshot number, from volume ls")
     verb.add_argument("--backup-of", metavar="NAME", help="restore this other volume's backup as VOLUME")
-    verb.add_argument("--alone", action="store_true", help="not with the task's other volumes")
+    scope = verb.add_mutually_exclusive_group()
+    scope.add_argument("--alone", action="store_true", help="not with the task's other volumes")
+    scope.add_argument("--group", action="store_true", help="with --copy: all volumes of its group")
     verb.add_argument(
         "--force",
         action="store_true",

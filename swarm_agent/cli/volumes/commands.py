@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli.backups import print_status
 from swarm_agent.cli.client import add_command, call
 from swarm_agent.cli.terminal import print_table
-from swarm_agent.cli.volumes import backup_files, backups
+from swarm_agent.cli.volumes import backup_files, backups, groups, replacement
 from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
 from swarm_agent.core.objects.units import format_bytes
 
@@ -103,6 +103,7 @@ def inspect(path: str, arguments: argparse.Namespace) -> None:
 
 def use(path: str, arguments: argparse.Namespace) -> None:
     """Restart a task on the copy that a node has. No data is copied or deleted."""
+    groups.check_use(path, arguments)
     _select(path, arguments, "use", {"Node": arguments.node, "AllowEmpty": arguments.allow_empty})
 
 
@@ -124,8 +125,9 @@ def _select(path: str, arguments: argparse.Namespace, verb: str, body: dict[str,
 
 
 def move(path: str, arguments: argparse.Namespace) -> None:
-    if run_operation(path, arguments, "move", {"Node": arguments.node, "From": arguments.source}):
-        print(f"the previous copy is kept until: swarmctl volume prune {arguments.volume}")
+    if finished := run_operation(path, arguments, "move", {"Node": arguments.node, "From": arguments.source}):
+        group = " --group" if finished.volumes[arguments.volume].get("Group") else ""
+        print(f"the previous copy is kept until: swarmctl volume prune {arguments.volume}{group}")
 
 
 def fail_over(path: str, arguments: argparse.Namespace) -> None:
@@ -134,9 +136,16 @@ def fail_over(path: str, arguments: argparse.Namespace) -> None:
 
 
 def prune(path: str, arguments: argparse.Namespace) -> None:
-    finished = run_operation(path, arguments, "prune", {"Node": arguments.node, "Force": arguments.force})
-    for copy in finished.volumes[arguments.volume]["Kept"] if finished else ():
-        print(f"still kept on {copy['Node']}: {copy['Name'] or 'a snapshot'} ({copy['Reason']})")
+    body = {"Node": arguments.node, "Force": arguments.force}
+    names = groups.list_pruned(path, arguments)
+    for name in names if names[1:] else ():  # a refusal must come before the first deletion
+        call(path, "POST", f"{_TARGET}/{quote(name, safe='')}/prune", {**body, "DryRun": True})
+    for name in names:
+        finished = run_operation(
+            path, argparse.Namespace(**vars(arguments) | {"volume": name}), "prune", body
+        )
+        for copy in finished.volumes[name]["Kept"] if finished else ():
+            print(f"still kept on {copy['Node']}: {copy['Name'] or 'a snapshot'} ({copy['Reason']})")
 
 
 def remove(path: str, arguments: argparse.Namespace) -> None:
@@ -166,6 +175,8 @@ def _register_operations(verbs: Any) -> None:
     verb = add_command(verbs, "prune", "delete the copies that moves, failovers and restores kept", prune)
     add_operation_arguments(verb)
     verb.add_argument("--node", metavar="NODE", help="only the copies on this node")
+    verb.add_argument("--group", action="store_true", help="also those of the other volumes of its group")
+    replacement.add_consent(verb)
     verb.add_argument(
         "--force", action="store_true", help="also delete copies with data that the owner lacks"
     )
@@ -196,6 +207,7 @@ def register(commands: Any) -> None:
     verb.add_argument(
         "--allow-empty", action="store_true", help="start with an empty volume if the node has no copy"
     )
+    replacement.add_consent(verb)
     _add_selection(add_command(verbs, "accept", "keep the copy in use, and clear the warning", accept))
 
 

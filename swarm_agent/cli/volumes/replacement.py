@@ -103,12 +103,13 @@ def print_warnings(remarks: Iterable[Json], healthy_advice: str = "") -> None:
         print(f"warning: {text}", file=sys.stderr)
 
 
-def ask(arguments: argparse.Namespace, volumes: Sequence[Json]) -> bool:
+def ask(arguments: argparse.Namespace, volumes: Sequence[Json], *, is_split: bool = False) -> bool:
     """Ask on a terminal before data is replaced. Returns whether it asked; raises Failed without consent."""
     replaced = [one["Name"] for one in volumes if one["Present"] != "none"]
     if arguments.dry_run or arguments.yes or not replaced or not (sys.stdin and sys.stdin.isatty()):
         return False
-    if not confirm(f"replace the data of {', '.join(replaced)}? [y/N] "):
+    action = "split the group, and replace only" if is_split else "replace"
+    if not confirm(f"{action} the data of {', '.join(replaced)}? [y/N] "):
         raise Failed("nothing was restored")
     return True
 

@@ -488,6 +488,7 @@ class StartVolumeOperation(Command, frozen=True):
     load: bool = False  # verify (feature level 12)
     only_lost: bool = False  # restore, like the next: see ``backups.restore.plans`` (feature level 13)
     despite_kept: bool = False
+    whole_group: bool = False  # restore: the kept copies of all volumes of the group (feature level 14)
 
 
 class QueryVolumes(Command, frozen=True):

@@ -229,6 +229,7 @@ LEVELS: dict[int, Level] = {
             "the return of a failover whose tasks cannot start",
             "the label http.sticky",
             "deployments of only some services of a stack",
+            "restores of the kept copies of a whole volume group, and the former owner of a failover",
         )
     ),
 }

@@ -84,12 +84,14 @@ class RestoreVolumeRequest(_RestoreRequest, frozen=True, kw_only=True):
 
     ``OnlyLost``: refuse to replace healthy data, or to pass over a newer copy (feature level 13).
     ``DespiteKept``: a volume that the swarm has set aside does not count as such a copy.
+    ``Group``: restore the kept copies of all volumes of its group (feature level 14).
     """
 
     node: str | None = None
     backup: str | None = None
     backup_of: str | None = None
     alone: bool | None = None
+    group: bool | None = None
     repository: str | None = None
     secret: str | None = None
     env_secret: str | None = None
@@ -163,6 +165,10 @@ async def parse_restore(backend: Reader, request: Request, wanted: str) -> Start
     body = await _read(backend, request, RestoreVolumeRequest)
     if body.backup and body.backup.startswith(_COPY_PREFIX):
         return _build_copy_restore(backend, wanted, body, body.backup.removeprefix(_COPY_PREFIX))
+    if body.group:
+        raise HttpError(
+            400, "only kept copies are restored as a group: for backups, use swarmctl stack restore"
+        )
     backup_id = parse_backup_id(body.backup)
     backup = _parse_location(body.repository, body.secret, body.env_secret)
     return _build(
@@ -231,7 +237,11 @@ def _build_copy_restore(
         raise HttpError(400, "the field OnlyLost applies to backups, not to a kept copy")
     if not _NAME.fullmatch(copy):
         raise HttpError(400, f"{copy!r} is not the name or number of a kept copy: see swarmctl volume ls")
-    return _build(name, "restore", body, copy=copy, alone=bool(body.alone))
+    if body.group and body.alone:
+        raise HttpError(400, "Group and Alone exclude each other")
+    if body.group and backend.store.feature_level < features.LEVEL_14:  # the leader might ignore it
+        raise Unimplemented(f"restoring the kept copies of a group needs feature level 14: {features.ADVICE}")
+    return _build(name, "restore", body, copy=copy, alone=bool(body.alone), whole_group=bool(body.group))
 
 
 async def parse_prune(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:

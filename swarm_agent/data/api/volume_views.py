@@ -302,6 +302,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     ``Lookup``: of a new volume's earlier backups: due, found, none, failed, or late (found after its start).
     ``NewerCopy``: only of a lost volume; null unless a reachable copy may be newer than its last backup.
     ``Switchover``: only of a volume that switches to a standby before its owner's maintenance.
+    ``Group``: the other volumes that are on the same node as a managed one, and move or fail over with it.
     """
 
     name: str
@@ -316,6 +317,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     replicated: bool = False
     on_drain: str = ""
     lookup: str = ""
+    group: tuple[str, ...] = ()
     standbys: tuple[VolumeStandbyView, ...] = ()
     kept: tuple[KeptCopyView, ...] = ()
     backup: BackupPolicyView | None = None
@@ -455,6 +457,7 @@ def _add_record(
         copies=[replace(c, state="current") if c.node_id == volume.owner else c for c in view.copies],
         warnings=[*view.warnings, *(one.what for one in volume_data.find_in_volume(store, volume))],
         lookup=lookups.get_state(volume),
+        group=tuple(sorted(data_map.list_group(store, volume.id)[1:])),
         owner=volume.hostname,
         owner_id=volume.owner,
         owner_available=not managed.is_lost(store, volume),

@@ -230,6 +230,7 @@ class VolumePlanner:
                 kind="failover",
                 target=target.id,
                 source=volume.owner if may_return else "",
+                former_owner=volume.owner if returns.is_supported(view) else "",
                 snapshot=standby.snapshot,
                 loss=loss,
                 may_lose_more=writes.may_continue(view, member),

@@ -6,6 +6,7 @@ import msgspec
 from msgspec import UNSET
 
 from swarm_agent.core.api.answers import ApiAnswer, Maybe, ReasonView
+from swarm_agent.diagnostics.findings.incidents import Incident
 
 
 class LeftTaskView(ApiAnswer, frozen=True, kw_only=True):
@@ -139,6 +140,7 @@ class FindingsView(ApiAnswer, frozen=True, kw_only=True):
 
 class DiagnosisView(ApiAnswer, frozen=True, kw_only=True):
     findings: list[FindingView]
+    incidents: Maybe[list[Incident]] = UNSET  # the findings that have one cause, as people read them
     muted: list[MutedView]
     nodes: list[str]
     examined: int

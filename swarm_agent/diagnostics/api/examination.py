@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ipaddress
 
 import msgspec
@@ -12,7 +13,7 @@ from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import Examine, TraceRequest
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.data.operations.stack_data import list_spread_stacks
-from swarm_agent.diagnostics.findings import mutes
+from swarm_agent.diagnostics.findings import failovers, incidents, mutes
 from swarm_agent.diagnostics.findings import trace as tracing
 from swarm_agent.diagnostics.findings.findings import Finding
 from swarm_agent.diagnostics.findings.heartbeat_period import list_leftover_period
@@ -32,10 +33,11 @@ async def examine(backend: Leader, command: Examine) -> Response:  # noqa: ARG00
     bad = [(node_id, path) for node_id, path in paths if path.latency is None or not path.large]
     specs = (service.spec for service in backend.store.services.all())
     notes = [*list_spread_stacks(backend.store), *list_exited_workers(backend.store, specs)]
-    notes += list_leftover_period(backend.store)
+    notes += [*list_leftover_period(backend.store), *failovers.list_notes(backend.store)]
     return json_response(
         {
             "Findings": [_finding(one) for one in shown],
+            "Incidents": msgspec.to_builtins(await _fold(backend, shown)),
             "Muted": [{"Finding": _finding(one), "Mute": views.mute(mute)} for one, mute in muted],
             "Nodes": [views.host_name(backend.store, node.id) for node in nodes],
             "Examined": len(examined),
@@ -62,6 +64,14 @@ async def trace(backend: Leader, command: TraceRequest) -> Response:
     client = ipaddress.ip_address(command.client) if command.client else None
     hops = tracing.trace(backend.store, examined, client, command.port)
     return json_response([{"Node": one.node, "Says": one.says, "Ends": one.ends} for one in hops])
+
+
+async def _fold(backend: Leader, found: list[Finding]) -> list[incidents.Incident]:
+    folded = []
+    for incident in incidents.list_incidents(backend.store, found, backend.now()):
+        folded.append(incident)
+        await asyncio.sleep(0)  # many hosts may be down
+    return folded
 
 
 def _finding(one: Finding) -> Json:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_agent.core.manager.audit import AuditEntry
@@ -40,9 +40,16 @@ def describe_change(change: PastChange, hosts: Mapping[str, str]) -> RecentEvent
 
 
 def summarize_events(
-    changes: Sequence[PastChange], audit: Sequence[AuditEntry], hosts: Mapping[str, str], limit: int
+    changes: Sequence[PastChange],
+    audit: Sequence[AuditEntry],
+    hosts: Mapping[str, str],
+    limit: int,
+    explained: Container[str] = (),
 ) -> list[RecentEvent]:
-    """Newest first, like ``changes``. Similar events are merged, so that a crash loop hides nothing else."""
+    """Newest first, like ``changes``. Similar events are merged, so that a crash loop hides nothing else.
+
+    ``explained``: the services whose outage an incident describes. Their events are merged too.
+    """
     keyed: list[tuple[object, RecentEvent]] = []
     for change in changes:
         row = change.after or change.before
@@ -51,7 +58,8 @@ def summarize_events(
                 event = describe_change(change, hosts)
                 keyed.append((event.text, event))
         elif row and change.after and (row.why or row.state not in ("pending", "starting")):
-            keyed.append(((row.service, row.state), describe_change(change, hosts)))
+            subject = "" if row.service in explained else row.service
+            keyed.append(((subject, row.state), describe_change(change, hosts)))
     for entry in reversed(audit[-limit:]):
         for one in entry.changes:
             if one.kind != "node":

@@ -103,6 +103,8 @@ _ENVIRONMENT.globals.update(
     slot=slot,
     build_chart=charts.build_chart,
     find_stack=status.find_stack,
+    fold_findings=status.fold_findings,
+    list_explained=status.list_explained,
 )
 _ENVIRONMENT.filters.update(
     age=age,

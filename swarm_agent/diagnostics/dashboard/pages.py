@@ -11,7 +11,7 @@ from swarm_agent.diagnostics.dashboard import plots
 from swarm_agent.diagnostics.dashboard.details import ServiceStory
 from swarm_agent.diagnostics.dashboard.events import RecentEvent
 from swarm_agent.diagnostics.dashboard.layout import count, filter_rows, render
-from swarm_agent.diagnostics.dashboard.status import is_healthy
+from swarm_agent.diagnostics.dashboard.status import fold_findings, is_healthy
 from swarm_agent.diagnostics.views.overview import NodeFact, ServiceFact, SwarmFacts, TaskFact
 from swarm_agent.diagnostics.views.stats import ResourceStats
 
@@ -187,6 +187,6 @@ def summarize_health(facts: SwarmFacts) -> str:
             f"No leader for {facts.leaderless:.0f} s: changes are blocked, and only tasks without automatic "
             "failover keep running"
         )
-    if problems := sum(one.severity != INFO for one in facts.troubles):
+    if problems := sum(one.severity != INFO for one in fold_findings(facts.troubles, facts)):
         return f"{count(problems, 'problem')} {'needs' if problems == 1 else 'need'} attention"
     return _count_healthy(facts)

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import NamedTuple
+
 from swarm_agent.core.objects.findings import Finding
+from swarm_agent.diagnostics.findings.incidents import Incident
 from swarm_agent.diagnostics.views.overview import NodeFact, ServiceFact, SwarmFacts
 from swarm_agent.diagnostics.views.past import PastNode
 
@@ -60,6 +64,30 @@ def find_stack(finding: Finding, facts: SwarmFacts) -> str:
     if finding.code == "DEPLOYMENT_FAILED":
         return finding.entry.partition(" of stack ")[2]
     return finding.service and next((one.stack for one in facts.services if one.name == finding.service), "")
+
+
+class ShownProblem(NamedTuple):
+    """An entry of a page's problems: an incident with the page's findings about it, or one finding."""
+
+    severity: str
+    incident: Incident | None
+    findings: list[Finding]
+
+
+def fold_findings(findings: Iterable[Finding], facts: SwarmFacts) -> list[ShownProblem]:
+    """Return each cause once, in the order of the findings."""
+    incidents = {key: incident for incident in facts.incidents for key in incident.findings}
+    folded: dict[str, ShownProblem] = {}
+    for one in findings:
+        incident = incidents.get(one.key)
+        entry = ShownProblem((incident or one).severity, incident, [])
+        folded.setdefault((incident or one).key or str(len(folded)), entry).findings.append(one)
+    return list(folded.values())
+
+
+def list_explained(facts: SwarmFacts) -> set[str]:
+    """Return the services whose outage an incident explains, so that their rows need not repeat it."""
+    return {name for incident in facts.incidents for name in incident.down}
 
 
 def get_volume(finding: Finding) -> str:

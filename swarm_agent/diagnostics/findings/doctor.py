@@ -25,17 +25,16 @@ from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.samples import NodeSample
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored import conditions
-from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.records import Network, Node, Service
 from swarm_agent.core.objects.underlay import VXLAN_PORT, WIREGUARD_PORT
 from swarm_agent.core.objects.units import format_bytes
 from swarm_agent.core.objects.wording import join_names
-from swarm_agent.core.store import View, rehearsal
+from swarm_agent.core.store import View
 from swarm_agent.core.store.uniqueness import all_subnets_of
-from swarm_agent.data.map import managed
 from swarm_agent.diagnostics.findings import (
     autoscaling,
     deployments,
+    down_nodes,
     jobs,
     labels,
     managed_volumes,
@@ -209,15 +208,7 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
     if node.departure is not None and node.departure.problem:
         yield finding("DEPARTURE_STUCK", host, "departure", node.departure.problem)
     if node.status.state == NodeState.DOWN:
-        due = managed_volumes.describe_due_failovers(view, node.id, now)
-        wait, removal = f"wait: {due}. Meanwhile, " if due else "", _format_removal(view, node, reference)
-        cause = (
-            "its host was shut down" if node.get_condition(conditions.SHUTTING_DOWN) else node.status.message
-        )
-        which = "the node" if reference == host else f"the node {node.id}, one of several with this name,"
-        what = ": ".join(filter(None, (f"{which} is down", cause)))
-        unlock, since = _format_unlock(view, node), node.status.since
-        yield finding("NODE_DOWN", host, "node", what, since=since, unlock=unlock, wait=wait, removal=removal)
+        yield down_nodes.build_finding(view, node, reference, now)
         if copy := node.get_condition(conditions.DUPLICATE_IDENTITY):  # the refused host may be the only one
             yield finding("NODE_DUPLICATED", host, "identity", copy.message, since=copy.since)
         if node.role == "manager" and view.cluster is not None and view.cluster.next_root is not None:
@@ -235,33 +226,6 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
     if node.description.other_swarm:
         what = f"the engine's built-in swarm mode is {node.description.other_swarm}"
         yield finding("ENGINE_SHARED", host, "engine", what)
-
-
-def _format_unlock(view: View, node: Node) -> str:
-    """Return the first advice for a down manager with autolock, whose agent runs but waits for the key."""
-    if node.role != "manager" or view.cluster is None or not view.cluster.unlock.key:
-        return ""
-    return (
-        f"docker swarm unlock on {name(node)}, because autolock locks a manager that restarts "
-        "(docker swarm unlock-key on another manager prints the key). If it is not locked, "
-    )
-
-
-def _format_removal(view: View, node: Node, reference: str) -> str:
-    """Return how to recover the data of a host that is off for good, and remove its node."""
-    if managed.has_level_12(view) and not rehearsal.is_active(view):
-        if node.departure and node.departure.mode == LOST and not node.departure.has_returned:
-            return "and follow its removal with swarmctl node status"
-        return (
-            "and set its swarm_node_state to lost and run the playbook swarm.cluster.site, which recovers "
-            "its volumes from standbys or backups and removes the node. Without Ansible: swarmctl node "
-            f"remove --lost {reference}"
-        )
-    demote = f"docker node demote {reference}, then " if node.role == "manager" else ""
-    return (
-        "recover its volumes (from backups: swarmctl stack restore STACK --lost --force), and then: "
-        f"{demote}docker node rm {reference}"
-    )
 
 
 def _certificate(view: View, node: Node, now: int) -> Iterator[Finding]:

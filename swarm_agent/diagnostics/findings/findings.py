@@ -47,10 +47,8 @@ CODES: Final[dict[str, Code]] = {
     "NODE_DOWN": Code(
         CRITICAL,
         "The node is down; its tasks are rescheduled, or wait for their data",
-        "its tasks are rescheduled on other nodes, if they have capacity; a task with a volume there may "
-        "wait for the node, or start elsewhere without its data (swarmctl why SERVICE shows which)",
-        "{unlock}{wait}on {node}: systemctl status docker swarm-agent; if the host is permanently lost, "
-        "switch it off, {removal}",
+        "its tasks are replaced on other nodes, but a task with a volume there may have to wait for its data",
+        "start {node}, or if it runs, check there: systemctl status swarm-agent",
     ),
     "DEPARTURE_STUCK": Code(
         WARNING,
@@ -61,8 +59,8 @@ CODES: Final[dict[str, Code]] = {
     "NODE_SILENT": Code(
         WARNING,
         "It did not respond to `swarmctl doctor` within 4 s, or 50 s on a slow host",
-        "its network state is unknown, and its tasks may soon be rescheduled",
-        "on {node}: systemctl status swarm-agent; journalctl -u swarm-agent",
+        "if its host is off, its tasks are down, although they count as running until the node is marked down",
+        "check that {node} runs, and there: systemctl status swarm-agent",
         examined=True,
     ),
     "FEATURE_FAILED": Code(
@@ -587,12 +585,8 @@ CODES: Final[dict[str, Code]] = {
     "VOLUME_COPY_DIVERGED": Code(
         WARNING,
         "A kept copy has writes that a failover or a later restore gave up",
-        "the volume continues without the last writes before the failover or restore, and copies are never merged",
-        "on {holder}, copy it, because a database cannot start read-only: docker run --rm -v {copy}:/kept:ro "
-        "-v NEW:/new --user 0 --entrypoint cp IMAGE -a /kept/. /new; export what you need from NEW, and then "
-        "delete the kept copies there: swarmctl volume prune {name} --node {holder} --force. Or return to "
-        "it with swarmctl volume restore {name} --copy {copy} --node {holder}, and do not prune: all writes "
-        "since it was replaced are then only in a kept copy",
+        "the current data lacks those writes, and the copies are never merged",
+        "to recover the writes, see swarmctl help VOLUME_COPY_DIVERGED",
     ),
     "VOLUME_DATA_OUTSIDE": Code(
         WARNING,

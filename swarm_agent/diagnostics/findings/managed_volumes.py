@@ -30,14 +30,8 @@ from swarm_agent.core.store import View, rehearsal
 from swarm_agent.data.failover import leasing, owners, standby_needs
 from swarm_agent.data.map import data_map, managed, other_copies
 from swarm_agent.data.operations import advice, operations
+from swarm_agent.diagnostics.findings import failovers
 from swarm_agent.diagnostics.findings.findings import CODES, Finding, finding
-
-_AHEAD = (
-    "the managers' state is older than this snapshot, as after a restore of a manager's disk. If the "
-    "volume lacks data, return to the snapshot, which keeps the present data as a copy: "
-    "swarmctl volume restore {name} --copy {copy} --node {holder}. Otherwise delete the kept copies there: "
-    "swarmctl volume prune {name} --node {holder} --force"
-)
 
 
 class ReplicationGap(NamedTuple):
@@ -135,7 +129,7 @@ def list_group_gaps(
     """Return what keeps volumes that are replicated together from a failover, each cause once."""
     gaps = [gap for volume in members for gap in _list_replication_gaps(view, volume, policy, now)]
     if unleased := next(filter(None, (leasing.describe_unleased(view, volume) for volume in members)), ""):
-        gaps.append(ReplicationGap(f"it cannot fail over by itself: {unleased}"))
+        gaps.append(ReplicationGap(f"it cannot fail over by itself, as {unleased}"))
     managers = standby_needs.count_managers(view.nodes.all())
     if policy.group and policy.failover == "auto" and managers < standby_needs.MANAGERS:
         text = f"a failover needs {standby_needs.MANAGERS} managers, and the swarm has {managers}"
@@ -202,11 +196,8 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     yield from () if rehearsal.is_active(view) else _list_backup_problems(view, volume, now)
     if text := _find_stuck_installation(view, volume, now):
         yield "VOLUME_OPERATION_STUCK", text
-    if diverged := _list_diverged(view, volume):
-        where = ", ".join(
-            f"{c.name or f'snapshot {c.id}'} on {managed.get_hostname(view, c.node_id)}" for c in diverged
-        )
-        yield "VOLUME_COPY_DIVERGED", f"a kept copy may have writes that {name} lacks: {where}"
+    if diverged := list_diverged(view, volume):
+        yield "VOLUME_COPY_DIVERGED", _describe_diverged(view, volume, diverged)
     if volume.lost_at:
         if data_map.is_pinned(view, volume):
             yield (
@@ -270,7 +261,7 @@ def find_pool_problems(view: View, node: Node) -> Iterator[Finding]:
     yield finding("VOLUME_POOL_UNUSABLE", node.description.hostname, "volume pool", text, severity=severity)
 
 
-def _list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:
+def list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     diverged = [
         c for c in volume.copies if c.reason == "diverged" and has_copy(view.nodes.get(c.node_id), c.name)
     ]
@@ -282,17 +273,26 @@ def _list_diverged(view: View, volume: ManagedVolume) -> list[KeptCopy]:
     return [copy for copy in given_up + ahead if not other_copies.is_absent(view, volume.id, copy)]
 
 
+def _describe_diverged(view: View, volume: ManagedVolume, copies: Sequence[KeptCopy]) -> str:
+    where = ", ".join(
+        f"{c.name or f'snapshot {c.id}'} on {managed.get_hostname(view, c.node_id)}" for c in copies
+    )
+    if past := failovers.find_past(view, volume):
+        return f'volume "{volume.id}" {past.describe()}. A kept copy may have further writes: {where}'
+    if any(copy.is_ahead for copy in copies):
+        return f'a standby has a newer snapshot of volume "{volume.id}" than the managers know of: {where}'
+    return f'a kept copy may have writes that volume "{volume.id}" lacks: {where}'
+
+
 def _format_diverged(view: View, volume: ManagedVolume) -> str:
-    """Return the advice for the newest diverged copy."""
+    """Return the advice for the newest diverged copy. It is the same for all volumes of the group."""
     if volume.lost_at or volume.broken_at:
         return "keep the copy, and first bring the volume back: see swarmctl doctor"
-    copy = max(_list_diverged(view, volume), key=lambda one: one.at)
-    holder = advice.name_node(view, copy.node_id)
-    template = _AHEAD if copy.is_ahead else CODES["VOLUME_COPY_DIVERGED"].do
-    steps = template.format(name=volume.id, copy=copy.id, holder=holder)
-    if not lost_node(view.nodes.get(copy.node_id)):
-        return steps
-    return f"the volume is now on {volume.hostname}. Only if {holder} returns: {steps}"
+    copy = max(list_diverged(view, volume), key=lambda one: one.at)
+    if lost_node(view.nodes.get(copy.node_id)):
+        return f"nothing until {managed.get_hostname(view, copy.node_id)} returns with the copy"
+    prune = failovers.format_prune(view, volume.id, copy.node_id)
+    return f"{CODES['VOLUME_COPY_DIVERGED'].do}; to give them up, run {prune} --force"
 
 
 def _find_stuck_installation(view: View, volume: ManagedVolume, now: int) -> str:

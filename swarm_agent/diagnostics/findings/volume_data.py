@@ -125,8 +125,8 @@ def _list_renamed(view: View, service: Service) -> list[str]:
             if name not in own and not exists and managed.is_backed_up(view, user, name):
                 warnings.append(
                     f'volume "{name}" is new, while "{dropped[0]}", which {user.name} has used so far, is no '
-                    f"longer mounted or backed up: to continue with that data, restore the former name, or "
-                    f"replace the new volume's data with the last backup of the former one: "
+                    "longer mounted or backed up. To continue with that data, restore the former name. "
+                    "To replace the new volume's data with the last backup of the former one, run "
                     f"swarmctl volume restore {name} --backup-of {dropped[0]}"
                 )
     return warnings

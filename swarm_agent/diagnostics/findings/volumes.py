@@ -22,8 +22,8 @@ from swarm_agent.diagnostics.findings import labels, volume_data
 from swarm_agent.diagnostics.findings.findings import Finding, finding
 
 _NO_WAY_BACK = (
-    "no node has the earlier data. If a removed host still has it, join that host again; "
-    "to keep this copy: swarmctl volume accept"
+    "no node has the earlier data. If a removed host still has it, join that host again. "
+    "To keep this copy, run swarmctl volume accept"
 )
 
 

@@ -19,6 +19,7 @@ from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task
 from swarm_agent.core.store import Change, Store
 from swarm_agent.core.system.supervision import guard_request
 from swarm_agent.diagnostics.findings import mutes
+from swarm_agent.diagnostics.findings.incidents import Incident, list_incidents
 from swarm_agent.diagnostics.findings.service_state import (
     ServiceState,
     ServiceSummary,
@@ -116,7 +117,7 @@ class TroubleFact(Finding, frozen=True):
 
 class SwarmFacts(Fact, frozen=True):
     """``index``: of the state; ``leaderless``: for how many seconds there has been no leader.
-    ``troubles``: worst first."""
+    ``troubles``: worst first. ``incidents``: those of them that have one cause."""
 
     index: int
     at: int
@@ -126,6 +127,7 @@ class SwarmFacts(Fact, frozen=True):
     troubles: tuple[TroubleFact, ...]
     nodes: tuple[NodeFact, ...]
     services: tuple[ServiceFact, ...]
+    incidents: tuple[Incident, ...] = ()
 
 
 def swarm(store: Store, now: int, leaderless: float, findings: Sequence[Finding] = ()) -> SwarmFacts:
@@ -175,6 +177,7 @@ def taken(
                 services.append(service_fact(store, service, by_service[service.id], now))
             yield
         shown, _ = mutes.apart(findings, store.cluster, now)
+        incidents = yield from _collect_incidents(store, shown, now)
         return SwarmFacts(
             index=index,
             at=now,
@@ -184,9 +187,20 @@ def taken(
             troubles=tuple(TroubleFact(*astuple(one)) for one in shown),
             nodes=tuple(columns),
             services=tuple(services),
+            incidents=incidents,
         )
     finally:
         unwatch()
+
+
+def _collect_incidents(
+    store: Store, findings: Sequence[Finding], now: int
+) -> Generator[None, None, tuple[Incident, ...]]:
+    incidents = []
+    for incident in list_incidents(store, findings, now):
+        incidents.append(incident)
+        yield
+    return tuple(incidents)
 
 
 def node_name(node: Node) -> str:

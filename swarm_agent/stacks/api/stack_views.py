@@ -15,6 +15,7 @@ from swarm_agent.core.objects.spec.specs import (
 )
 from swarm_agent.data.api.volume_views import BackupResultView
 from swarm_agent.diagnostics.api.diagnostic_views import CrashLogView
+from swarm_agent.diagnostics.findings.failovers import FailoverView
 from swarm_agent.diagnostics.findings.service_state import ServiceSummary
 from swarm_agent.diagnostics.views.overview import TaskFact
 from swarm_agent.stacks.compose.builds import ServiceBuild
@@ -250,6 +251,7 @@ class StackView(ApiAnswer, frozen=True, kw_only=True):
     removed: Maybe[bool] = UNSET  # as in the list of stacks
     backups: Maybe[list[DataStoreView]] = UNSET  # once the swarm or the stack uses backups
     standbys: Maybe[StandbyReport] = UNSET  # with x-swarm-standbys or a standby group
+    failovers: Maybe[list[FailoverView]] = UNSET  # until their kept copies are dealt with
     data: Maybe[StackDataView] = UNSET  # if it has any, and the swarm has several nodes
     outcome: Maybe[OutcomeView] = UNSET
 

@@ -32,6 +32,7 @@ from swarm_agent.core.objects.stored.records import Config, Network, Secret, Ser
 from swarm_agent.core.store import Store
 from swarm_agent.data.api.volume_views import describe_stores
 from swarm_agent.data.operations.stack_data import describe_data
+from swarm_agent.diagnostics.findings.failovers import show_failovers
 from swarm_agent.stacks.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.stacks.api.preparation.steps import StackPreparation
 from swarm_agent.stacks.api.progress import describe_change, describe_results, describe_services
@@ -309,6 +310,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
         "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
         **({"Backups": stores} if (stores := describe_stores(store, wanted, now or store.now)) else {}),
         **standbys.describe(standbys.build_report(store, services, now or store.now)),
+        **({"Failovers": msgspec.to_builtins(past)} if (past := show_failovers(store, wanted)) else {}),
         **describe_data(store, wanted),
         "Drift": _drift(store, stack, services) if stack is not None else [],
         **_mark_removed(store, wanted),

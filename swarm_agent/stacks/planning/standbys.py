@@ -23,6 +23,7 @@ from swarm_agent.core.objects.spec.data_peers import PEERS_LABEL, find_peers
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
 from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import list_binds
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
@@ -31,19 +32,24 @@ from swarm_agent.data.failover import stack_standbys, standby_needs
 from swarm_agent.data.failover.standby_needs import ProtectedGroup, join_hosts
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import advice
+from swarm_agent.diagnostics.findings import failovers
 from swarm_agent.diagnostics.findings.managed_volumes import is_broken, list_group_gaps
 
 _MAX_GROUPS = 100  # in a report; each replica may have its own
 
 
 class StandbyGroupState(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """Volumes that fail over together. ``State``: current, waiting or unprotected. ``Text``: one line."""
+    """Volumes that fail over together. ``State``: current, waiting or unprotected. ``Text``: one line.
+
+    ``Waiting``: the services that wait for the failover which ``Text`` describes.
+    """
 
     volumes: list[str]
     node: str
     standbys: list[str]  # the host names of those that could take over
     state: str
     text: str
+    waiting: list[str] = []
 
 
 class StandbyReport(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -147,10 +153,12 @@ def _describe_group(view: View, group: ProtectedGroup, now: int) -> StandbyGroup
     current = managed.list_current_standbys(view, records[0]) if records else []
     hosts = [managed.get_hostname(view, standby.node_id) for standby in current]
     gaps = list_group_gaps(view, records, group.policy, now)
-    if lost := [volume for volume in records if volume.lost_at or is_broken(view, volume)]:
-        due = advice.describe_due_failover(view, lost[0], now)
-        remedy = f"wait, because {due}" if due else "see swarmctl doctor"
-        state, text = "unprotected", f"the data is unavailable: {remedy}"
+    waiting: list[str] = []
+    if any(volume.lost_at or is_broken(view, volume) for volume in records):
+        remedy = _describe_failover(view, records, now)
+        waiting = sorted({u.service.spec.name or "" for u in data_map.list_group_users(view, group.volumes)})
+        waiting = waiting if remedy else []
+        state, text = "unprotected", f"the data is unavailable; {remedy or 'see swarmctl doctor'}"
     elif lasting := [gap.text for gap in gaps if not gap.is_first]:
         state, text = "unprotected", f"NOT protected: {'; '.join(lasting)}"
     elif sum(volume.replicated for volume in records) < len(group.volumes):
@@ -165,7 +173,17 @@ def _describe_group(view: View, group: ProtectedGroup, now: int) -> StandbyGroup
             f"standby {h} is current, {age} s behind" for h, age in zip(hosts, ages, strict=True)
         )
     text = f"{join_names(group.volumes)}{f' on {host}' if host else ''}: {text}"
-    return StandbyGroupState(volumes=group.volumes, node=host, standbys=hosts, state=state, text=text)
+    return StandbyGroupState(
+        volumes=group.volumes, node=host, standbys=hosts, state=state, text=text, waiting=waiting
+    )
+
+
+def _describe_failover(view: View, group: Sequence[ManagedVolume], now: int) -> str:
+    """Return when an unavailable group fails over, or the command for that; "" without a standby."""
+    if due := failovers.find_due(view, group, now):
+        return f"it {due.describe()}"
+    volume = failovers.find_promotable(view, group)
+    return advice.format_recovery(view, volume, now) if volume else ""
 
 
 def _list_price(group: ProtectedGroup) -> Iterator[str]:

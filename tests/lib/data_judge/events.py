@@ -199,8 +199,8 @@ class Player:
 
     def _declare_lost(self, hosts: list[str]) -> None:
         def is_advised() -> bool:
-            text = str(self.operator.read_findings("NODE_DOWN"))
-            return all(f"swarmctl node remove --lost {host}" in text for host in hosts)
+            advised = {one["Node"] for one in self.site.list_findings() if "help NODE_DOWN" in one["Do"]}
+            return advised >= set(hosts) and "node remove --lost" in self.site.run("help NODE_DOWN").text
 
         for host in hosts:
             self.site.sim.run(self.cluster[host].power_cut())

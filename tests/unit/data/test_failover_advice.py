@@ -11,7 +11,7 @@ from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.departure_records import LOST, Departure
 from swarm_agent.data.departures.plan import plan_departures
 from swarm_agent.data.operations import stack_data
-from swarm_agent.diagnostics.findings import doctor, managed_volumes
+from swarm_agent.diagnostics.findings import doctor, failovers, managed_volumes
 from swarm_agent.stacks.planning import standbys
 from tests.unit.data.test_managed_volumes import REPLICATED, ManagedSwarm
 
@@ -59,12 +59,13 @@ def test_advice_is_to_wait_until_the_failover_begins(swarm):
     time = datetime.fromtimestamp(swarm.now // SECOND + 120, UTC).strftime("%FT%TZ")
     swarm.advance(119)
     node, volume = read_advice(swarm)
-    assert node.do.startswith(f"wait: for data, the automatic failover begins at {time}. ")
+    assert node.do.startswith(f"wait: for data, the automatic failover begins at {time}; ")
     assert volume.do == f"wait: the automatic failover begins at {time}"
     assert f"it fails over automatically at {time}" in volume.what
-    assert read_state(swarm).endswith(f"wait, because the automatic failover begins at {time}")
+    assert "it fails over to n2 in 1s, and loses up to " in read_state(swarm)
     swarm.advance(1)
     assert read_advice(swarm)[1].do == "wait: the automatic failover is in progress"
+    assert "it fails over to n2 now, " in read_state(swarm)
 
 
 @pytest.mark.parametrize("cause", ["max-loss", "refused: node n2 has no btrfs pool"])
@@ -79,16 +80,12 @@ def test_failover_that_will_not_happen_is_not_awaited(swarm, cause):
     assert "swarmctl why" not in volume.do
 
 
-@pytest.mark.parametrize(
-    ("level", "command"), [(12, "swarmctl node remove --lost n1"), (11, "docker node rm n1")]
-)
-def test_advice_for_a_lost_host_suits_the_feature_level(level, command):
-    swarm = ManagedSwarm(level=level)
+def test_advice_for_a_lost_host_is_to_start_it():
+    swarm = ManagedSwarm(level=12)
     swarm.start(REPLICATED)
     lose_owner(swarm)
     advice = read_advice(swarm)[0].do
-    assert (advice.startswith("on n1: "), advice.endswith(command)) == (True, True)
-    assert ("swarm_node_state" in advice, "stack restore" in advice) == (level == 12, level < 12)
+    assert (advice.startswith("start n1"), advice.endswith("swarmctl help NODE_DOWN")) == (True, True)
 
 
 def test_advice_for_a_diverged_copy_names_it_and_its_node(swarm):
@@ -98,8 +95,8 @@ def test_advice_for_a_diverged_copy_names_it_and_its_node(swarm):
     swarm.change("n1", state=NodeState.READY)
     found = {one.code: one for one in managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)}
     advice = found["VOLUME_COPY_DIVERGED"].do
-    assert "swarmctl volume prune data --node n1 --force" in advice
-    assert "swarmctl volume restore data --copy data --node n1," in advice
+    assert advice.startswith("to recover the writes, see swarmctl help VOLUME_COPY_DIVERGED")
+    assert advice.endswith("swarmctl volume prune data --node n1 --force")
 
 
 def test_advice_for_a_copy_on_a_dead_node_names_the_new_owner(swarm):
@@ -107,7 +104,16 @@ def test_advice_for_a_copy_on_a_dead_node_names_the_new_owner(swarm):
     swarm.advance(120)
     swarm.complete()
     found = {one.code: one for one in managed_volumes.find_problems(swarm.store, swarm.find(), swarm.now)}
-    assert found["VOLUME_COPY_DIVERGED"].do.startswith("the volume is now on n2. Only if n1 returns: ")
+    assert "failed over from n1 to n2 at " in found["VOLUME_COPY_DIVERGED"].what
+    assert found["VOLUME_COPY_DIVERGED"].do == "nothing until n1 returns with the copy"
+
+
+def test_failover_that_an_earlier_release_recorded_names_both_nodes(swarm):
+    lose_owner(swarm)
+    swarm.advance(120)
+    swarm.complete()
+    assert not swarm.volume.results["failover"].former_owner
+    assert failovers.find_past(swarm.store, swarm.volume).describe().startswith("failed over from n1 to n2")
 
 
 def promote(swarm, *names):

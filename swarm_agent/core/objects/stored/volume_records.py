@@ -180,6 +180,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     load: DumpLoad | None = None  # verify (feature level 12)
     removed_keys: int | None = None  # rekey: of earlier passwords; None: unknown (feature level 10)
     loss: int = 0  # failover: the period whose writes may be missing
+    former_owner: str = ""  # failover: a node id (feature level 14)
     may_lose_more: bool = False  # failover: no lease ends the writers of a cut-off owner (feature level 13)
     size: int = 0  # bytes in the first pass
     source: str = ""  # move (level 6), failover (level 14): the node to return to if the task cannot start

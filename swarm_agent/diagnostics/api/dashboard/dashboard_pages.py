@@ -31,6 +31,7 @@ from swarm_agent.diagnostics.api.dashboard.serving import (
 from swarm_agent.diagnostics.dashboard import details, operations, pages
 from swarm_agent.diagnostics.dashboard.events import summarize_events
 from swarm_agent.diagnostics.dashboard.layout import get_access, render
+from swarm_agent.diagnostics.dashboard.status import list_explained
 from swarm_agent.diagnostics.findings.explain import history
 from swarm_agent.diagnostics.findings.service_state import classify_service, find_culprit
 from swarm_agent.diagnostics.views.overview import SwarmFacts
@@ -44,7 +45,7 @@ async def overview(backend: Reader, request: Request, facts: SwarmFacts) -> Resp
         return await show_topic(topic, facts)
     changes = scoped_parts.read_past(backend).until(backend.now(), RECENT_CHANGES)
     hosts = {node.id: node.name for node in facts.nodes}
-    events = summarize_events(changes, backend.audited(), hosts, pages.OVERVIEW_ROWS)
+    events = summarize_events(changes, backend.audited(), hosts, pages.OVERVIEW_ROWS, list_explained(facts))
     ids = [ALL_TASKS] if get_access(facts).sees_all_stacks else [one.id for one in facts.services]
     usage = await fetch_resources(backend, *ids)
     return headed(await asyncio.to_thread(pages.render_overview, facts, usage, events))

@@ -86,15 +86,16 @@ def _build_row(
     measured = [sizes.by_copy[key] for copy in main if (key := (volume.name, copy.node_id)) in sizes.by_copy]
     services = sorted({*(name for c in main for name in c.services), *(c.service for c in volume.claims)})
     down = {node.id for node in facts.nodes if node.state == "down"}
+    faults = {one.code for one in problems} - {"VOLUME_COPY_DIVERGED"}  # that is about another copy
     if volume.operation:
         state = "updating"
     elif all(copy.node_id in down for copy in main) or (volume.owner and not volume.owner_available):
         state = "unavailable"
-    elif any(one.code != "DATA_NOT_BACKED_UP" for one in problems):
+    elif faults - {"DATA_NOT_BACKED_UP"}:
         state = "degraded"
     elif not services:
         state = "no service"
-    elif volume.last_backup and not problems:
+    elif volume.last_backup and not faults:
         state = "healthy"
     else:
         state = "never backed up" if volume.backup else "no backup"

@@ -119,7 +119,8 @@ def test_views_show_the_same_findings_in_the_same_order(tmp_path, capsys):
         await create(home)
         home.backend.findings = FindingSet(findings)
         top = "\n".join(screen(await home.get("/swarm-agent/overview"), TopView(), [], 120, 24))
-        assert list_shown(top) == list_shown(await read(home, "")) == list(findings)
+        assert list_shown(top) == [findings[0], findings[2]]  # it has no room to unfold a cause
+        assert list_shown(await read(home, "")) == list(findings)
         output = await swarmctl(home, capsys, "why", "web")
         assert list_shown(output) == list_shown(await read(home, "services/web")) == list(findings[:2])
         assert output.count("the engine is stopped") == 1

@@ -358,11 +358,11 @@ def test_last_clock_of_a_silent_node_is_not_compared():
 
 
 def test_commands_name_the_id_of_a_node_whose_name_is_ambiguous():
-    assert told(DOWN)[0].do.endswith("docker node demote h2, then docker node rm h2")
+    assert told(DOWN)[0].do.endswith("swarmctl help NODE_DOWN")
     rebuilt = replace(NODES[1], id="n4", number=4)
     down = told(DOWN, rebuilt, examined=None)[0]
     assert "the node n2, one of several with this name, is down" in down.what
-    assert down.do.endswith("docker node demote n2, then docker node rm n2")
+    assert down.do.endswith("and use the id n2")
 
 
 def test_versions_are_listed_from_the_oldest() -> None:

@@ -57,7 +57,7 @@ def test_lost_host_is_reported_once_after_45_seconds_and_resolved_after_30(line)
     assert line.run(45, DOWN) == []
     (message,) = line.run(5, DOWN)
     assert (message.kind, message.title) == ("failure", "Critical: w1: the node is down")
-    assert "Fix: on w1: systemctl status docker swarm-agent" in message.body
+    assert "Fix: start w1" in message.body
     assert "\nManual: swarmctl help NODE_DOWN" in message.body
     assert message.body.endswith("\n\nSwarm, 2027-01-15 08:00:50 UTC")
     assert line.run(7200, DOWN) + line.run(30) == []

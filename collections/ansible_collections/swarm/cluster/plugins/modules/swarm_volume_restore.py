@@ -148,6 +148,7 @@ JOINT_LEVEL = 12  # the feature level that restores a stack in one operation
 PLANNING_LEVEL = 13  # the feature level whose leader plans restores
 # What follows the leader's message, by its code. Without name, replace would apply to all healthy volumes.
 AFTER_WARNING = {
+    "split": "; to keep the group together, restore without node, and then use swarm_volume_move",
     "healthy": "; without replace=true, only what is lost is restored",
     "newer-copy": ". The restore keeps that copy: see swarmctl volume ls",
 }
@@ -207,7 +208,8 @@ def prepare(volumes: _volumes.VolumeClient, name: str) -> Request | None:
     plan = volumes.client.call("POST", f"{_volumes.build_path(name)}/restore-plan", body=body)
     refusal = plan["Refusal"] or (plan["BackupProblem"] if volumes.module.check_mode else None)
     if refusal is None:
-        return Request(body, plan["Warnings"])
+        split = plan.get("Split") if params["name"] else None  # otherwise the rest of the group follows
+        return Request(body, [*plan["Warnings"], *filter(None, [split])])
     if refusal["Code"] == "healthy":
         return None
     advice = AFTER_REFUSAL.get(refusal["Code"], "").format(

@@ -1,0 +1,87 @@
+"""Warns before a command takes only a part of a volume group, and asks for consent on a terminal."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from typing import NamedTuple
+from urllib.parse import quote
+
+from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.terminal import confirm, plain
+from swarm_agent.core.objects.json_types import Json
+
+TOO_OLD = "this agent does not know --group: upgrade it, or repeat the command for each volume"
+
+
+class ListedGroup(NamedTuple):
+    """A volume and the others of its group, as the API lists them. ``volume`` is empty if it is unknown."""
+
+    volume: Json
+    others: list[Json]
+
+
+def load_group(path: str, name: str) -> ListedGroup:
+    volumes = {one["Name"]: one for one in call(path, "GET", "/swarm-agent/volumes")}
+    volume = volumes.get(name, {})
+    return ListedGroup(volume, [volumes[other] for other in volume.get("Group", ()) if other in volumes])
+
+
+def list_pruned(path: str, arguments: argparse.Namespace) -> list[str]:
+    """Return the volumes whose kept copies a command deletes. Raises Failed without consent."""
+    name, (volume, others) = arguments.volume, load_group(path, arguments.volume)
+    if arguments.group:
+        if volume and "Group" not in volume:
+            raise Failed(TOO_OLD)
+        return [name, *(one["Name"] for one in others if one["Kept"])]
+    nodes = _list_keepers(volume, force=arguments.force)
+    if nodes and others and arguments.node:
+        nodes &= {_resolve_node(path, arguments.node)}
+    if left := [one["Name"] for one in others if nodes & _list_keepers(one, force=True)]:
+        options = f"{f' --node {arguments.node}' if arguments.node else ''}{' --force' * arguments.force}"
+        _warn(
+            f"this deletes only a part of the group's kept copy, and leaves that of {', '.join(left)}",
+            f"to delete all of it, run swarmctl volume prune {name} --group{options}",
+        )
+        if arguments.force and not arguments.dry_run:  # otherwise the current data has all that is deleted
+            _ask(arguments, f"delete only the kept copy of {name}?", "nothing was deleted")
+    return [name]
+
+
+def check_use(path: str, arguments: argparse.Namespace) -> None:
+    """Warn if ``volume use`` leaves a part of the group on another node. Raises Failed without consent."""
+    name, (volume, others) = arguments.volume, load_group(path, arguments.volume)
+    services = {claim["Service"] for claim in volume.get("Claims", ())}
+    # the other volumes of the same tasks change their node too
+    apart = [
+        o for o in others if o["OwnerAvailable"] and services.isdisjoint(c["Service"] for c in o["Claims"])
+    ]
+    if not apart or (node_id := _resolve_node(path, arguments.node)) == volume["OwnerID"]:
+        return
+    if any((copy["NodeID"], copy["Name"]) == (node_id, name) for copy in volume["Kept"]):
+        command = f"swarmctl volume restore {name} --group --copy {name} --node {arguments.node}"
+        remedy = f"to return the whole group to its copy there, run {command}"
+    else:
+        remedy = f"to move the whole group with its data, run swarmctl volume move {name} {arguments.node}"
+    left = ", ".join(one["Name"] for one in apart)
+    _warn(f"this splits the group of {name}, and leaves {left} on {apart[0]['Owner']}", remedy)
+    _ask(arguments, "split the group?", "nothing was changed")
+
+
+def _list_keepers(volume: Json, *, force: bool) -> set[str]:
+    """Return the ids of the nodes with a kept copy that a prune deletes."""
+    return {one["NodeID"] for one in volume.get("Kept", ()) if force or one["Reason"] != "diverged"}
+
+
+def _resolve_node(path: str, node: str) -> str:
+    return str(call(path, "GET", f"/nodes/{quote(node, safe='')}")["ID"])
+
+
+def _warn(message: str, remedy: str) -> None:
+    print(plain(f"warning: {message}; {remedy}"), file=sys.stderr)
+
+
+def _ask(arguments: argparse.Namespace, question: str, refusal: str) -> None:
+    is_interactive = sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()
+    if is_interactive and not arguments.yes and not confirm(f"{question} [y/N] "):
+        raise Failed(refusal)

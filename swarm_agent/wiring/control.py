@@ -15,6 +15,7 @@ from swarm_agent.data.host_names.controller import HostNameController
 from swarm_agent.data.operations.controllers import VolumeClaimController, VolumeController
 from swarm_agent.data.operations.ownership import ManagedVolumeController
 from swarm_agent.data.placement.host_paths import HostPathFilter
+from swarm_agent.data.placement.slot_claims import VolumeSlotRule
 from swarm_agent.data.placement.upgrade_labels import mark_upgrade
 from swarm_agent.data.placement.volume_rules import VolumeFilter, VolumeHold, VolumeUpdateRule
 from swarm_agent.https.control import http_admission
@@ -30,6 +31,7 @@ CONTROL = ControlExtensions(
     ),
     filters=(RehearsalFilter(), HostPathFilter(), VolumeFilter()),
     task_additions=(replace_refused_revision, mark_upgrade),  # the second depends on the revision
+    slot_rules=(VolumeSlotRule(),),
     task_holds=(VolumeHold(), BackupHold()),
     update_rules=(VolumeUpdateRule(), EarlyFailure()),
     # The core checks ports last in any case. Here, a taken port is reported before an exceeded quota.

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from swarm_agent.core.control.transaction import MAX_WRITES
+from swarm_agent.core.control.budget import MAX_WRITES
 from swarm_agent.core.objects.spec.specs import (
     GenericDiscrete,
     GenericResource,

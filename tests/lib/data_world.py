@@ -1,11 +1,13 @@
 """Records for tests of the map of the data. No controller runs, so each test states all that it needs."""
 
 import contextlib
+from collections.abc import Generator
 
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control.controller import run_all
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects import features
@@ -97,7 +99,8 @@ class DataWorld(ModelCluster):
         """Commit what a function writes in a transaction. Return the delay of its first timer, or None."""
         tx = Transaction(self.store, self.controllers.memory, self.now, self.id)
         tx.view.group("test")
-        function(tx)
+        if isinstance(steps := function(tx), Generator):  # a controller that yields
+            run_all(steps)
         assert all(self.commit(tx.finish()))
         return min((at - self.now for at in tx.wakes.values()), default=None)
 

@@ -181,9 +181,9 @@ class SchedulerFixture:
     def waiting(self) -> list[Task]:
         return [t for t in self.store.tasks.by("node", "") if not t.status.state.terminal]
 
-    def pass_of(self, tasks: list[Task], most: int = 1 << 30) -> tuple[tuple[Group, ...], list[Task]]:
+    def pass_of(self, tasks: list[Task]) -> tuple[tuple[Group, ...], list[Task]]:
         """The writes of one pass over these tasks, and those it left for the next."""
-        p = Transaction(self.store, self.memory, self.now, lambda: new_id(self._rng), most)
+        p = Transaction(self.store, self.memory, self.now, lambda: new_id(self._rng))
         try:
             left = place(p, tasks)
         finally:

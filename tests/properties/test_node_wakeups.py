@@ -5,6 +5,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.control.budget import STEP_COST
 from swarm_agent.core.control.scheduler.rejections import explain
 from swarm_agent.core.control.tasks import live
 from swarm_agent.core.objects.enums import NodeState
@@ -104,4 +105,4 @@ def test_unrelated_label_wakes_no_task():
     cluster.settle()
     change_node(cluster, "n0", "spec", "labels", {"zone": "b"})
     assert cluster.controllers.run(cluster.now) == ()
-    assert cluster.controllers.cost < 4
+    assert cluster.controllers.cost < STEP_COST + 4, "only the node's own key"

@@ -8,6 +8,7 @@ from unittest import mock
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from swarm_agent.core.control.controller import run_all
 from swarm_agent.core.control.orchestrator import jobs
 from swarm_agent.core.control.orchestrator import slot_index as slot_indexes
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex, survey
@@ -51,13 +52,11 @@ def compare(cluster: ModelCluster, service_id: str) -> None:
     service = cluster.store.services.get(service_id)
     assert service is not None
     p = Transaction(cluster.store, cluster.controllers.memory, cluster.now, lambda: "")
-    kept, fresh = survey(p, service), SlotIndex(p, service)
-    assert kept is not None
+    kept, fresh = run_all(survey(p, service)), SlotIndex(p, service)
     assert kept.present == fresh.present
     assert kept.older == fresh.older
     assert kept.waiting == fresh.waiting
-    for count, among in ((2, fresh.older), (3, [slot for slot in fresh.older if int(slot) % 2])):
-        assert kept.first_older(count, among) == sorted(among, key=int)[:count]
+    assert kept.list_older() == sorted(fresh.older)
     assert {n: sorted(t.id for t in ts) for n, ts in kept.open.items()} == {n: sorted(t.id for t in ts) for n, ts in fresh.open.items()}  # fmt: skip
 
 

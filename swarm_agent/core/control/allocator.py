@@ -43,6 +43,7 @@ from swarm_agent.core.store.uniqueness import subnets_of
 # Docker Swarm counts from 4096 on the same UDP port: no number means two networks.
 FIRST_VNI, LAST_VNI = 1 << 23, (1 << 24) - 1
 DYNAMIC_PORTS = (30000, 32767)
+MAX_RECLAIMED = 200  # addresses of stopped containers that a full network frees at a time
 
 
 # --- networks ------------------------------------------------------------------------------------------------------
@@ -272,15 +273,12 @@ def _take_address(p: Transaction, network: Network, given: Container[str]) -> st
     try:
         return free_address(p.usage, network, given)
     except Exhausted:
-        for attachment in [a for a in p.view.attachments.all() if a.state == "reclaimable" and a.complete]:
+        stopped = (a for a in p.view.attachments.all() if a.state == "reclaimable" and a.complete)
+        holders = [a for a in stopped if any(part.network_id == network.id for part in a.networks)]
+        for attachment in holders[:MAX_RECLAIMED]:
             left = tuple(part for part in attachment.networks if part.network_id != network.id)
-            if left != attachment.networks:
-                # The container may start before this commits, and keep its address.
-                p.write_unbooked(
-                    attachment, msgspec.structs.replace(attachment, networks=left) if left else None
-                )
-                if p.full:
-                    break
+            # The container may start before this commits, and keep its address.
+            p.write_unbooked(attachment, msgspec.structs.replace(attachment, networks=left) if left else None)
         raise
 
 

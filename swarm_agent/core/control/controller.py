@@ -7,8 +7,8 @@ They live for one term of leadership, and everything they keep in memory can be 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
-from typing import ClassVar, NamedTuple
+from collections.abc import Generator, Iterable
+from typing import ClassVar, NamedTuple, TypeVar
 
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
@@ -26,6 +26,31 @@ class Later(NamedTuple):
 
 
 Wanted = Key | Later
+
+
+class Scanned(NamedTuple):
+    """A step that the controller remembers, so that it need not repeat it even though it wrote nothing."""
+
+    cost: int  # about the number of rows
+
+
+_Result = TypeVar("_Result")
+StepsTo = Generator[Scanned | None, None, _Result]
+Steps = StepsTo[None]
+"""Work that may be too much for one pass. It yields after each slot, where the pass may stop it.
+
+Its key is then reconciled again from the beginning, and the writes so far are committed.
+"""
+
+
+def run_all(steps: StepsTo[_Result]) -> _Result:
+    """Run all steps at once, as a dry run does, and return their result."""
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: _Result = end.value
+        return result
 
 
 class Controller(ABC):
@@ -60,8 +85,8 @@ class Controller(ABC):
         return ()
 
     @abstractmethod
-    def reconcile(self, p: Transaction, key: Key) -> None:
-        """Move the key's object towards its desired state."""
+    def reconcile(self, p: Transaction, key: Key) -> Steps | None:
+        """Move the key's object towards its desired state. Make this a generator if it loops over many rows."""
 
     def subject(self, key: Key) -> Key:
         """What to quarantine if reconciling ``key`` fails with an internal error."""

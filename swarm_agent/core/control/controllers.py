@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from swarm_agent.core.control.allocator import NetworkController
 from swarm_agent.core.control.attachments import AttachmentController
+from swarm_agent.core.control.budget import MAX_WRITES, PassBudget
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.extensions import ControlExtensions
 from swarm_agent.core.control.memory import Memory
@@ -29,7 +30,7 @@ from swarm_agent.core.control.orchestrator.service import (
 )
 from swarm_agent.core.control.scheduler.placement import PlacementController
 from swarm_agent.core.control.tasks import runs_on
-from swarm_agent.core.control.transaction import MAX_WRITES, RESCHEDULE, Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.core.control.work_queue import Quarantine, WorkQueue
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -178,16 +179,17 @@ class Controllers:
         keys = queue.take(MAX_KEYS)
         for controller in self._all:
             controller.begin()
-        p = Transaction(self.store, self.memory, now, self._new_id, self.most)
+        p = Transaction(self.store, self.memory, now, self._new_id)
+        budget = PassBudget(p, self.most)
         p.quarantined = {key.id for key in queue.quarantined if key.kind == KeyKind.SERVICE}
         try:
-            self._reconcile(p, keys)
+            self._reconcile(p, budget, keys)
         except Exception:
             self.failed_key = self._key_at_fault(p.view.key)
             raise
         finally:
             groups = p.finish()
-        self.cost = p.cost
+        self.cost = budget.read_cost
         queue.add_all(p.again)
         for key, at in p.wakes.items():
             queue.at(key, at)
@@ -195,24 +197,18 @@ class Controllers:
             queue.by(key, at)
         return groups
 
-    def _reconcile(self, p: Transaction, keys: list[Key]) -> None:
-        rest = []
-        for key in keys:
+    def _reconcile(self, p: Transaction, budget: PassBudget, keys: list[Key]) -> None:
+        """Reconcile keys until the budget is spent, then place tasks. Unfinished keys are due again."""
+        for key in sorted(keys, key=lambda key: not self._by_kind[key.kind].early):
             controller = self._by_kind[key.kind]
-            if controller.early:
-                self._at = key
-                controller.reconcile(p, key)
-            else:
-                rest.append((key, controller))
-        for key, controller in rest:
-            if p.spent:
-                p.more(key)
-                continue
             self._at = key
-            controller.reconcile(p, key)
+            may_start = controller.early or not budget.is_spent
+            if not (may_start and budget.run(controller.reconcile(p, key))):
+                p.more(key)
         self._at = RESCHEDULE
         for controller in self._all:
             controller.finish(p)
+        self._placement.place_tasks(p, budget)
 
     def _key_at_fault(self, group: str) -> Key | None:
         """What to quarantine after an exception: the subject of the current key, or the service whose writes were being collected."""

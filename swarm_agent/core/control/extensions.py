@@ -27,6 +27,7 @@ class ControlExtensions:
     filters: tuple[PlacementFilter, ...]
     task_additions: tuple[Callable[[Transaction, Service, Task], Task], ...]
     """Each returns a new task as it is to be stored."""
+    slot_rules: tuple[SlotRule, ...]
     task_holds: tuple[TaskHold, ...]
     update_rules: tuple[UpdateRule, ...]
     rollback_checks: tuple[Callable[[View, Service], None], ...]
@@ -44,6 +45,25 @@ class StartDelay(NamedTuple):
 
     text: str
     is_final: bool = False
+
+
+class SlotRule:
+    """Ties the slots of a replicated service to data that outlasts their tasks."""
+
+    def has_data(self, view: View, service_name: str, slot: int) -> bool:
+        """Return whether the slot has data of its own, which must never get two writers."""
+        return False
+
+    def keeps_order(self, service: Service) -> bool:
+        """Return whether slots are added above the highest one, and removed from there."""
+        return False
+
+    def list_used(self, view: View, service: Service) -> list[int]:
+        """Return the slots whose data was in use last. A service that has no slots gets these first."""
+        return []
+
+    def record_scaling(self, tx: Transaction, service: Service, slot: int, *, is_retired: bool) -> None:
+        """Record that a slot is added, or that it is removed while others remain."""
 
 
 class TaskHold:

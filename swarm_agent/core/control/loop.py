@@ -7,9 +7,10 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
 
+from swarm_agent.core.control.budget import MAX_WRITES
 from swarm_agent.core.control.controllers import Controllers
 from swarm_agent.core.control.extensions import ControlExtensions
-from swarm_agent.core.control.transaction import MAX_WRITES, Key
+from swarm_agent.core.control.transaction import Key
 from swarm_agent.core.control.work_queue import Quarantine
 from swarm_agent.core.objects.errors import SwarmError, UserError
 from swarm_agent.core.store import ApplyResult, Change, Group, Store

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 import msgspec
 
 from swarm_agent.core.control.allocator import allocate_network, allocate_service
+from swarm_agent.core.control.controller import run_all
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator.service import reconcile_service
 from swarm_agent.core.control.scheduler.feasibility import local_volumes
@@ -32,7 +33,6 @@ from swarm_agent.core.objects.stored.records import (
 from swarm_agent.core.store import Store
 
 ROUNDS = 40  # at most; a service settles in far fewer
-EVERYTHING = 1 << 30  # no limit on writes
 
 
 class PlanStep(msgspec.Struct, frozen=True):
@@ -57,7 +57,7 @@ def forecast(
 ) -> dict[str, tuple[PlanStep, ...]]:
     """Compare each slot of ``services`` (as they would be stored) before and after; by service id. ``networks``, ``stacks``: those that they use.
     ``memory`` is unchanged when this returns."""
-    p = Transaction(store, memory, now, new_id, most=EVERYTHING)
+    p = Transaction(store, memory, now, new_id)
     try:
         for gone in removed:  # their ports and reservations become free
             for row in (*p.view.tasks.by("service", gone.id), gone):
@@ -120,7 +120,7 @@ def _at_once(service: Service) -> Service:
 
 def _run(p: Transaction, service_id: str) -> None:
     for _ in range(ROUNDS):
-        reconcile_service(p, service_id)
+        run_all(reconcile_service(p, service_id))
         service = p.view.services.get(service_id)
         revision = p.view.revisions.get(service.revision_id) if service is not None else None
         if service is None or revision is None:

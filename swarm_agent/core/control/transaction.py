@@ -47,14 +47,6 @@ class Key(NamedTuple):
 
 
 RESCHEDULE = Key(KeyKind.PENDING, "")
-MAX_WRITES = 200  # approximate rows per pass: one costs about 60 us, placing it as much again; log entries are limited too
-# approximate rows read per pass: a call must not block the loop for more than a few milliseconds
-MAX_COST = 10_000
-SETTLING = 60  # approximate cost of reconciling a slot, in rows read
-WRITING = 100  # approximate cost of creating and placing a task
-LEAST = 50  # minimum number of tasks that a pass may create for a service
-SEARCHING = 4  # approximate cost of filtering and ranking a node
-PLACING = 40  # approximate additional cost per revision whose tasks are placed
 
 
 class Health(NamedTuple):
@@ -67,9 +59,7 @@ class Health(NamedTuple):
 class Transaction:
     """The interface through which controllers read and write during one pass. Does no I/O."""
 
-    def __init__(
-        self, store: Store, memory: Memory, now: int, new_id: Callable[[], str], most: int = MAX_WRITES
-    ) -> None:
+    def __init__(self, store: Store, memory: Memory, now: int, new_id: Callable[[], str]) -> None:
         self.view = PendingView(store)
         self.memory = memory
         self.usage = memory.usage
@@ -79,23 +69,20 @@ class Transaction:
         self.wakes: dict[Key, int] = {}
         self.latest: dict[Key, int] = {}  # by ``wake_by``
         self.again: list[Key] = []
-        self.most = most
-        self.most_cost = MAX_COST * max(1, most // MAX_WRITES)  # scales with ``most``
-        self._charged = 0
-        self._nodes_read_before = self.usage.nodes_read
         self.puts = 0  # number of writes and deletes so far
+        self.changes = 0  # likewise, without writes of unchanged rows
         # ids of services that must not be changed (``work_queue.Quarantine``)
         self.quarantined: Collection[str] = ()
         self.unplaced: dict[str, None] = {}  # ids of tasks written by this pass that need a node
-        self._to_place: set[str] = set()  # ids of their revisions
-        self._placing = 0  # approximate additional cost of placing them
+        self.unplaced_revisions: set[str] = set()  # ids of their revisions
+        self.nodes_to_rank = 0  # for placing them, approximately
         self.health: dict[str, Health] = {}  # by service id, computed once per pass
         self.updating: dict[str, set[int | str]] = {}  # by service id, a cache of ``update_budget``
         self.unmet: dict[str, str] = {}  # by revision id, the unmet dependency, computed once per pass
         self.fallbacks: dict[str, str] = {}  # by revision id, the one that runs in its place; likewise
         self.last_join: int | None = None  # the latest ``Node.active_since``, computed once per pass
         self.for_health: list[Key] = []  # keys that wait until more tasks of their service run
-        self._written: set[tuple[type[Record], str]] = set()
+        self.written: set[tuple[type[Record], str]] = set()  # kinds and ids of rows
         # index key of a slot -> ids of its tasks that this pass has written, in order
         self._written_at: dict[tuple[str, int, str], dict[str, None]] = {}
         self._journal: list[tuple[Record | None, Record | None]] = []
@@ -117,8 +104,10 @@ class Transaction:
         """Write a row; ``usage`` reflects it at once."""
         self.puts += 1
         kind = type(row)
-        self._written.add((kind, row.id))
-        self._book(self.view.row(kind, row.id), row)
+        self.written.add((kind, row.id))
+        old = self.view.row(kind, row.id)
+        self.changes += row != old
+        self._book(old, row)
         self.view.put(row)
         if isinstance(row, Task):
             self._note_slot(row)
@@ -131,14 +120,15 @@ class Transaction:
 
     def _is_to_be_placed(self, task: Task) -> None:
         self.unplaced[task.id] = None
-        if task.revision_id not in self._to_place:
-            self._to_place.add(task.revision_id)
+        if task.revision_id not in self.unplaced_revisions:
+            self.unplaced_revisions.add(task.revision_id)
             # the nodes with tasks of the service may have to be ranked again
-            self._placing += PLACING + len(self.usage.hosting.get(task.service_id, ())) * SEARCHING
+            self.nodes_to_rank += len(self.usage.hosting.get(task.service_id, ()))
 
     def delete(self, row: Record) -> None:
         self.puts += 1
-        self._written.add((type(row), row.id))
+        self.written.add((type(row), row.id))
+        self.changes += 1
         self._book(self.view.row(type(row), row.id), None)
         self.view.delete(row)
         if isinstance(row, Task):
@@ -147,7 +137,8 @@ class Transaction:
     def write_unbooked(self, old: Record, new: Record | None) -> None:
         """Replace or delete a row. What this frees stays taken in ``usage`` until the write is committed."""
         self.puts += 1
-        self._written.add((type(old), old.id))
+        self.written.add((type(old), old.id))
+        self.changes += 1
         if new is None:
             self.view.delete(old)
         else:
@@ -180,49 +171,15 @@ class Transaction:
 
     def changed_at(self, task: Task) -> int:
         """When the task was last written, including by this pass."""
-        return self.now if (Task, task.id) in self._written else task.updated_at
+        return self.now if (Task, task.id) in self.written else task.updated_at
 
     def wait_for_health(self, key: Key) -> None:
         """Reconcile ``key`` again when another task of its service runs."""
         self.for_health.append(key)
 
     def more(self, key: Key) -> None:
-        """Continue with ``key`` in the next pass."""
+        """Reconcile ``key`` in the next pass."""
         self.again.append(key)
-
-    def room_for(self, row: Record) -> bool:
-        """Whether this pass may still write ``row``: there is room, or it has already written this row."""
-        return len(self._written) < self.most or (type(row), row.id) in self._written
-
-    def charge(self, rows: int) -> None:
-        """Count rows that were read against ``MAX_COST``."""
-        self._charged += rows
-
-    @property
-    def cost(self) -> int:
-        """The approximate cost of what the pass has read."""
-        return self._charged + (self.usage.nodes_read - self._nodes_read_before) * SEARCHING
-
-    @property
-    def portion(self) -> int:
-        """How many tasks may be created for a service now. Less if the pass has been expensive, but at least ``LEAST``."""
-        left = min(self.most - len(self._written), (self.most_cost - self._done) // WRITING)
-        return min(self.most, max(LEAST, left))
-
-    @property
-    def spent(self) -> bool:
-        """Whether the pass should start nothing new, but only finish what it has started."""
-        return self.full or self._done >= self.most_cost
-
-    @property
-    def _done(self) -> int:
-        """The approximate cost of this pass, including what it still has to place."""
-        return self.cost + self._placing + len(self._written) * WRITING
-
-    @property
-    def full(self) -> bool:
-        """Whether the pass has written as many rows as it may."""
-        return len(self._written) >= self.most
 
     def finish(self) -> tuple[Group, ...]:
         """Undo the tentative changes of ``usage``, and return the writes to propose."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
-from operator import attrgetter
+from operator import attrgetter, length_hint
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from swarm_agent.core.objects.base import Record
@@ -47,15 +47,22 @@ def _only_status(now: Task, stored: Task) -> bool:
     return bool(_BUT_STATUS(now) == _BUT_STATUS(stored))
 
 
+class ReadMeter:
+    """Counts the rows that a view's scans and index queries return."""
+
+    rows_read = 0
+
+
 class _Rows(Generic[R]):
     """One kind of record: ``local`` rows hide those of ``base``; ``gone`` holds the ids of deleted ones.
 
     Local rows are indexed only when an index is queried, because most rows that a pass writes are never looked up again.
     """
 
-    __slots__ = ("_cls", "_indexed", "_late", "base", "gone", "local")
+    __slots__ = ("_cls", "_indexed", "_late", "_meter", "base", "gone", "local")
 
-    def __init__(self, cls: type[R], base: Table[R]) -> None:
+    def __init__(self, cls: type[R], base: Table[R], meter: ReadMeter) -> None:
+        self._meter = meter
         self.base = base
         self.local: dict[str, R] = {}
         self.gone: set[str] = set()
@@ -82,14 +89,17 @@ class _Rows(Generic[R]):
 
     def all(self) -> Iterator[R]:
         hidden = self.local
+        self._meter.rows_read += len(self.base.rows)
         yield from (r for r in self.base.all() if r.id not in hidden and r.id not in self.gone)
         yield from list(hidden.values())
 
     def by(self, index: str, key: Hashable) -> Iterator[R]:
         hidden, gone = self.local, self.gone
+        stored = self.base.by(index, key)
+        self._meter.rows_read += length_hint(stored)
         if not hidden and not gone:
-            return self.base.by(index, key)
-        found = [r for r in self.base.by(index, key) if r.id not in hidden and r.id not in gone]
+            return stored
+        found = [r for r in stored if r.id not in hidden and r.id not in gone]
         if hidden:
             found.extend(self._index().by(index, key))
         return iter(found)
@@ -119,7 +129,10 @@ class PendingView:
 
     def __init__(self, base: Store) -> None:
         self.base = base
-        self._rows: dict[type[Record], _Rows[Any]] = {cls: _Rows(cls, base.tables[cls]) for cls in INDEXES}
+        self.meter = ReadMeter()
+        self._rows: dict[type[Record], _Rows[Any]] = {
+            cls: _Rows(cls, base.tables[cls], self.meter) for cls in INDEXES
+        }
         self._key = ""
         self._owner: dict[tuple[type[Record], str], str] = {}
         self._derived = DerivedValues()

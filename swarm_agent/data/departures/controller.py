@@ -59,7 +59,6 @@ class DepartureController(Controller):
             self._waits.clear()
             return
         p.wake(key, p.now + POLL)
-        p.charge(len(store.volumes) + len(store.volume_claims) + len(store.services))
         plan = plan_departures(store, p.usage, p.now, p.new_id)
         steps = decide_steps(store, plan)
         for transfer in _list_due(plan, steps):

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.controller import PerServiceController, Wanted
+from swarm_agent.core.control.controller import PerServiceController, Steps, Wanted
 from swarm_agent.core.control.tasks import shifted
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.dispatcher.hostnames import get_assigned
@@ -84,13 +84,12 @@ class HostNameController(PerServiceController):
             return self._list_keys(self.store.services.get(subject.id))
         return (subject,) if subject == _UNUSED else ()
 
-    def reconcile(self, p: Transaction, key: Key) -> None:
+    def reconcile(self, p: Transaction, key: Key) -> Steps:
         if key == _UNUSED:
-            _delete_unused(p)
+            yield from _delete_unused(p)
             return
         p.view.group(key.id)
         service, tasks = p.view.services.get(key.id), p.at(key.id, key.slot_key)
-        p.charge(len(tasks))
         last = slots.find_last(tasks)
         if service is None or last is None:
             return
@@ -109,10 +108,9 @@ def _has_volume(tx: Transaction, record: SlotHostName) -> bool:
     return record.data in tx.usage.volumes or tx.view.volumes.get(record.data) is not None
 
 
-def _delete_unused(tx: Transaction) -> None:
+def _delete_unused(tx: Transaction) -> Steps:
     view = tx.view
     view.group(f"{_UNUSED.kind}/")
-    tx.charge(len(view.tables[SlotHostName]))
     hosts = {"", *(node.description.hostname or node.id for node in view.nodes.all())}
     unused = [
         record
@@ -120,7 +118,5 @@ def _delete_unused(tx: Transaction) -> None:
         if record.node not in hosts or (not _has_volume(tx, record) and slots.is_left(view, record))
     ]
     for record in sorted(unused, key=lambda record: (-record.since, record.id))[MAX_UNUSED:]:
-        if tx.full:
-            tx.more(_UNUSED)
-            return
         tx.delete(record)
+        yield None

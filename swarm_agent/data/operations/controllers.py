@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from swarm_agent.core.control import slot_volumes
-from swarm_agent.core.control.controller import Controller, PerServiceController, Wanted
+from swarm_agent.core.control.controller import Controller, PerServiceController, Steps, Wanted
 from swarm_agent.core.control.orchestrator.slot import is_current
 from swarm_agent.core.control.tasks import aim, at_work, draining, invalid_node, make, shifted
 from swarm_agent.core.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
@@ -78,7 +78,6 @@ class VolumeClaimController(PerServiceController):
         p.view.group(key.id)
         service = p.view.services.get(key.id)
         tasks = p.at(key.id, key.slot_key)
-        p.charge(len(tasks))
         if service is not None and not slot_volumes.is_tracked(service):
             for task in filter(at_work, tasks):
                 _set_warning(p, task, {})
@@ -156,26 +155,23 @@ class VolumeController(Controller):
                 names.update(filter(is_seeded, table.keys("volume")))
         return [Key(self.kind, name) for name in sorted(names) if table.has("volume", name)]
 
-    def reconcile(self, p: Transaction, key: Key) -> None:
+    def reconcile(self, p: Transaction, key: Key) -> Steps:
         p.view.group(f"{key.kind}/{key.id}")
         if project_files.reconcile(p, key.id):
             return
         stored = sorted(p.view.volume_claims.by("volume", key.id), key=lambda c: (-c.used_at, c.id))
-        p.charge(len(stored))
         removed = list(
             dict.fromkeys(c.service for c in stored if slot_volumes.find_service(p.view, c) is None)
         )
         for claim in stored:
-            if p.full:
-                p.more(key)
-                return
             fresh = claims.refresh(p.view, claim)
             if fresh is None or claim.service in removed[MAX_REMOVED_SERVICES:] or _is_obsolete(p, claim):
                 p.delete(claim)
-                continue
-            fresh = claims.add_untracked_copies(p.view, fresh, p.usage.volumes.get(key.id, ()))
-            if fresh != claim:
-                p.put(fresh)
+            else:
+                fresh = claims.add_untracked_copies(p.view, fresh, p.usage.volumes.get(key.id, ()))
+                if fresh != claim:
+                    p.put(fresh)
+            yield None
 
 
 def _get_files_state(node: Node | None) -> tuple[object, ...]:

@@ -115,7 +115,6 @@ class ManagedVolumeController(Controller):
         p.view.group(_GROUP)
         volume = p.view.volumes.get(key.id)
         group = operations.list_group(p.view, volume) if volume else []
-        p.charge(len(p.view.volumes) if group else 1)
         if not all(_is_committed(p, v) for v in (volume, *(member for member, _ in group)) if v):
             p.more(key)
             return

@@ -80,5 +80,4 @@ def _find_peer_start(p: Transaction, service: Service) -> int:
         for task in p.view.tasks.by("service", peer.id)
         if at_work(task) and not any(reason.code == "depends-on" for reason in task.reasons)
     ]
-    p.charge(len(starts))
     return max(starts, default=0)

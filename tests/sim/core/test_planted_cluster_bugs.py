@@ -287,7 +287,7 @@ def updates_begin_with_the_first_slot(m: pytest.MonkeyPatch) -> None:
             for n, old in dirty.items()
         }
         with mock.patch.object(seen, "idle", set()):
-            return real(p, service, rules, touched, shown, older, seen)
+            return (yield from real(p, service, rules, touched, shown, older, seen))
 
     m.setattr(update, "_hand_out", hand_out)
 
@@ -362,11 +362,11 @@ def a_slot_of_a_job_is_filled_twice(m: pytest.MonkeyPatch) -> None:
     """A task that waits for its restart delay is taken for none, and nobody minds two."""
     real, hand_over = jobs._fill, slot._hand_over
 
-    def fill(p: Any, service: Service, run: Any) -> None:
+    def fill(p: Any, service: Service, run: Any) -> Any:
         waiting = {t.slot for slot in run.busy for t in p.at(service.id, slot) if t.start_after}
         run.busy -= waiting
         run.open_from = min([*waiting, run.open_from])
-        real(p, service, run)
+        return real(p, service, run)
 
     m.setattr(jobs, "_fill", fill)
     m.setattr(

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.resolve import resolve
+from swarm_agent.core.control.budget import PassBudget
+from swarm_agent.core.control.controller import Steps
 from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.http.server import Response, json_response
@@ -38,12 +40,15 @@ def _decide(backend: Leader, service_id: str, left: dict[str, int | str]) -> tup
     service = resolve(backend.store, Service, service_id)
     p = Transaction(backend.store, backend.controllers.memory, backend.now(), backend.new_id)
     try:
-        for key, slot_key in list(left.items()):
-            if p.full:
-                break
-            p.view.group(key)
-            if not retry_slot(p, service, slot_key):
-                del left[key]
+        PassBudget(p).run(_retry_each(p, service, left))
     finally:
         groups = p.finish()
     return groups
+
+
+def _retry_each(tx: Transaction, service: Service, left: dict[str, int | str]) -> Steps:
+    for key, slot_key in list(left.items()):
+        tx.view.group(key)
+        if not retry_slot(tx, service, slot_key):
+            del left[key]
+        yield None

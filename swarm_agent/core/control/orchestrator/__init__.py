@@ -1,7 +1,13 @@
-"""Decides which tasks a service has, and what happens to each.
+"""Decides which tasks a service has, and what happens to each. ``scheduler`` then chooses their nodes.
 
-``service`` reconciles a service as a whole, with ``slot_index`` as the state of its slots. The other modules handle the modes (``replicated``,
-``global_``, ``jobs``), a single slot (``slot``, ``restart``), updates (``update``, ``update_progress``), replacements on other nodes (``drain``,
-``rebalance``), dependencies between services (``dependencies``), nodes that shrank or are gone (``node``, ``constraint_enforcer``), new versions of secrets and
-configs (``content_rollout``), and history (``task_reaper``). Nodes and addresses are chosen later, by ``control.scheduler``.
+Start with ``service.reconcile_service``, which calls the others in this order:
+
+- ``slot_index`` finds the slots that need a decision.
+- ``slot`` replaces a task that has ended (``restart``), and starts a prepared one (``dependencies``).
+- ``replicated``, ``global_`` and ``jobs`` create and remove slots, according to the service's mode.
+- ``update`` replaces the tasks of older revisions.
+- ``task_reaper`` deletes old tasks and revisions.
+
+Other controllers move tasks (``drain``, ``rebalance``), handle nodes that have shrunk or are gone (``node``),
+and roll out new versions of secrets and configs (``content_rollout``).
 """

@@ -154,7 +154,6 @@ def reap_contents(p: Transaction, owner_id: str) -> None:
         [KEPT_VERSIONS, *(rule.count_versions(p.view, owner_id) for rule in p.extensions.retention_rules)]
     )
     spare = found if gone else found[:-kept]
-    p.charge(len(p.view.revisions))
     states = (
         state for stack in p.view.stacks.all() for one in stack.deployments for state in one.list_states()
     )

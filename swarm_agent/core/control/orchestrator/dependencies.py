@@ -34,15 +34,7 @@ def waits(p: Transaction, service: Service, task: Task) -> str:
     found = p.unmet.get(task.revision_id)
     if found is None:
         found = p.unmet[task.revision_id] = unmet(p.view, service, task.revision_id)
-        _charge(p, service)
     return found
-
-
-def _charge(p: Transaction, service: Service) -> None:
-    for wanted in options(service.spec.labels).depends_on:
-        other = named_service(p.view, service, wanted.service)
-        if other is not None:
-            p.charge(p.view.tasks.base.count("service", other.id))
 
 
 def unmet(view: View, service: Service, revision_id: str = "") -> str:
@@ -200,7 +192,6 @@ def has_older_task(view: View, service: Service) -> bool:
 
 def _find_fallback(p: Transaction, service: Service) -> str:
     view = p.view
-    _charge(p, service)
     status = service.update_status
     if status is not None and status.awaits_volume and not has_older_task(view, service):
         return ""  # nothing serves, and the earlier revision lacks the volume too
@@ -212,7 +203,6 @@ def _find_fallback(p: Transaction, service: Service) -> str:
     if not (waiting or p.now < get_settle_time(view, service, p.now)) or not _is_gated(view, service):
         return ""
     tasks = list(view.tasks.by("service", service.id))
-    p.charge(len(tasks))
     ran = {task.revision_id for task in tasks if _has_run(task)}
     serving = Counter(task.revision_id for task in tasks if live(task))
     best = max(

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from swarm_agent.core.control import impairment
-from swarm_agent.core.control.controller import Controller, Wanted
+from swarm_agent.core.control.controller import Controller, Steps, Wanted
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator.recovery import carry_recovery
 from swarm_agent.core.control.orchestrator.restart import carry_failures, delay, ended_at
@@ -88,11 +88,11 @@ class DrainController(Controller):
             return self.everything()
         return super().again(subject)
 
-    def reconcile(self, p: Transaction, key: Key) -> None:
+    def reconcile(self, p: Transaction, key: Key) -> Steps:
         p.view.group(key.id)
         _expire_reboot(p, key)
-        evacuate(p, key.id)
-        drain(p, key.id)
+        yield from evacuate(p, key.id)
+        yield from drain(p, key.id)
 
 
 def _expire_reboot(p: Transaction, key: Key) -> None:
@@ -106,22 +106,18 @@ def _expire_reboot(p: Transaction, key: Key) -> None:
         p.put(replace(node, description=replace(node.description, conditions=(), trouble="")))
 
 
-def evacuate(p: Transaction, node_id: str) -> None:
+def evacuate(p: Transaction, node_id: str) -> Steps:
     """Reassign the unstarted tasks of an impaired node, and move or stop the others when that is due."""
     node, key = p.view.nodes.get(node_id), Key(KeyKind.DRAIN, node_id)
     shutdown = impairment.is_shutting_down(node)
     if not impairment.is_impaired(node) or not (p.usage.up or shutdown):
         return
     rows = [t for t in p.view.tasks.by("node", node_id) if at_work(t)]
-    p.charge(2 * len(rows))
     moving = sum(_is_starting_elsewhere(p, task) for task in rows)
     for task in sorted(rows, key=lambda t: (t.slot, t.service_id)):
         service = p.view.services.get(task.service_id)
         if service is None or service.id in p.quarantined or (task.preset and not shutdown):
             continue
-        if p.full:
-            p.more(key)
-            return
         p.view.group(service.id)
         started = task.status.state >= TaskState.STARTING
         stays = task.preset or defaults.is_job(service.spec)
@@ -139,6 +135,7 @@ def evacuate(p: Transaction, node_id: str) -> None:
             _reassign(p, service, task)  # the other one serves meanwhile
         elif due is not None and (shutdown or moving < MAX_EVACUATIONS):
             moving += move(p, service, task, impairment.CAUSE, key)
+        yield None
 
 
 def _is_starting_elsewhere(p: Transaction, task: Task) -> bool:
@@ -152,7 +149,6 @@ def _is_starting_elsewhere(p: Transaction, task: Task) -> bool:
 def _is_last_backend(p: Transaction, task: Task) -> bool:
     """Whether the service needs this task until a replacement runs."""
     others = list(p.view.tasks.by("service", task.service_id))
-    p.charge(len(others) // 8)
     staying = (t for t in others if t.ready and not impairment.is_shutting_down(p.view.nodes.get(t.node_id)))
     return task.ready and bool(p.usage.up) and not any(staying)
 
@@ -188,32 +184,34 @@ def _reassign(p: Transaction, service: Service, task: Task) -> None:
     )
 
 
-def drain(p: Transaction, node_id: str) -> None:
+def drain(p: Transaction, node_id: str) -> Steps:
     """Create a replacement for each task on a draining node that has none."""
     node = p.view.nodes.get(node_id)
     if not draining(node):
         return
     rows = [t for t in p.view.tasks.by("node", node_id) if at_work(t)]
-    p.charge(len(rows))
-    leaving: list[Task] = []
-    begun = False
+    leaving: list[tuple[Service, Task]] = []
     for task in sorted(rows, key=lambda t: (t.service_id, t.slot)):
         service = p.view.services.get(task.service_id)
         if service is None or task.preset or defaults.is_job(service.spec) or service.id in p.quarantined:
             continue
         if any(hold.delays_drain(p.view, task, node) for hold in p.extensions.task_holds):
             continue
-        leaving.append(task)
-        if p.full:
-            p.more(Key(KeyKind.DRAIN, node_id))
-            break
-        p.view.group(service.id)
-        if _rests(p, task):
-            _go_on_elsewhere(p, service, task)
-        else:
-            begun = move(p, service, task, "drain", Key(KeyKind.DRAIN, node_id)) or begun
-    for task in leaving if begun else ():
-        p.discount(task)  # also those whose replacements an earlier pass created, or they would count twice
+        leaving.append((service, task))
+    begun = False
+    try:
+        for service, task in leaving:
+            p.view.group(service.id)
+            if _rests(p, task):
+                _go_on_elsewhere(p, service, task)
+            else:
+                begun = move(p, service, task, "drain", Key(KeyKind.DRAIN, node_id)) or begun
+            yield None
+    finally:  # also if the pass stops early, because it still places the replacements
+        for _, task in leaving if begun else ():
+            p.discount(
+                task
+            )  # also those whose replacements an earlier pass created, or they would count twice
 
 
 def _rests(p: Transaction, task: Task) -> bool:

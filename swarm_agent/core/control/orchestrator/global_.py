@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator
 
+from swarm_agent.core.control.controller import Steps
 from swarm_agent.core.control.orchestrator.slot import given_up, newest
 from swarm_agent.core.control.tasks import aim, draining, live, lost_node, make, stopped
-from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
@@ -68,16 +69,11 @@ def _has(service: Service, tasks: list[Task]) -> bool:
     return bool(mine) and newest(mine).status.state != TaskState.SHUTDOWN and given_up(service, mine)
 
 
-def reconcile(p: Transaction, service: Service, present: Container[int | str] = ()) -> bool:
-    """Reconcile all nodes of a global service; returns whether anything was written. ``present``: slots that are known to need nothing."""
+def reconcile(p: Transaction, service: Service, present: Container[int | str] = ()) -> Steps:
+    """Reconcile all nodes of a global service. ``present``: slots that are known to need nothing."""
     nodes = list(p.view.nodes.all())
-    p.charge(len(nodes))
-    before = p.puts
     gone = {t.preset for t in p.view.tasks.by("service", service.id)} - {n.id for n in nodes}
     wanting = (n.id for n in nodes if n.id not in present or n.spec.availability != "active")
     for node_id in [*sorted(gone), *wanting]:
-        if p.full:
-            p.more(Key(KeyKind.SERVICE, service.id))
-            break
         fill(p, service, node_id)
-    return p.puts != before
+        yield None

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.core.control.controller import Scanned, Steps
 from swarm_agent.core.control.orchestrator import global_
 from swarm_agent.core.control.orchestrator.slot import given_up, reconcile_tasks
 from swarm_agent.core.control.orchestrator.slot_index import AGAIN, KEPT
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, history_limit, reap_slot
 from swarm_agent.core.control.tasks import aim, at_work, invalid_node, live, make
-from swarm_agent.core.control.transaction import SETTLING, Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -61,7 +62,7 @@ class Run:
             self.open_from = min(self.open_from, slot_key)
 
 
-def reconcile(p: Transaction, service: Service) -> None:
+def reconcile(p: Transaction, service: Service) -> Steps:
     """Start a run that is due, end the tasks of older runs, and create the tasks that the current run still needs."""
     if service.one_off is not None:
         reconcile_tasks(p, service, 0)
@@ -69,19 +70,17 @@ def reconcile(p: Transaction, service: Service) -> None:
         return
     service = _by_the_clock(p, service)
     run = _look(p, service)
-    slot_keys, run.changed = sorted(run.changed), set()
-    for number, slot_key in enumerate(slot_keys):
-        if p.full or (number >= KEPT and p.spent):
-            run.changed.update(slot_keys[number:])
-            p.more(Key(KeyKind.SERVICE, service.id))
-            return
+    is_kept = service.id in p.memory.slots
+    for slot_key in sorted(run.changed):
+        run.changed.discard(slot_key)
         run.note(service, slot_key, _reconcile_slot(p, service, slot_key))
+        yield Scanned(2 * AGAIN) if is_kept else None
     if waits_for_its_time(service):
         return
     if defaults.is_global(service.spec):
-        global_.reconcile(p, service)
+        yield from global_.reconcile(p, service)
     else:
-        _fill(p, service, run)
+        yield from _fill(p, service, run)
 
 
 def _look(p: Transaction, service: Service) -> Run:
@@ -92,7 +91,6 @@ def _look(p: Transaction, service: Service) -> Run:
     if isinstance(known, Run) and known.stamp == stamp:
         return known
     rows = list(p.view.tasks.by("service", service.id))
-    p.charge(len(rows))
     run = Run(stamp, {t.slot_key for t in rows})
     p.memory.slots.pop(service.id, None)
     if len(run.changed) >= KEPT:
@@ -103,7 +101,6 @@ def _look(p: Transaction, service: Service) -> Run:
 def _reconcile_slot(p: Transaction, service: Service, slot_key: int | str) -> list[Task]:
     """Reconcile one slot; returns its tasks of the current run, except those that are being removed."""
     tasks = p.at(service.id, slot_key)
-    p.charge(AGAIN)
     iteration = service.job.iteration if service.job is not None else 0
     before = p.puts
     for task in tasks:
@@ -117,7 +114,6 @@ def _reconcile_slot(p: Transaction, service: Service, slot_key: int | str) -> li
             aim(p, task, TaskState.SHUTDOWN)  # it replaced a task that was thought lost, but has completed
     if any(_to_decide(p, t) for t in mine):
         reconcile_tasks(p, service, slot_key)
-        p.charge(SETTLING)
     if p.puts != before:
         tasks = p.at(service.id, slot_key)
     if 0 <= history_limit(p, service) < len(tasks):
@@ -158,7 +154,7 @@ def _to_decide(p: Transaction, task: Task) -> bool:
     return bool(task.node_id and invalid_node(p.view.nodes.get(task.node_id)))
 
 
-def _fill(p: Transaction, service: Service, run: Run) -> None:
+def _fill(p: Transaction, service: Service, run: Run) -> Steps:
     """Create as many tasks as may run at once, in the lowest slots that are neither complete, busy nor lost."""
     wanted = defaults.job(service.spec)
     complete, busy, lost = run.complete, run.busy, run.lost
@@ -167,12 +163,10 @@ def _fill(p: Transaction, service: Service, run: Run) -> None:
     while room > 0 and run.open_from < wanted.total:
         slot = run.open_from
         if slot not in complete and slot not in busy and slot not in lost:
-            if p.full:
-                p.more(Key(KeyKind.SERVICE, service.id))
-                return
             make(p, service, slot, cause=cause)
             busy.add(slot)
             room -= 1
+            yield None
         run.open_from += 1
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarm_agent.core.control.allocator import allocate_node
-from swarm_agent.core.control.controller import Controller, Wanted
+from swarm_agent.core.control.controller import Controller, Steps, Wanted
 from swarm_agent.core.control.orchestrator.constraint_enforcer import overcommitted
 from swarm_agent.core.control.orchestrator.rebalance import note_join
 from swarm_agent.core.control.orchestrator.slot import evict
@@ -40,14 +40,14 @@ class NodeController(Controller):
             return self.everything() if change.old is None else ()
         return (Key(KeyKind.NODE, change.row.id),)
 
-    def reconcile(self, p: Transaction, key: Key) -> None:
+    def reconcile(self, p: Transaction, key: Key) -> Steps:
         p.view.group(f"{key.kind}/{key.id}")
         node = p.view.nodes.get(key.id)
         if node is not None:
             allocate_node(p, node)
             fit_in(p, node)
-            evict_restricted(p, node)
-            orphan(p, node)
+            yield from evict_restricted(p, node)
+            yield from orphan(p, node)
             note_join(p, p.view.nodes.get(key.id) or node)
             date_faults(p, p.view.nodes.get(key.id) or node)
 
@@ -72,7 +72,6 @@ def fit_in(p: Transaction, node: Node) -> None:
     if not overcommitted(node, use):
         return
     tasks = [t for t in p.view.tasks.by("node", node.id) if at_work(t)]
-    p.charge(len(tasks))
     for task in sorted(tasks, key=lambda t: (t.created_at, t.id), reverse=True):
         revision, service = p.usage.revision(task), p.view.services.get(task.service_id)
         short = overcommitted(node, use)
@@ -89,24 +88,21 @@ def fit_in(p: Transaction, node: Node) -> None:
             evict(p, service, task)
 
 
-def evict_restricted(p: Transaction, node: Node) -> None:
+def evict_restricted(p: Transaction, node: Node) -> Steps:
     """Reject the tasks of restricted stacks on a node without the source guard."""
     if not len(p.view.tables[StackPolicy]) or has_source_guard(node):
         return
     tasks = [t for t in p.view.tasks.by("node", node.id) if at_work(t)]
-    p.charge(len(tasks))
     for task in tasks:
         service = p.view.services.get(task.service_id)
         if service is None or not is_restricted(p.view, task):
             continue
-        if p.full:
-            p.more(Key(KeyKind.NODE, node.id))
-            return
         p.view.group(task.service_id)
         evict(p, service, task)
+        yield None
 
 
-def orphan(p: Transaction, node: Node) -> None:
+def orphan(p: Transaction, node: Node) -> Steps:
     """Set the tasks of a node that has been down for a day to ORPHANED, which frees their addresses."""
     since = node.status.since
     if node.status.state != NodeState.DOWN or not since:
@@ -115,9 +111,7 @@ def orphan(p: Transaction, node: Node) -> None:
         p.wake(Key(KeyKind.NODE, node.id), since + PATIENCE)
         return
     for task in p.view.tasks.by("node", node.id):
-        if p.full:
-            p.more(Key(KeyKind.NODE, node.id))
-            return
         if not task.status.state.terminal:
             p.view.group(task.service_id)
             observe(p, task, TaskState.ORPHANED, "its node has been down for a day")
+            yield None

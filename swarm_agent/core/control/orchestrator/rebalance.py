@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import msgspec
 
-from swarm_agent.core.control.controller import Later, PerServiceController, Wanted
+from swarm_agent.core.control.controller import Later, PerServiceController, Steps, Wanted
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator.drain import move
 from swarm_agent.core.control.orchestrator.update import going, is_limited_per_node
@@ -37,7 +37,6 @@ from swarm_agent.core.store import Change, Store, View
 
 # nanoseconds; wait this long after a change, as a node that has just joined may go away again
 SETTLING = 30 * defaults.SECOND
-EVERYTHING = 1 << 30  # no limit on writes
 MAX_SUGGESTED = 1000  # moves per request; more can be requested afterwards
 TRIES = 3  # nodes of a branch without a worthwhile move after which it counts as even
 
@@ -71,9 +70,9 @@ class RebalanceController(PerServiceController):
             return (Key(KeyKind.REBALANCE, service.id),)
         return ()
 
-    def reconcile(self, p: Transaction, key: Key) -> None:
+    def reconcile(self, p: Transaction, key: Key) -> Steps:
         p.view.group(key.id)
-        rebalance(p, key.id)
+        yield from rebalance(p, key.id)
 
 
 class RebalancePolicyController(PerServiceController):
@@ -183,7 +182,7 @@ def suggest(
     store: Store, memory: Memory, now: int, new_id: Callable[[], str], services: list[Service]
 ) -> tuple[Suggestion, ...]:
     """All worthwhile moves in the current state; changes nothing."""
-    p = Transaction(store, memory, now, new_id, most=EVERYTHING)
+    p = Transaction(store, memory, now, new_id)
     found: list[Suggestion] = []
     try:
         for service in services:
@@ -194,7 +193,7 @@ def suggest(
     return tuple(found)
 
 
-def rebalance(p: Transaction, service_id: str) -> None:
+def rebalance(p: Transaction, service_id: str) -> Steps:
     """Move as many tasks as may move now; stop rebalancing when nothing is left to move."""
     service = p.view.services.get(service_id)
     if service is None or not service.rebalancing:
@@ -206,8 +205,10 @@ def rebalance(p: Transaction, service_id: str) -> None:
         return  # the end of the update triggers this again
     under_way = _under_way(p, service)
     room = service.rebalancing - under_way
-    begun = _moves(p, service, room, pretend=False) if room > 0 else []
-    if not begun and not under_way:
+    for _ in _moves(p, service, room, pretend=False) if room > 0 else ():
+        under_way += 1
+        yield None
+    if not under_way:
         p.put(msgspec.structs.replace(service, rebalancing=0))
         if options(service.spec.labels).rebalance == "continuous" and service.revision_id in p.usage.failed:
             # a node that was avoided because of failures is a candidate again when they no longer count
@@ -251,14 +252,12 @@ def _last_join(p: Transaction) -> int:
     """The latest ``Node.active_since``, computed once per pass."""
     if p.last_join is None:
         nodes = list(p.view.nodes.all())
-        p.charge(len(nodes))
         p.last_join = max((n.active_since for n in nodes), default=0)
     return p.last_join
 
 
 def _under_way(p: Transaction, service: Service) -> int:
     rows = list(p.view.tasks.by("service", service.id))
-    p.charge(len(rows))
     alive = {t.id for t in rows if live(t)}
     return sum(1 for t in rows if live(t) and t.replaces in alive and not t.status.state.terminal)
 
@@ -312,15 +311,14 @@ class _Crowds:
         return path
 
 
-def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> list[Suggestion]:
+def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> Iterator[Suggestion]:
     """Move tasks from the most crowded node to where the scheduler would place them, until no move is worthwhile. Tries a few nodes per branch,
     because the best target also depends on the task's current node. ``pretend``: only collect the moves."""
     revision = p.view.revisions.get(service.revision_id)
     if revision is None:
-        return []
+        return
     p.view.group(service.id)
     rows = [t for t in p.view.tasks.by("service", service.id) if at_work(t)]
-    p.charge(len(rows))
     leaving = {t.replaces for t in rows if t.replaces}
     crowds = _Crowds(p.view, spread_of(revision))
     standing: defaultdict[str, list[Task]] = defaultdict(list)
@@ -340,11 +338,10 @@ def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> lis
             standing[task.node_id].append(task)
     for tasks in standing.values():
         tasks.sort(key=lambda t: t.slot)
-    out: list[Suggestion] = []
+    moved = 0
     failed: set[str] = set()
     tries: Counter[tuple[str, ...]] = Counter()  # by branch
-    # at least one, even if the search alone exceeds the budget of a pass
-    while len(out) < most and not (out and p.spent):
+    while moved < most:
         source = max(
             (
                 n
@@ -354,7 +351,6 @@ def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> lis
             key=lambda n: (crowds.of(n), n),
             default="",
         )
-        p.charge(len(standing))
         if not source or crowds.of(source)[0] < 2:
             break
         task = standing[source][-1]
@@ -368,12 +364,12 @@ def _moves(p: Transaction, service: Service, most: int, *, pretend: bool) -> lis
             p.recount(task)
             continue
         standing[source].pop()
-        out.append(Suggestion(service.id, task.id, task.slot_key, source, target.node_id, text))
+        moved += 1
         crowds.add(source, -1)
         crowds.add(target.node_id, 1)
         if pretend:
             p.delete(task)
-    return out
+        yield Suggestion(service.id, task.id, task.slot_key, source, target.node_id, text)
 
 
 def _is_worse(p: Transaction, service: Service, revision: Revision, source: str, placed: Task) -> bool:

@@ -1,131 +1,110 @@
-"""Replicated services: numbered slots, as many as there are replicas."""
+"""Gives a replicated service as many numbered slots as it has replicas.
+
+A new slot gets the first of these numbers that is free:
+
+1. If the service has no slots at all, those whose data was in use last (``SlotRule``).
+2. Those of idle slots, whose tasks had ended when a client started the service.
+3. The lowest number, or the next one above all others if a ``SlotRule`` keeps the slots in order.
+
+``surplus`` chooses the slots to remove.
+"""
 
 from __future__ import annotations
 
 import itertools
-from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator
 
-from msgspec.structs import replace
-
-from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control.controller import Steps
 from swarm_agent.core.control.impairment import list_writable_mounts
+from swarm_agent.core.control.orchestrator import surplus
 from swarm_agent.core.control.orchestrator.slot import taken
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.core.control.tasks import aim, live, make, stopped
-from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.control.tasks import aim, make, stopped
+from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service
 
 
-def scale(p: Transaction, service: Service, seen: SlotIndex) -> None:
-    """Create or remove slots to match the number of replicas."""
-    wanted = defaults.replicas(service.spec)
-    most = p.portion  # slots created or removed per pass
-    # those that wait have a live task
-    open_taken = seen.waiting.union(
-        s for s in seen.open.keys() - seen.waiting if taken(service, seen.open[s])
-    )
-    have = len(seen.present) + len(seen.older) + len(open_taken)
-    # Slots with kept volumes are added above and removed from above, so the oldest data stays in use.
-    is_ordered = have != wanted and kept_volumes.list_kept(service.spec.name, service.spec.task_template)
-    ordered = sorted(map(int, (*seen.present, *seen.older, *open_taken))) if is_ordered else []
-    idle = _list_idle(service, seen, open_taken)
-    if have < wanted:
-        first = ordered[-1] + 1 if ordered else 1
-        resumed = dict.fromkeys([*(() if have else _list_claimed_slots(p, service)), *idle])
-        free = (
-            n
-            for n in itertools.chain(
-                resumed, (n for n in range(first, first + wanted + have) if n not in resumed)
+def scale(tx: Transaction, service: Service, index: SlotIndex) -> Steps:
+    """Create the missing slots, or remove the surplus ones."""
+    slots = _SlotNumbers(service, index)
+    missing = defaults.replicas(service.spec) - slots.count
+    if missing > 0:
+        yield from _add_slots(tx, service, index, slots, missing)
+    elif missing < 0:
+        chosen = surplus.order_slots(tx, service, index, slots.open_occupied)
+        yield from _remove_slots(tx, service, index, itertools.islice(chosen, -missing))
+    else:
+        yield from _remove_slots(tx, service, index, slots.idle)
+
+
+class _SlotNumbers:
+    """The occupied and the idle slots of a service. Creating this does not visit the settled slots."""
+
+    def __init__(self, service: Service, index: SlotIndex) -> None:
+        self._index = index
+        undecided = index.open.keys() - index.waiting  # a waiting slot has a live task
+        self.open_occupied = index.waiting | {slot for slot in undecided if taken(service, index.open[slot])}
+        self.count = len(index.present) + len(index.older) + len(self.open_occupied)
+        self.idle = {
+            int(slot): None
+            for slot in (sorted(undecided - self.open_occupied) if service.started_at else ())
+            if all(
+                task.desired_state == TaskState.SHUTDOWN and 0 < task.created_at < service.started_at
+                for task in index.open[slot]
             )
-            if n not in seen.present and n not in seen.older and n not in open_taken
-        )
-        if wanted - have > most:
-            p.more(Key(KeyKind.SERVICE, service.id))
-        singleton = options(service.spec.labels).singleton  # earlier tasks must have ended first
-        numbers = list(itertools.islice(free, min(wanted - have, most)))
-        _set_retired(p, service, numbers, retired=False)
-        for number in numbers:
-            waits = singleton or number in idle or _has_stopping_writer(p, service, number)
-            task = make(p, service, number, ready=waits, cause="scale" if have else "create")
-            if number in seen.open:
-                seen.look_again(p, service, [number])
-            else:
-                seen.add(number, task)
-        if wanted - have <= most:
-            _remove_slots(p, service, seen, sorted(idle.keys() - set(numbers)))
-    elif have > wanted:
-        _remove_slots(p, service, seen, ordered[wanted:] or _surplus(seen, open_taken, wanted))
-    elif idle:
-        _remove_slots(p, service, seen, list(idle))
+        }
+
+    def is_free(self, slot: int) -> bool:
+        return not (slot in self._index.present or slot in self._index.older or slot in self.open_occupied)
+
+    def find_highest(self) -> int:
+        return max(map(int, (0, *self._index.present, *self._index.older, *self.open_occupied)))
 
 
-def _list_idle(service: Service, seen: SlotIndex, open_taken: set[int | str]) -> dict[int, None]:
-    """The slots that were stopped or had ended when a client started the service, in order."""
-    if not service.started_at:
-        return {}
-    free = ((slot, seen.open[slot]) for slot in sorted(seen.open.keys() - open_taken))
-    return dict.fromkeys(
-        int(slot)
-        for slot, tasks in free
-        if all(t.desired_state == TaskState.SHUTDOWN and 0 < t.created_at < service.started_at for t in tasks)
-    )
+def _add_slots(tx: Transaction, service: Service, index: SlotIndex, slots: _SlotNumbers, count: int) -> Steps:
+    is_singleton = options(service.spec.labels).singleton
+    unused = dict(slots.idle)
+    for slot in itertools.islice(_list_free_numbers(tx, service, slots), count):
+        for rule in tx.extensions.slot_rules:
+            rule.record_scaling(tx, service, slot, is_retired=False)
+        # A task that is only prepared starts once the earlier ones have ended.
+        must_wait = is_singleton or slot in slots.idle or _has_stopping_writer(tx, service, slot)
+        task = make(tx, service, slot, ready=must_wait, cause="scale" if slots.count else "create")
+        if slot in index.open:
+            index.look_again(tx, service, [slot])
+        else:
+            index.add(slot, task)
+        unused.pop(slot, None)
+        yield None
+    yield from _remove_slots(tx, service, index, unused)
 
 
-def _remove_slots(p: Transaction, service: Service, seen: SlotIndex, surplus: Sequence[int | str]) -> None:
-    most = p.portion
-    if len(surplus) > most:
-        p.more(Key(KeyKind.SERVICE, service.id))
-    for slot in surplus[:most]:
-        for task in p.at(service.id, slot):
-            aim(p, task, TaskState.REMOVE)
-    if defaults.replicas(service.spec):
-        _set_retired(p, service, surplus[:most], retired=True)
-    seen.look_again(p, service, surplus[:most])
+def _list_free_numbers(tx: Transaction, service: Service, slots: _SlotNumbers) -> Iterator[int]:
+    rules = tx.extensions.slot_rules
+    with_data = [] if slots.count else [slot for rule in rules for slot in rule.list_used(tx.view, service)]
+    reused = dict.fromkeys([*with_data, *slots.idle])
+    first = slots.find_highest() + 1 if any(rule.keeps_order(service) for rule in rules) else 1
+    others = itertools.filterfalse(reused.__contains__, itertools.count(first))
+    return filter(slots.is_free, itertools.chain(reused, others))
 
 
-def _has_stopping_writer(p: Transaction, service: Service, slot: int) -> bool:
-    """Whether a removed task may still write to its mounts. The scheduler guards claimed volumes."""
-    if any(p.view.volume_claims.by("slot", (service.spec.name, slot))):
+def _has_stopping_writer(tx: Transaction, service: Service, slot: int) -> bool:
+    """Return whether a removed task may still write to its mounts. The scheduler guards a slot's own data."""
+    if any(rule.has_data(tx.view, service.spec.name or "", slot) for rule in tx.extensions.slot_rules):
         return False
-    return any(not stopped(p.view, t) and list_writable_mounts(p.view, t) for t in p.at(service.id, slot))
+    tasks = tx.at(service.id, slot)
+    return any(not stopped(tx.view, task) and list_writable_mounts(tx.view, task) for task in tasks)
 
 
-def _list_claimed_slots(p: Transaction, service: Service) -> list[int]:
-    """The slots whose data was last in use. Scaling down can leave gaps in their numbers."""
-    stored = p.view.volume_claims.by("service", service.spec.name)
-    kept = (c for c in stored if c.slot and not c.retired)
-    return sorted({claim.slot for claim in kept if slot_volumes.is_declared(p.view, claim)})
-
-
-def _set_retired(p: Transaction, service: Service, slots: Iterable[int | str], *, retired: bool) -> None:
+def _remove_slots(tx: Transaction, service: Service, index: SlotIndex, slots: Iterable[int]) -> Steps:
     for slot in slots:
-        for claim in list(p.view.volume_claims.by("slot", (service.spec.name, slot))):
-            if claim.retired != retired:
-                p.put(replace(claim, retired=retired))
-
-
-def _surplus(seen: SlotIndex, open_taken: set[int | str], wanted: int) -> list[int | str]:
-    """The slots to remove: on the most crowded nodes first, not running before running, high numbers before low ones (behaviour.md 9.4)."""
-    slots = [
-        (task.status.state != TaskState.RUNNING, slot, task.node_id)
-        for settled in (seen.present, seen.older)
-        for slot, task in settled.items()
-    ]
-    for slot in open_taken:
-        alive = [t for t in seen.open[slot] if live(t)]
-        node_ids = {t.node_id for t in alive}
-        running = any(t.status.state == TaskState.RUNNING for t in alive)
-        slots.append((not running, slot, node_ids.pop() if len(node_ids) == 1 else ""))
-    slots.sort()
-    copies: defaultdict[str, int] = defaultdict(int)
-    ranked = []
-    for order, (_, slot, node_id) in enumerate(slots):
-        ranked.append((copies[node_id] if node_id else 1 << 30, order, slot))
-        copies[node_id] += 1
-    ranked.sort()
-    return [slot for _, _, slot in ranked[wanted:]]
+        for task in tx.at(service.id, slot):
+            aim(tx, task, TaskState.REMOVE)
+        if defaults.replicas(service.spec):  # after a scaling to 0, the same slots return
+            for rule in tx.extensions.slot_rules:
+                rule.record_scaling(tx, service, slot, is_retired=True)
+        index.look_again(tx, service, [slot])
+        yield None

@@ -11,7 +11,7 @@ from swarm_agent.core.control.orchestrator import dependencies, global_
 from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.orchestrator.slot import decisive, given_up, reconcile_tasks
 from swarm_agent.core.control.tasks import live, make
-from swarm_agent.core.control.transaction import SETTLING, Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.images import parse_image
 from swarm_agent.core.objects.labels.options import RESTART_MAX_DELAY
@@ -135,7 +135,6 @@ def retry_slot(p: Transaction, service: Service, slot_key: int | str) -> bool:
         return True
     if not _clear_delays(p, tasks):
         return False
-    p.charge(SETTLING)
     # a task that was rejected while it waited is only now replaced, by one with a delay of its own
     _clear_delays(p, reconcile_tasks(p, service, slot_key))
     return True

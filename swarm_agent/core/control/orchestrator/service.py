@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from swarm_agent.core.control.allocator import allocate
-from swarm_agent.core.control.controller import Controller, Later, PerServiceController, Wanted
+from swarm_agent.core.control.controller import (
+    Controller,
+    Later,
+    PerServiceController,
+    Scanned,
+    Steps,
+    StepsTo,
+    Wanted,
+)
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator import (
     dependencies,
@@ -18,11 +27,11 @@ from swarm_agent.core.control.orchestrator import (
     update_trial,
 )
 from swarm_agent.core.control.orchestrator.slot import is_current, reconcile_tasks
-from swarm_agent.core.control.orchestrator.slot_index import PORTION, survey
+from swarm_agent.core.control.orchestrator.slot_index import PORTION, SlotIndex, survey
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, reap_revisions, reap_slot
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.tasks import aim, at_work, live, make, moved_on, same_for_tasks, shifted
-from swarm_agent.core.control.transaction import SETTLING, Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -61,18 +70,18 @@ class ServiceController(PerServiceController):
             return (Key(KeyKind.SERVICE, change.row.service_id),)
         if defaults.is_job(service.spec):
             if not change.new.status.state.terminal:
-                return ()  # only the end of a task lets another one start; everything else concerns just its slot
+                return ()  # only the end of a task lets another one start
         elif not going(service):
             return ()
         key = Key(KeyKind.SERVICE, service.id)
         tasks = self.store.tasks.count("service", service.id)
         return (key if tasks <= LARGE else Later(key, self.store.now + tasks * SPACING, unless_due=True),)
 
-    def reconcile(self, p: Transaction, key: Key) -> None:
-        p.view.group(key.id)
-        reconcile_service(p, key.id)
-        allocate(p, key.id)
-        reap_revisions(p, key.id)
+    def reconcile(self, tx: Transaction, key: Key) -> Steps:
+        tx.view.group(key.id)
+        yield from reconcile_service(tx, key.id)
+        allocate(tx, key.id)
+        reap_revisions(tx, key.id)
 
 
 class SlotController(Controller):
@@ -116,8 +125,10 @@ class SlotController(Controller):
         return wanted
 
     def _goes_on_alone(self, old: Task | None, new: Task | None) -> bool:
-        """Whether a slot needs no decision: its only task keeps running where it is, or was just placed there. Changes of the node are handled
-        separately."""
+        """Return whether a slot needs no decision: its only task stays where it is, or was just placed.
+
+        Changes of the node are handled separately.
+        """
         if (
             new is None
             or new.status.state > TaskState.RUNNING
@@ -151,27 +162,27 @@ class SlotController(Controller):
     def subject(self, key: Key) -> Key:
         return Key(KeyKind.SERVICE, key.id)
 
-    def reconcile(self, p: Transaction, key: Key) -> None:
-        p.view.group(key.id)
-        reconcile_slot(p, key.id, key.slot_key)
+    def reconcile(self, tx: Transaction, key: Key) -> None:
+        tx.view.group(key.id)
+        reconcile_slot(tx, key.id, key.slot_key)
 
     def begin(self) -> None:
         self._nodes_changed = False
 
-    def finish(self, p: Transaction) -> None:
-        for key in p.for_health:
+    def finish(self, tx: Transaction) -> None:
+        for key in tx.for_health:
             self._for_health[key.id][key] = None
 
 
 class PreparedTaskController(PerServiceController):
-    """Checks prepared tasks that wait to be started or to take over, because what they wait for may be in another service."""
+    """Checks the tasks that wait to start or to take over, because they may wait for another service."""
 
     kind = KeyKind.PREPARED
     watches = (Service,)
 
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
-        self._left: dict[str, list[str]] = {}  # service id -> ids of its tasks that are still to be checked
+        self._left: dict[str, Iterator[str]] = {}  # service id -> ids of tasks that are still to be checked
         self._since: dict[str, int] = {}  # service id -> store index at which the present check was requested
         # name of a service -> ids of services that depend on it
         self._dependents: defaultdict[str, set[str]] = defaultdict(set)
@@ -223,17 +234,14 @@ class PreparedTaskController(PerServiceController):
     def again(self, subject: Key) -> Iterable[Key]:
         return (self._anew(subject.id),) if subject.kind == KeyKind.SERVICE else ()
 
-    def reconcile(self, p: Transaction, key: Key) -> None:
-        p.view.group(key.id)
-        ids = self._left.pop(key.id, None)
-        if ids is None:
-            ids = self.store.tasks.ids("service", key.id)
-        left = reconcile_prepared(p, key.id, ids, self._since[key.id])
-        if left:
-            self._left[key.id] = left
-            p.more(key)
-        else:
-            del self._since[key.id]
+    def reconcile(self, tx: Transaction, key: Key) -> Steps:
+        tx.view.group(key.id)
+        if key.id not in self._left:
+            self._left[key.id] = iter(self.store.tasks.ids("service", key.id))
+        while task_ids := list(itertools.islice(self._left[key.id], PORTION)):
+            _queue_prepared(tx, key.id, task_ids, self._since[key.id])
+            yield Scanned(4 * len(task_ids))
+        del self._left[key.id], self._since[key.id]
 
 
 def _keeps_less(change: Change) -> bool:
@@ -260,120 +268,116 @@ def _asks_anew(change: Change) -> bool:
     )
 
 
-def reconcile_service(p: Transaction, service_id: str) -> None:
-    """Reconcile a service with its spec: slots, scale, update, history."""
-    stored = p.view.services.get(service_id)
-    if stored is None:
-        _remove_all(p, service_id)
-        return
-    if stored.stopped_at:
-        stopping.reconcile(p, stored)
-        return
-    if defaults.is_job(stored.spec):
-        jobs.reconcile(p, stored)
-        return
-    stored = update_trial.review_trial(p, update.resume_with_volume(p, stored))
-    service = dependencies.apply_fallback(p, stored)
-    seen = survey(p, service)
-    if seen is None:
-        p.more(Key(KeyKind.SERVICE, service.id))
-        return
-    slot_keys = sorted(seen.open.keys() - seen.waiting)
-    now, later = slot_keys[:MAX_OPEN], slot_keys[MAX_OPEN:]
-    for slot_key in now:
-        if p.full:
-            p.more(Key(KeyKind.SERVICE, service.id))
-            return
-        reconcile_tasks(p, service, slot_key)
-        p.charge(SETTLING)
-    for slot_key in later:
-        p.more(Key(KeyKind.SLOT, service.id, slot_key))
-    seen.look_again(p, service, now)
+def reconcile_service(tx: Transaction, service_id: str) -> Steps:
+    """Move a service's tasks towards its spec."""
+    service = tx.view.services.get(service_id)
+    if service is None:
+        for task in tx.view.tasks.by("service", service_id):
+            forget_removed(tx, aim(tx, task, TaskState.REMOVE))
+            yield None
+    elif service.stopped_at:
+        yield from stopping.reconcile(tx, service)
+    elif defaults.is_job(service.spec):
+        yield from jobs.reconcile(tx, service)
+    else:
+        yield from _reconcile_running(tx, service)
+
+
+def _reconcile_running(tx: Transaction, stored: Service) -> Steps:
+    """Repair the existing slots, scale, update, and delete old history, in this order."""
+    stored = update_trial.review_trial(tx, update.resume_with_volume(tx, stored))
+    # While a new revision waits for a job, the service is reconciled with the revision that still serves.
+    service = dependencies.apply_fallback(tx, stored)
+    index = yield from survey(tx, service)
+    queued = yield from _repair_slots(tx, service, index)
+
     if defaults.is_global(service.spec):
-        if global_.reconcile(p, service, seen.present):
-            seen = survey(p, service)
-            if seen is None:
-                p.more(Key(KeyKind.SERVICE, service.id))
-                return
+        writes_before = tx.puts
+        yield from global_.reconcile(tx, service, index.present)
+        if tx.puts != writes_before:
+            index = yield from survey(tx, service)
     else:
-        replicated.scale(p, service, seen)
-    handed = []
+        yield from replicated.scale(tx, service, index)
+
+    updated: list[int | str] = []
     if service is not stored:
-        update.await_jobs(p, stored)
-    elif going(service) and dependencies.describe_failure(p.view, service):  # no revision has run yet
-        update.await_jobs(p, service)
+        update.await_jobs(tx, stored)
+    elif going(service) and dependencies.describe_failure(tx.view, service):  # no revision has run yet
+        update.await_jobs(tx, service)
     else:
-        handed = update.advance(p, service, seen)
-    unread = seen.waiting.union(later)  # waiting slots have no history to delete
-    for slot_key in dict.fromkeys([*sorted(seen.open.keys() - unread), *handed]):
-        reap_slot(p, service, p.at(service.id, slot_key))
+        updated = yield from update.advance(tx, service, index)
+
+    skipped = index.waiting.union(queued)  # waiting slots have no history to delete
+    for slot_key in dict.fromkeys([*sorted(index.open.keys() - skipped), *updated]):
+        reap_slot(tx, service, tx.at(service.id, slot_key))
 
 
-def reconcile_prepared(p: Transaction, service_id: str, ids: list[str], since: int) -> list[str]:
-    """Queue every slot in which a task waits to be started or to take over, as no other event may trigger this. ``ids``: the tasks to check; returns
-    those that are left for the next pass. Slots whose tasks have changed after the index ``since`` were queued for that."""
-    service = p.view.services.get(service_id)
-    held = service is not None and dependencies.apply_fallback(p, service) is not service
-    for number, id_ in enumerate(ids):
-        if number >= PORTION and p.cost >= p.most_cost:
-            return ids[number:]
-        p.charge(2)
-        task = p.view.tasks.get(id_)
+def _repair_slots(tx: Transaction, service: Service, index: SlotIndex) -> StepsTo[list[int | str]]:
+    """Reconcile the first slots that need a decision. Queue the others one by one, and return their keys."""
+    slot_keys = sorted(index.open.keys() - index.waiting)
+    first, queued = slot_keys[:MAX_OPEN], slot_keys[MAX_OPEN:]
+    for slot_key in first:
+        reconcile_tasks(tx, service, slot_key)
+        yield None
+    for slot_key in queued:
+        tx.more(Key(KeyKind.SLOT, service.id, slot_key))
+    index.look_again(tx, service, first)
+    return queued
+
+
+def _queue_prepared(tx: Transaction, service_id: str, task_ids: list[str], since: int) -> None:
+    """Queue each slot in which one of these tasks waits to start or to take over, as no other event may.
+
+    A slot whose tasks have changed after the store's index ``since`` was already queued for that change.
+    """
+    service = tx.view.services.get(service_id)
+    is_held = service is not None and dependencies.apply_fallback(tx, service) is not service
+    for task in map(tx.view.tasks.get, task_ids):
         if task is None or not live(task) or task.version > since:
             continue
         if task.desired_state == TaskState.READY:
             # a task that already shows this reason needs nothing
-            waits = dependencies.waits(p, service, task) if service is not None else ""
-            asked = held or not (waits and any(r.text == waits for r in task.reasons))
+            waits = dependencies.waits(tx, service, task) if service is not None else ""
+            is_due = is_held or not (waits and any(reason.text == waits for reason in task.reasons))
         else:
-            beside = [t for t in p.at(service_id, task.slot_key) if live(t)]
-            asked = len(beside) > 1 and all(t.version <= since for t in beside)
-            p.charge(2)
-        if asked:
-            p.more(Key(KeyKind.SLOT, service_id, task.slot_key))
-            p.charge(2)
-    return []
+            live_tasks = [other for other in tx.at(service_id, task.slot_key) if live(other)]
+            is_due = len(live_tasks) > 1 and all(other.version <= since for other in live_tasks)
+        if is_due:
+            tx.more(Key(KeyKind.SLOT, service_id, task.slot_key))
 
 
-def reconcile_slot(p: Transaction, service_id: str, slot_key: int | str) -> None:
-    """Reconcile one slot after a change of its tasks or node. During an update, the service as a whole is queued separately."""
-    stored = p.view.services.get(service_id)
-    tasks = p.at(service_id, slot_key)
-    p.charge(SETTLING + len(tasks))
+def reconcile_slot(tx: Transaction, service_id: str, slot_key: int | str) -> None:
+    """Reconcile one slot after a change of its tasks or node. An update queues the service separately."""
+    stored = tx.view.services.get(service_id)
+    tasks = tx.at(service_id, slot_key)
     if stored is None:
         for task in tasks:
-            forget_removed(p, aim(p, task, TaskState.REMOVE))
+            forget_removed(tx, aim(tx, task, TaskState.REMOVE))
         return
     if stored.stopped_at:
-        stopping.reconcile_slot(p, stored, slot_key)
+        stopping.reconcile_slot(tx, stored, slot_key)
         return
-    service = dependencies.apply_fallback(p, stored)
+    service = dependencies.apply_fallback(tx, stored)
     if service is not stored:
-        _withdraw(p, service, slot_key)
-        tasks = p.at(service_id, slot_key)
-    after = reconcile_tasks(p, service, slot_key, tasks)
+        _withdraw(tx, service, slot_key)
+        tasks = tx.at(service_id, slot_key)
+    after = reconcile_tasks(tx, service, slot_key, tasks)
     if isinstance(slot_key, str) and not jobs.waits_for_its_time(service):
-        global_.fill(p, service, slot_key)
-        if any(live(t) and not is_current(p, service, t) for t in tasks):
-            p.more(Key(KeyKind.SERVICE, service_id))  # the update skipped it while its node took no new tasks
-        after = p.at(service_id, slot_key)
-    reap_slot(p, service, after)
+        global_.fill(tx, service, slot_key)
+        if any(live(t) and not is_current(tx, service, t) for t in tasks):
+            # the update skipped it while its node took no new tasks
+            tx.more(Key(KeyKind.SERVICE, service_id))
+        after = tx.at(service_id, slot_key)
+    reap_slot(tx, service, after)
 
 
-def _withdraw(p: Transaction, serving: Service, slot_key: int | str) -> None:
-    """Replace a slot's only task with one of the serving revision, if it is prepared for one that is held back."""
-    tasks = [task for task in p.at(serving.id, slot_key) if at_work(task)]
-    if len(tasks) == 1 and tasks[0].desired_state == TaskState.READY and not is_current(p, serving, tasks[0]):
-        aim(p, tasks[0], TaskState.SHUTDOWN)
-        make(p, serving, slot_key, ready=True, cause="restart", start_after=tasks[0].start_after)
-
-
-def _remove_all(p: Transaction, service_id: str) -> None:
-    """Remove all tasks of a deleted service, within the limits of the pass."""
-    tasks = list(p.view.tasks.by("service", service_id))
-    p.charge(len(tasks))
-    for task in tasks:
-        if p.full:
-            p.more(Key(KeyKind.SERVICE, service_id))
-            return
-        forget_removed(p, aim(p, task, TaskState.REMOVE))
+def _withdraw(tx: Transaction, serving: Service, slot_key: int | str) -> None:
+    """Replace a slot's only task with one of the serving revision, if its own revision is held back."""
+    tasks = [task for task in tx.at(serving.id, slot_key) if at_work(task)]
+    if (
+        len(tasks) == 1
+        and tasks[0].desired_state == TaskState.READY
+        and not is_current(tx, serving, tasks[0])
+    ):
+        aim(tx, tasks[0], TaskState.SHUTDOWN)
+        make(tx, serving, slot_key, ready=True, cause="restart", start_after=tasks[0].start_after)

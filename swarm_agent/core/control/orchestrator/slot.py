@@ -38,7 +38,7 @@ from swarm_agent.core.control.tasks import (
     observe,
     stopped,
 )
-from swarm_agent.core.control.transaction import PLACING, Health, Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import Health, Key, KeyKind, Transaction
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.causes.sentences import ENFORCED
@@ -360,7 +360,6 @@ def is_blocked_by(p: Transaction, service: Service, new: Task, old: list[Task]) 
         r.code in FREED_BY_THE_OLD or r.code == "affinity" or r.code not in KNOWN_CODES for r in new.reasons
     ):
         return False
-    p.charge(PLACING)
     return fits_only_without(p.view, p.usage, service, new, old)
 
 
@@ -418,7 +417,6 @@ def _health(p: Transaction, service: Service) -> Health:
     found = p.health.get(service.id)
     if found is None:
         rows = list(p.view.tasks.by("service", service.id))
-        p.charge(len(rows))
         alive = {t.id for t in rows if live(t)}
         healthy = sum(1 for t in rows if t.status.state == TaskState.RUNNING and t.id in alive)
         between = sum(
@@ -534,7 +532,9 @@ def _wait_for_stop(p: Transaction, service: Service, task: Task, leaving: list[T
 def _may_be_second_writer(p: Transaction, task: Task, leaving: list[Task]) -> bool:
     """Whether a leaving task has the slot's volume on the same node, or may still write from an impaired one."""
     shares_node = any(t.node_id == task.node_id for t in leaving)
-    if shares_node and any(p.view.volume_claims.by("slot", (task.service_name, task.slot))):
+    if shares_node and any(
+        rule.has_data(p.view, task.service_name, task.slot) for rule in p.extensions.slot_rules
+    ):
         return True
     return any(impairment.may_still_write(p.view, t) for t in leaving)
 

@@ -12,11 +12,12 @@ deleting history) would go through all of them.
 
 from __future__ import annotations
 
-import heapq
+import bisect
 import itertools
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
+from swarm_agent.core.control.controller import Scanned, Steps, StepsTo, run_all
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator.task_reaper import history_limit
 from swarm_agent.core.control.revisions import same_but_placement
@@ -31,7 +32,7 @@ Slots = dict[int | str, list[Task]]
 
 AGAIN = 8  # approximate cost of examining a slot again, in rows read
 KEPT = 200  # tasks; the index of a smaller service is not kept but rebuilt each time
-PORTION = 1000  # rows or slots examined before the budget of the pass is checked
+PORTION = 1000  # rows or slots examined in one step
 _OPEN, _OLDER, _PRESENT = 0, 1, 2
 _RUNNING = TaskState.RUNNING
 _SHUTDOWN = TaskState.SHUTDOWN
@@ -45,11 +46,11 @@ class SlotIndex:
     )  # fmt: skip
 
     def __init__(self, p: Transaction, service: Service, *, at_once: bool = True) -> None:
-        """``at_once``: classify all slots now. Otherwise call :meth:`go_on` until it returns True, before using the index."""
+        """``at_once``: classify all slots now. Otherwise finish :meth:`scan` before using the index."""
         self.present: dict[int | str, Task] = {}
         self.older: dict[int | str, Task] = {}
         self.idle: set[int | str] = set()  # older slots whose task is not running
-        # a heap of the keys in ``older``, and of some that have left it; made when it is first needed
+        # the sorted keys of ``older``; made when it is first needed
         self._in_order: list[Any] = []
         self.open: Slots = {}
         # open slots in which a task waits to take over from another
@@ -63,28 +64,25 @@ class SlotIndex:
         _, self._going, self._limit = self.stamp
         self._fits = _NodeFits(p.memory, service.revision_id)
         rows = list(p.view.tasks.by("service", service.id))
-        p.charge(len(rows) // 4)
         self._rows = len(rows)
         self._left: Iterator[int] | None = self._look(rows)
         if at_once:
-            for cost in self._left:
-                p.charge(cost)
-            self._left = None
+            run_all(self.scan())
 
-    def renew(self, p: Transaction, service: Service) -> bool:
-        """Examine changed slots again, within the budget of the pass; returns whether all are done."""
+    def renew(self, p: Transaction, service: Service) -> Steps:
+        """Examine changed slots again."""
         done = 0
-        while self.changed and (done < PORTION or p.cost < p.most_cost):
+        while self.changed:
+            if done and done % PORTION == 0:
+                yield Scanned(AGAIN * PORTION)
             slot_key = self.changed.pop()
             tasks = p.at(service.id, slot_key)
-            p.charge(AGAIN)
             done += 1
             self._forget(slot_key)
             if len(tasks) == 1:
                 self._single(slot_key, tasks[0])
             elif tasks:
                 self._several(slot_key, tasks)
-        return not self.changed
 
     @property
     def unfinished(self) -> bool:
@@ -95,14 +93,11 @@ class SlotIndex:
         slots = self._rows if self.unfinished else len(self.present) + len(self.older) + len(self.open)
         return len(self.changed) * part > slots + KEPT
 
-    def go_on(self, p: Transaction) -> bool:
-        """Examine more slots, within the budget of the pass; returns whether all are done."""
-        while self._left is not None and p.cost < p.most_cost:
-            cost = next(self._left, 0)
-            if not cost:
-                self._left = None
-            p.charge(cost)
-        return self._left is None
+    def scan(self) -> Steps:
+        """Examine the slots that earlier passes have not reached."""
+        for cost in self._left or ():
+            yield Scanned(cost)
+        self._left = None
 
     def _look(self, rows: list[Task]) -> Iterator[int]:
         """Examine all slots in portions; yields the cost of each. Slots that change meanwhile are in ``changed`` and examined again."""
@@ -160,26 +155,15 @@ class SlotIndex:
     def _is_older(self, slot: int | str, task: Task) -> None:
         self.older[slot] = task
         if self._in_order:
-            heapq.heappush(self._in_order, slot)
+            bisect.insort(self._in_order, slot)
         if task.status.state != _RUNNING:
             self.idle.add(slot)
 
-    def first_older(self, count: int, among: Container[int | str]) -> list[int | str]:
-        """The first ``count`` slots in ``older`` that are in ``among``, in order. Asking for ten out of thousands is cheap."""
-        heap = self._in_order
-        if not heap:
-            heap[:] = sorted(self.older)
-        found: list[int | str] = []
-        passed: list[int | str] = []
-        while heap and len(found) < count:
-            slot = heapq.heappop(heap)
-            if slot in self.older and not (passed and passed[-1] == slot):
-                passed.append(slot)
-                if slot in among:
-                    found.append(slot)
-        for slot in passed:
-            heapq.heappush(heap, slot)
-        return found
+    def list_older(self) -> Sequence[int | str]:
+        """The keys of ``older``, in order. Only the first call sorts them."""
+        if not self._in_order:
+            self._in_order = sorted(self.older)
+        return self._in_order
 
     def is_current(self, task: Task) -> bool:
         """Whether a task matches the current spec; as ``slot.is_current``."""
@@ -206,14 +190,14 @@ class SlotIndex:
         self.waiting.discard(slot)
         self.idle.discard(slot)
         self.present.pop(slot, None)
-        self.older.pop(slot, None)
+        if self.older.pop(slot, None) is not None and self._in_order:
+            del self._in_order[bisect.bisect_left(self._in_order, slot)]
         self.open.pop(slot, None)
         self.steps.pop(slot, None)
 
 
-def survey(p: Transaction, service: Service) -> SlotIndex | None:
-    """The slot index of a service, up to date in this pass. That of a large service is kept between passes. ``None``: not finished yet, continue
-    in the next pass."""
+def survey(p: Transaction, service: Service) -> StepsTo[SlotIndex]:
+    """The slot index of a service, up to date in this pass. That of a large service is kept between passes."""
     kept = p.memory.slots
     known = kept.pop(service.id, None)
     if not isinstance(known, SlotIndex) or known.stamp != stamp_of(p, service):
@@ -221,9 +205,9 @@ def survey(p: Transaction, service: Service) -> SlotIndex | None:
     if known is not None and (known.unfinished or not known.outdated(4)):
         # it hears from ``usage`` of all writes from now on, also when they are reverted at the end of the pass
         kept[service.id] = known
-        if known.unfinished and (not known.go_on(p) or p.spent):
-            return None
-        return known if known.renew(p, service) else None
+        yield from known.scan()
+        yield from known.renew(p, service)
+        return known
     large = p.view.tasks.base.count("service", service.id) >= KEPT
     found = SlotIndex(p, service, at_once=not large)
     if known is not None:
@@ -235,7 +219,8 @@ def survey(p: Transaction, service: Service) -> SlotIndex | None:
         found.moved = known.moved | known.changed
     if large:
         kept[service.id] = found
-    return found if found.go_on(p) else None
+        yield from found.scan()
+    return found
 
 
 def stamp_of(p: Transaction, service: Service) -> tuple[str, bool, int]:

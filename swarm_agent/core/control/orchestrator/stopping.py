@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control.controller import Steps
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.task_reaper import reap_slot
 from swarm_agent.core.control.orchestrator.update import going, is_unfinished
@@ -38,20 +39,16 @@ def has_stopped(view: View, service_id: str) -> bool:
     return all(stopped(view, task) for task in view.tasks.by("service", service_id))
 
 
-def reconcile(p: Transaction, service: Service) -> None:
+def reconcile(p: Transaction, service: Service) -> Steps:
     key = Key(KeyKind.SERVICE, service.id)
     if going(service):
         p.put(replace(service, update_status=None))
     if _awaits_dependents(p, service):
         p.wake(key, p.now + POLL)
         return
-    slots = group_by_slot(p.view.tasks.by("service", service.id))
-    p.charge(len(slots))
-    for slot_key in slots:
-        if p.full:
-            p.more(key)
-            return
+    for slot_key in group_by_slot(p.view.tasks.by("service", service.id)):
         _end_tasks(p, service, slot_key)
+        yield None
 
 
 def reconcile_slot(p: Transaction, service: Service, slot_key: int | str) -> None:

@@ -6,12 +6,15 @@ service's ``update_status``. So a new leader continues the update. ``slot`` deci
 
 from __future__ import annotations
 
+import heapq
+import itertools
 from collections.abc import Collection, Mapping
 
 import msgspec
 
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.admission import must_be_free
+from swarm_agent.core.control.controller import StepsTo
 from swarm_agent.core.control.orchestrator import dependencies, global_, upgrades
 from swarm_agent.core.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
@@ -69,7 +72,7 @@ def get_rollback_reason(status: UpdateStatus) -> str:
     return status.cause.detail if status.state in ("rollback_started", "rollback_completed") else ""
 
 
-def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str]:
+def advance(p: Transaction, service: Service, seen: SlotIndex) -> StepsTo[list[int | str]]:
     """Continue the update with as many slots as its policy allows now; returns the keys of the changed slots."""
     status = service.update_status
     if status is not None and status.state in PAUSED:
@@ -88,17 +91,16 @@ def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str
         status = service.update_status
         rules.since = p.now
         open_ = _open_slots(p, service, seen, rules)
-    settled = _settled(p, seen, rules)
-    unplaced = classify_unplaced(p, service, rules, seen, open_, settled)
+    settled = _settled(seen, rules)
+    unplaced = yield from classify_unplaced(p, service, rules, seen, open_, settled)
     touched = Touched(open_, settled, unplaced, rules, p, service)
-    p.charge(len(open_) // 2 + len(older) // 64)
     if touched.patience:
         p.wake(Key(KeyKind.SERVICE, service.id), touched.patience)
     total = touched.count + len(dirty) + len(older)
     if _stopped(p, service, status, rules, touched, total) or _is_held_by_errors(p, service, status, rules):
         return []
     if dirty or older:
-        return _hand_out(p, service, rules, touched, dirty, older, seen)
+        return (yield from _hand_out(p, service, rules, touched, dirty, older, seen))
     if not any(
         s.old and s.kept and s.failure(p.now) is None for s in open_ if s.number not in unplaced.failed
     ):
@@ -161,7 +163,7 @@ def _open_slots(p: Transaction, service: Service, seen: SlotIndex, rules: Rules)
     return [step for step in steps.values() if step is not None]
 
 
-def _settled(p: Transaction, seen: SlotIndex, rules: Rules) -> Settled:
+def _settled(seen: SlotIndex, rules: Rules) -> Settled:
     """The progress of the settled slots that already have their new task."""
     known: Settled | None = seen.settled
     moved: Collection[int | str] = seen.moved
@@ -170,7 +172,6 @@ def _settled(p: Transaction, seen: SlotIndex, rules: Rules) -> Settled:
         moved = seen.present
     for slot in moved:
         known.take(slot, seen.present.get(slot), rules.since)
-    p.charge(len(moved) // 2)
     seen.moved.clear()
     return known
 
@@ -325,7 +326,7 @@ def _hand_out(
     dirty: Mapping[int | str, list[Task]],
     older: Mapping[int | str, Task],
     seen: SlotIndex,
-) -> list[int | str]:
+) -> StepsTo[list[int | str]]:
     """Create the new tasks of the next slots; returns the keys of these slots.
 
     ``dirty`` and ``older``: the slots that still need a new task, with their old tasks or task. Slots where nothing runs come first. Otherwise,
@@ -340,20 +341,15 @@ def _hand_out(
     busy = touched.unreached + len(resting)
     left = len(dirty) + len(older)
     room = left if not config.parallelism else min(left, max(0, config.parallelism - busy))
-    most = p.portion
-    if room > most:
-        p.more(key)
-    count = min(room, most)
     down = {n for n, old in dirty.items() if not any(t.status.state == TaskState.RUNNING for t in old)}
     down.update(n for n in seen.idle if n in older)
-    numbers = sorted(down)[:count]
-    if len(numbers) < count:
-        others = [n for n in (*dirty, *seen.first_older(count, older)) if n not in down]
-        numbers += sorted(others)[: count - len(numbers)]
+    in_order = heapq.merge(sorted(dirty), (n for n in seen.list_older() if n in older))
+    candidates = itertools.chain(sorted(down), (n for n in in_order if n not in down))
+    numbers = []
     first = config.order == "start-first" and not options(service.spec.labels).singleton
     # with start-first, the new task runs next to the old one, so the old one counts if the number per node is limited
     strict = first and is_limited_per_node(service)
-    for number in numbers:
+    for number in itertools.islice(candidates, room):
         leaving = dirty[number] if number in dirty else [older[number]]
         for old in leaving if not strict else ():
             if old.node_id:
@@ -361,6 +357,8 @@ def _hand_out(
         cause = UNPLACED if leaving and not any(old.node_id for old in leaving) else "update"
         make(p, service, number, ready=not first or not leaving, cause=cause)
         p.updating.pop(service.id, None)
+        numbers.append(number)
+        yield None
     return numbers
 
 

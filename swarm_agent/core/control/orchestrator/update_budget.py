@@ -86,7 +86,6 @@ def _is_on_schedule(p: Transaction, service: Service, task: Task) -> bool:
 def _find_busy_slots(p: Transaction, service: Service) -> set[int | str]:
     """The slots that are down, or about to be, and whose new task has not failed since."""
     tasks = [task for task in p.view.tasks.by("service", service.id) if at_work(task)]
-    p.charge(len(tasks))
     serving = {task.slot_key for task in tasks if task.status.state == TaskState.RUNNING}
     return {
         task.slot_key

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control.controller import StepsTo
 from swarm_agent.core.control.orchestrator.slot import is_blocked_by
 from swarm_agent.core.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.core.control.orchestrator.update_progress import (
@@ -51,13 +52,12 @@ def classify_unplaced(
     seen: SlotIndex,
     slots: list[SlotProgress],
     settled: Settled,
-) -> UnplacedSlots:
+) -> StepsTo[UnplacedSlots]:
     """Classify the slots whose new task is pending, and set a timer if one of them may still change."""
     found = UnplacedSlots({}, set(), set())
     pending = list(_list_pending(slots, settled))
     if not pending:
         return found
-    p.charge(len(pending))
     # an update that has reached its end without placing a single task has not succeeded
     futile = not (
         rules.back
@@ -79,8 +79,9 @@ def classify_unplaced(
             continue
         found.failed[task.slot_key] = task
         # the update may move on, so the task has to take its turn later
-        if old and task.cause == "update" and rules.config.parallelism and not p.full:
+        if old and task.cause == "update" and rules.config.parallelism:
             p.put(replace(task, cause=UNPLACED))
+            yield None
     return found
 
 
@@ -164,7 +165,6 @@ class _Outlook:
             return False
         forecast = CapacityForecast(p.view, p.usage, self._service, revision)
         full = any(free <= 0 for free in forecast.free_addresses.values())
-        p.charge(len(nodes))
         nodes = [
             node
             for node in nodes
@@ -184,7 +184,6 @@ class _Outlook:
 
     def _release_outgoing(self, forecast: CapacityForecast, node: Node) -> None:
         for task in self._p.view.tasks.by("node", node.id):
-            self._p.charge(1)
             if not task.status.state.terminal and self._is_outgoing(task):
                 forecast.release(task)
 

@@ -35,7 +35,6 @@ def review_trial(p: Transaction, service: Service) -> Service:
     rules, since = Rules(service, p.now), service.retried_at
     tasks = list(p.view.tasks.by("service", service.id))
     current = [task for task in tasks if up_to_date(p.view, task)]
-    p.charge(len(tasks) // 2)
     failed = [task for task in current if has_failed(task) and max(task.created_at, ended_at(task)) >= since]
     starts = [task.status.started_at if task else 0 for task in _list_trials(p.view, service, current, tasks)]
     if not failed and all(starts) and p.now >= max(starts, default=0) + max(STEADY, rules.config.monitor):

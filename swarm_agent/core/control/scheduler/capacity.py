@@ -147,7 +147,7 @@ def list_candidates(view: View, usage: ClusterUsage, task: Task) -> list[Node]:
     service = view.services.get(task.service_id)
     if service and not ids:
         ids = {id_ for one in usage.filters for id_ in one.list_bound_nodes(view, service, task)}
-    return [usage.rows[id_] for id_ in sorted(ids) if id_ in usage.rows] if ids else list(usage.rows.values())
+    return [usage.rows[id_] for id_ in sorted(ids) if id_ in usage.rows] if ids else usage.list_nodes()
 
 
 def fits_only_without(

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.core.control.allocator import allocate
+from swarm_agent.core.control.budget import MAX_COST, SEARCH_COST, PassBudget
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.scheduler.feasibility import Requirements, demand_of, static_refusal
@@ -22,7 +23,7 @@ from swarm_agent.core.control.scheduler.scheduler import PlacementLimit, place
 from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.subnets import Exhausted
 from swarm_agent.core.control.tasks import live, same_for_tasks
-from swarm_agent.core.control.transaction import PLACING, RESCHEDULE, Key, KeyKind, Transaction
+from swarm_agent.core.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec import defaults
@@ -156,14 +157,15 @@ class PlacementController(Controller):
         helped = self._helped_by.get(key)
         self._waiting.update(dict.fromkeys(self.store.tasks.ids("node", "")) if helped is None else helped)
 
-    def finish(self, p: Transaction) -> None:
+    def place_tasks(self, p: Transaction, budget: PassBudget) -> None:
         """Place the tasks that this pass created or moved, then waiting ones, within the pass's limits."""
         ids = dict.fromkeys(p.unplaced)
         room = max(0, MAX_PLACED - len(ids))
         for id_ in list(itertools.islice(self._waiting, room)):
             del self._waiting[id_]
             ids[id_] = None
-        p.charge(len(ids))
+        budget.charge(len(ids))
+        limit = _PassLimit(p, budget)
         ready: list[Task] = []
         allocated: dict[str, Exhausted | None] = {}
         for id_ in ids:
@@ -176,12 +178,12 @@ class PlacementController(Controller):
                 allocated[task.service_id] = allocate(p, task.service_id)
             if (trouble := allocated[task.service_id]) is None:
                 ready.append(task)
-            elif p.room_for(task):
+            elif limit.allows_write(task):
                 p.view.group(task.service_id)
                 mark_unallocated(p, task, trouble)
             else:
                 self._waiting[id_] = None
-        for task in place(p, ready, _PassLimit(p)):
+        for task in place(p, ready, limit):
             self._waiting[task.id] = None
         requirements: dict[str, Requirements] = {}  # by revision id
         for id_ in ids:
@@ -214,21 +216,21 @@ class PlacementController(Controller):
 class _PassLimit(PlacementLimit):
     """Keeps placements within the budget of a pass. The first group is always tried."""
 
-    def __init__(self, tx: Transaction) -> None:
+    def __init__(self, tx: Transaction, budget: PassBudget) -> None:
         self._tx = tx
+        self._budget = budget
         self._has_searched = False
 
     def allows_write(self, task: Task) -> bool:
-        return self._tx.room_for(task)
+        return (Task, task.id) in self._tx.written or not self._budget.is_full
 
     def allows_search(self, group: list[Task]) -> bool:
-        tx = self._tx
         # New tasks get a second budget, so that they enter the log already assigned.
-        budgets = 2 if any(task.id in tx.unplaced for task in group) else 1
-        if self._has_searched and tx.cost >= budgets * tx.most_cost:
+        budgets = 2 if any(task.id in self._tx.unplaced for task in group) else 1
+        if self._has_searched and self._budget.read_cost >= budgets * MAX_COST:
             return False
         self._has_searched = True
-        tx.charge(PLACING)
+        self._budget.charge(SEARCH_COST)
         return True
 
 

@@ -260,7 +260,7 @@ def test_a_service_that_is_dearer_than_a_pass_to_look_at_is_rebalanced(
     cluster.settle()
     cluster.set_node("n2", availability="active")
     cluster.settle()
-    monkeypatch.setattr("swarm_agent.core.control.transaction.MAX_COST", 20)
+    monkeypatch.setattr("swarm_agent.core.control.budget.MAX_COST", 20)
     cluster.write(msgspec.structs.replace(cluster.service(sid), rebalancing=1))
     cluster.settle()
     assert Counter(t.node_id for t in cluster.tasks(sid)) == {"n1": 10, "n2": 10}

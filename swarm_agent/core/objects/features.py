@@ -230,6 +230,7 @@ LEVELS: dict[int, Level] = {
             "the label http.sticky",
             "deployments of only some services of a stack",
             "restores of the kept copies of a whole volume group, and the former owner of a failover",
+            "time limits for jobs (swarm-agent.job.timeout)",
         )
     ),
 }

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import impairment
 from swarm_agent.core.control.admission import held_ingress
-from swarm_agent.core.control.orchestrator import dependencies, global_, jobs
+from swarm_agent.core.control.orchestrator import dependencies, global_, job_timeout, jobs
 from swarm_agent.core.control.orchestrator.restart import ended_at, has_exited, has_failed
 from swarm_agent.core.control.orchestrator.retry import is_backing_off
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason, is_unfinished
@@ -263,9 +263,10 @@ def _job(service: Service, state: ServiceState, now: int) -> list[str]:
     lost = sum(slot.reason == StateReason.GIVEN_UP for slot in state.slots)
     if lost:
         count, pronoun = ("1 task", "it") if lost == 1 else (f"{lost} tasks", "they")
-        out.append(
-            f"{count} will not be restarted: {pronoun} failed and the restart policy allows no further attempt"
-        )
+        cause = f"{pronoun} failed and the restart policy allows no further attempt"
+        if any(slot.task and job_timeout.has_timed_out(slot.task) for slot in state.slots):
+            cause = "the run has exceeded its time limit"
+        out.append(f"{count} will not be restarted: {cause}")
         out.append(f"to run the job again, run swarmctl run {service.spec.name}")
     return out
 

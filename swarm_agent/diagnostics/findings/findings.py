@@ -500,7 +500,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A job cannot start, or still runs when its next run is due",
         "the job's work is late, and scheduled runs may be skipped",
-        "swarmctl why {service} shows what the current run waits for",
+        "swarmctl why {service} shows what the current run waits for; "
+        "to end runs that hang, set the label swarm-agent.job.timeout",
     ),
     # HTTPS routes
     "ROUTE_UNAVAILABLE": Code(

@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.core.control.controller import Scanned, Steps
-from swarm_agent.core.control.orchestrator import global_
+from swarm_agent.core.control.orchestrator import global_, job_timeout
 from swarm_agent.core.control.orchestrator.slot import given_up, reconcile_tasks
 from swarm_agent.core.control.orchestrator.slot_index import AGAIN, KEPT
 from swarm_agent.core.control.orchestrator.task_reaper import forget_removed, history_limit, reap_slot
@@ -30,7 +30,7 @@ MAX_MISSED = 6
 class Run:
     """The state of the slots in a job's current run. Kept in ``Memory.slots``, so that only changed slots have to be examined again."""
 
-    __slots__ = ("begun", "busy", "changed", "complete", "lost", "open_from", "stamp")
+    __slots__ = ("begun", "busy", "changed", "complete", "lost", "open_from", "stamp", "timed_out")
 
     def __init__(self, stamp: object, slot_keys: set[int | str]) -> None:
         self.stamp = stamp  # everything besides tasks and nodes that the state depends on
@@ -39,6 +39,7 @@ class Run:
         self.busy: set[int | str] = set()
         self.lost: set[int | str] = set()  # failed, and not restarted any more
         self.begun = False  # whether any slot has had a task
+        self.timed_out: set[int | str] = set()
         self.open_from = 0  # all slots below are complete, busy or lost
 
     def outdated(self, part: int) -> bool:  # noqa: ARG002 - the signature of KeptSlots
@@ -47,13 +48,15 @@ class Run:
 
     def note(self, service: Service, slot_key: int | str, tasks: list[Task]) -> None:
         """Update the state of a slot. ``tasks``: those of this run."""
-        for kept in (self.complete, self.busy, self.lost):
+        for kept in (self.complete, self.busy, self.lost, self.timed_out):
             kept.discard(slot_key)
         if not isinstance(slot_key, int) or slot_key >= defaults.job(service.spec).total:
             return
         self.begun = self.begun or bool(tasks)
         if any(t.status.state == TaskState.COMPLETE for t in tasks):
             self.complete.add(slot_key)
+        elif any(map(job_timeout.has_timed_out, tasks)):
+            self.timed_out.add(slot_key)
         elif any(live(t) for t in tasks):
             self.busy.add(slot_key)
         elif tasks and given_up(service, tasks):
@@ -79,8 +82,9 @@ def reconcile(p: Transaction, service: Service) -> Steps:
         return
     if defaults.is_global(service.spec):
         yield from global_.reconcile(p, service)
-    else:
+    elif not run.timed_out:
         yield from _fill(p, service, run)
+    yield from job_timeout.stop_overdue(p, service)
 
 
 def _look(p: Transaction, service: Service) -> Run:
@@ -131,9 +135,9 @@ def finished(service: Service, tasks: list[Task]) -> bool:
     """Whether the current run is over. ``tasks``: all tasks of the service."""
     iteration = service.job.iteration if service.job is not None else 0
     mine = [t for t in tasks if t.iteration == iteration]
-    if any(live(t) and t.status.state != TaskState.COMPLETE for t in mine):
+    if any((live(t) and t.status.state != TaskState.COMPLETE) or job_timeout.is_stopping(t) for t in mine):
         return False
-    if defaults.is_global(service.spec):
+    if defaults.is_global(service.spec) or any(map(job_timeout.has_timed_out, mine)):
         return True
     total = defaults.job(service.spec).total
     return len({t.slot for t in mine if t.slot < total}) >= total
@@ -148,7 +152,7 @@ def again(service: Service, now: int) -> Service:
 
 def _to_decide(p: Transaction, task: Task) -> bool:
     if not live(task) or task.status.state == TaskState.COMPLETE:
-        return False
+        return job_timeout.is_stopping(task)
     if task.status.state.terminal or task.desired_state == TaskState.READY:
         return True
     return bool(task.node_id and invalid_node(p.view.nodes.get(task.node_id)))

@@ -367,6 +367,8 @@ def reconcile_slot(tx: Transaction, service_id: str, slot_key: int | str) -> Non
         if any(live(t) and not is_current(tx, service, t) for t in tasks):
             # the update skipped it while its node took no new tasks
             tx.more(Key(KeyKind.SERVICE, service_id))
+        if options(service.spec.labels).job_timeout:
+            tx.more(Key(KeyKind.SERVICE, service_id))  # a new node's task needs its timer
         after = tx.at(service_id, slot_key)
     reap_slot(tx, service, after)
 

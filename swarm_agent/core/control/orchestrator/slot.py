@@ -11,7 +11,7 @@ import msgspec
 
 from swarm_agent.core.control import impairment
 from swarm_agent.core.control.names import names_itself
-from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.orchestrator import dependencies, job_timeout
 from swarm_agent.core.control.orchestrator.constraint_enforcer import misplaced
 from swarm_agent.core.control.orchestrator.recovery import carry_recovery, pass_to_replacement
 from swarm_agent.core.control.orchestrator.restart import (
@@ -64,6 +64,8 @@ def reconcile_tasks(
     for task in tasks:
         if live(task):
             _check(p, service, task)
+        elif task.reasons:
+            job_timeout.fail_if_stopped(p, task)
     if len(tasks) > 1 or p.puts != written:
         tasks, written = _as_they_are(p, service, slot_key, tasks, written)
         _hand_over(p, service, tasks)

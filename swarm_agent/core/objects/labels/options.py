@@ -106,6 +106,7 @@ class PreStart(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc
 
 class Options(NamedTuple):
     schedule: Schedule | None = None
+    job_timeout: int = 0  # nanoseconds; 0: none
     drain: int = DRAIN  # how long open connections may delay the stop of a task, nanoseconds; 0: not at all
     progress_deadline: int = PROGRESS_DEADLINE  # nanoseconds; 0: none
     restart: str = "policy"

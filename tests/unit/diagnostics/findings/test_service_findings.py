@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator.retry import retry_slot
 from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.sentences import PULL_STALLED
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.samples import NodeSample, UsageSample
@@ -268,8 +269,19 @@ def test_job_that_outlasts_its_schedule_is_overdue(c):
     service_id = c.create(a_spec(mode=JOB, labels=EVERY_MINUTE))
     c.advance(160)
     assert "its previous run has not ended" in find(c)["JOB_OVERDUE"].what
+    assert "swarm-agent.job.timeout" in find(c)["JOB_OVERDUE"].do
     set_status(c, c.running(service_id)[0], TaskState.COMPLETE)
     assert find(c) == {}
+
+
+def test_job_that_exceeds_its_time_limit_has_failed():
+    c = ModelCluster(level=features.LEVEL_14)
+    c.add_node("n1")
+    c.create(a_spec(mode=JOB, labels=EVERY_MINUTE | {"swarm-agent.job.timeout": "50s"}))
+    c.advance(160)
+    (failed,) = find(c).values()
+    assert failed.code == "JOB_FAILED"
+    assert "the run exceeded its time limit of 50s" in failed.what
 
 
 def test_job_without_a_node_is_overdue(c):

@@ -298,24 +298,19 @@ def _find_final_failure(view: View, service: Service) -> Task | None:
 # --- cycles ----------------------------------------------------------------------------------------------------
 def cycle(view: View, service: Service) -> list[str]:
     """The dependency cycle that ``service`` would close, as service names beginning and ending with its own; empty if there is none."""
-    path: list[str] = []
     seen: set[str] = set()
-
-    def walk(at: Service) -> bool:
-        path.append(at.spec.name or "")
-        for wanted in options(at.spec.labels).depends_on:
-            if _same(service, at, wanted.service):
-                path.append(service.spec.name or "")
-                return True
-            other = named_service(view, at, wanted.service)
-            if other is not None and other.id not in seen:
-                seen.add(other.id)
-                if walk(other):
-                    return True
-        path.pop()
-        return False
-
-    return path if walk(service) else []
+    # a depth-first search without recursion, because a chain can be longer than Python's stack
+    path = [(service, iter(options(service.spec.labels).depends_on))]
+    while path:
+        at, remaining = path[-1]
+        if (wanted := next(remaining, None)) is None:
+            path.pop()
+        elif _same(service, at, wanted.service):
+            return [*(one.spec.name or "" for one, _ in path), service.spec.name or ""]
+        elif (other := named_service(view, at, wanted.service)) is not None and other.id not in seen:
+            seen.add(other.id)
+            path.append((other, iter(options(other.spec.labels).depends_on)))
+    return []
 
 
 def _same(service: Service, at: Service, name: str) -> bool:

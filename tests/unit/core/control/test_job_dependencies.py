@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.control.orchestrator.dependencies import cycle
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.specs import (
@@ -22,7 +23,7 @@ from swarm_agent.core.objects.spec.specs import (
     StackSpec,
     UpdateConfig,
 )
-from swarm_agent.core.objects.stored.records import Stack
+from swarm_agent.core.objects.stored.records import Service, Stack
 from tests.lib.optional import unwrap
 from tests.lib.specs import a_spec
 from tests.lib.update_helpers import count_images, explain, get_status, make_cluster
@@ -259,3 +260,14 @@ def test_every_run_of_a_dependent_job_waits() -> None:
     shop.c.update(report, shop.c.service(report).spec)
     shop.c.advance(10)
     assert not shop.c.running(report)
+
+
+def test_cycle_is_found_at_the_end_of_a_chain_longer_than_the_stack() -> None:
+    def build_step(number: int, after: int) -> Service:
+        spec = a_spec(name=f"s{number}", labels={"swarm-agent.depends-on": f"missing,s{after}:completed"})
+        return Service(id=f"s{number}", spec=spec)
+
+    c, last = make_cluster(), 1200
+    c.write(*(build_step(number, number - 1) for number in range(1, last + 1)))
+    assert cycle(c.store, build_step(last + 1, last)) == []
+    assert cycle(c.store, build_step(0, last)) == ["s0", *(f"s{number}" for number in range(last, -1, -1))]

@@ -1,5 +1,7 @@
 """Half failures of a simulated host: the agent keeps sending heartbeats, but tasks cannot start there."""
 
+import shutil
+from copy import deepcopy
 from typing import NamedTuple
 
 from swarm_agent.core.objects.stored.conditions import (
@@ -45,3 +47,15 @@ FAULTS = {
     "disk-full": HostFault({"disk_free": 200 << 10}, ENGINE_DISK),
     "disk-read-only": HostFault({"read_only": True}, ENGINE_DISK),
 }
+
+
+async def clone(c, name, new="copy", **settings):
+    """Start a host from a copy of another one's disk."""
+    host = c.add_host(new)
+    await host.kill()
+    shutil.copytree(c[name].directory, host.directory, dirs_exist_ok=True)
+    for number, disk in c[name]._disks.items():
+        host._disks[number] = deepcopy(disk, {id(disk._process): None})
+    host.settings = {key: value or host.addr for key, value in settings.items()}
+    host.start()
+    return host

@@ -56,6 +56,7 @@ class SimStorage:
         self.grants = {}
         self.activated = set()
         self.pool_fault = ""
+        self.has_address = True  # that of its transfers
 
     def list_tools(self):
         return tuple(tool for tool in self.tools if (tool, self.pool_fault) != ("btrfs", "missing"))
@@ -354,7 +355,7 @@ class SimStorage:
     async def _pull(self, step):
         source = next(s for s in self.world.storages.values() if step.peer_addr.startswith(f"{s.host.addr}:"))
         for _ in range(100):
-            if source.grants.get(step.id) == self.host.node_id:
+            if source.grants.get(step.id) == self.host.node_id and source.has_address and self.has_address:
                 break
             await asyncio.sleep(0.1)
         else:

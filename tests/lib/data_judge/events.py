@@ -5,22 +5,29 @@ from __future__ import annotations
 import re
 
 from tests.lib.data_judge import faults
+from tests.lib.data_judge.images import MissingImage
 from tests.lib.data_judge.operator import ROUNDS, Operator
 from tests.lib.data_judge.promises import (
     ADVICE,
+    AVAILABLE,
     FORECAST,
     LATE_S,
     PLAN,
     RETURNS,
+    STAYS,
     Promises,
     parse_failover_time,
 )
 from tests.lib.data_judge.site import GRACE_S, INTERVAL_S, JudgedSite, name_data
-from tests.lib.data_judge.stories import PATH, Event
+from tests.lib.data_judge.stories import HARMLESS, PATH, Event
 
 NOTICE_S = 26  # for an election, the missed heartbeats and the doctor's next pass
 START_S = 40
-REPAIRS = ("ENGINE_AWAY", "VOLUME_POOL_UNUSABLE")  # the findings that advise repairing a reachable host
+# The findings that advise repairing a reachable host.
+REPAIRS = (
+    *("ENGINE_AWAY", "ENGINE_DISK_FULL", "ENGINE_FAILING", "VOLUME_POOL_UNUSABLE"),
+    *("NODE_FULL", "NAMES_AWAY", "ADDRESS_LOST"),
+)
 
 
 class StoryEnded(Exception):
@@ -33,13 +40,15 @@ class Player:
         self._broken = broken
         self._previous = ""
         self._is_settled = False  # the standbys have had the time to catch up
+        self._missing: MissingImage | None = None
 
     def play(self) -> None:
         for event in (Event("start"), *self.story.events):
             self.operator = Operator(self.site)
             self.promises = Promises(self.site, self.operator, self._broken)
             self.promises.fault = event.verb
-            host = self._choose_host(event)
+            host = self._host = self._choose_host(event)
+            self._shut_down: set[str] = set()  # the volumes whose owner has done so beside a current standby
             self.site.note(f"== {event}, on {host}")
             getattr(self, f"_play_{event.verb}", self._play_fault)(event, host)
             self._previous = host if event.verb not in ("start", "deploy") else self._previous
@@ -231,48 +240,155 @@ class Player:
         site.sleep(10)
 
     def _play_fault(self, event: Event, host: str) -> None:
+        self._remove_image(event)
+        if event.is_idle:
+            self.ledger.is_idle = True
+            self.site.sleep(INTERVAL_S + 3 if self._is_settled else 0)
+        if event.condition in HARMLESS or not (event.ends_tasks or event.condition == "EngineFailing"):
+            self._impair_harmlessly(event, host)
+        else:
+            self._break_host(event, host)
+        self._repair_image()
+        self.ledger.is_idle = False
+
+    def _remove_image(self, event: Event) -> None:
+        site, name = self.site, self._choose_volume(event)
+        if not event.image:
+            return
+        service = next(service for service, names in site.list_services().items() if name in names)
+        role = "owner" if event.image == "pruned on the owner" else "standby"
+        host = self._choose_host(Event("", "data" if event.mount == "path" else event.mount, role))
+        self._missing = MissingImage(site, service, host, is_known=event.image == "release")
+        if self._missing.is_known:
+            self._deploy()
+            self._missing.await_release()
+
+    def _repair_image(self) -> None:
+        if self._missing:
+            self._missing.repair()
+        self._missing = None
+
+    def _impair(self, event: Event, host: str) -> None:
+        """Cause a condition. A failing engine is noticed only at the next start of a container."""
+        site, machine = self.site, self.cluster[host]
+        site.impaired = host
+        site.sim.run(faults.impair(self.cluster, machine, event.condition))
+
+        def has_condition() -> bool:
+            node = self.cluster.store.nodes.get(machine.node_id) if self.cluster.leading() else None
+            return bool(node and node.get_condition(event.condition))
+
+        if event.condition != "EngineFailing":
+            assert site.wait(has_condition, 60), f"{host} does not have the condition {event.condition}"
+        for container in (
+            machine.engine.running() if event.ends_tasks or event.condition == "EngineFailing" else ()
+        ):
+            site.act(machine.engine.fail, container)
+
+    def _impair_harmlessly(self, event: Event, host: str) -> None:
+        """The host can restart its tasks, or they keep running. Either way its data has to stay."""
+        site, places = self.site, dict(self.ledger.places)
+        if event.condition.startswith("Manager") and host not in site.list_managers():
+            host = site.list_managers()[0]
+        self._impair(event, host)
+        site.sleep(8 if event.ending == "brief" else GRACE_S + LATE_S)
+        self.promises.require(self.ledger.places == places, STAYS, f"{self.ledger.places}, after {places}")
+        self._repair(host)
+        self._check_available()
+
+    def _break_host(self, event: Event, host: str) -> None:
         site, verb, began = self.site, event.verb, self.site.now
         if verb == "partition" and not self.story.waits_for_data:
             verb = "power_cut"  # as in Docker Swarm, such a task runs on both sides
-        forecast = site.forecast_loss(host) if verb == "power_cut" else None
+        is_predictable = not self._missing or self._missing.is_known
+        forecast = site.forecast_loss(host) if verb == "power_cut" and is_predictable else None
         is_protected = self._is_settled and self.story.failover and self._has_current_standbys()
         if verb == "shutdown" and is_protected:
+            owned = (name for name in site.list_data() if name != PATH and self.ledger.places[name] == host)
             self.promises.lossless.update(site.list_data())
+            self._shut_down = set(owned)
         self.ledger.broken.add(host)
-        site.sim.run(getattr(faults, verb)(self.cluster, self.cluster[host]))
+        if event.condition:
+            self._impair(event, host)
+        else:
+            site.sim.run(getattr(faults, verb)(self.cluster, self.cluster[host]))
         if event.ending == "brief":
             site.sleep(8)
         else:
             self._watch_outage(forecast, began, is_automatic=is_protected and self.story.failover == "auto")
         if event.ending == "lost":
+            self._repair_image()
             self._declare_lost([host])
+            site.impaired = ""
             return
         if event.ending == "repaired":
             # Without a standby, the advice for a reachable host may be only to repair it.
             self._recover(0, must_return=is_protected or not self.operator.read_findings(*REPAIRS))
+        self._repair(host)
+        self._check_available()
+
+    def _repair(self, host: str) -> None:
+        site = self.site
         site.note(f"{host} is repaired")
         site.sim.run(faults.repair(self.cluster, self.cluster[host]))
         self.ledger.broken.clear()
         site.sleep(8)
-        self._insist(site.wait(lambda: not self.cluster.nodes_trouble(), 60), RETURNS, f"{host} is not ready")
+        self._insist(site.wait(lambda: not self.cluster.nodes_trouble(), 90), RETURNS, f"{host} is not ready")
+        site.impaired = ""
+
+    def _check_available(self) -> None:
+        """Check the site after a repair, while one host may still lack an image.
+
+        After a clean shutdown, it has to return by itself unless a task has used the data elsewhere.
+        """
+        site, ledger = self.site, self.ledger
+        site.wait(lambda: not site.list_down(), START_S)
+        hosts = {ledger.places[name] for name in self._shut_down}
+        is_unused = len(hosts) == 1 and hosts == {self._host} and not self.operator.done
+        if is_unused and not (self._missing and self._missing.host == self._host):
+            self._require_available(self._shut_down, "before any advice")
+        self._recover(0)
+        self._require_available(set(site.list_data()) - {PATH}, "after the advice")
+        self.promises.check_lossless()
+
+    def _require_available(self, names: set[str], when: str) -> None:
+        for service in self.site.list_down():
+            own = self.site.list_services()[service]
+            hosts = set.intersection(*map(self.ledger.list_current, own)) if names.issuperset(own) else set()
+            if self._missing and self._missing.service == service:
+                hosts.discard(self._missing.host)
+            self.promises.require(not hosts, AVAILABLE, f"{when}, {service} is down beside {sorted(hosts)}")
 
     def _has_current_standbys(self) -> bool:
-        return not self.operator.read_findings("VOLUME_REPLICATION_DEGRADED")
+        """Return whether the standbys have the data, even if they lack an image."""
+        findings = (one for one in self.site.list_findings() if one["Code"] == "VOLUME_REPLICATION_DEGRADED")
+        gaps = (gap for one in findings for gap in one["What"].split("; "))
+        return all("cannot be pulled" in gap for gap in gaps)
+
+    def _has_failed_over(self, service: str) -> bool:
+        """Return whether a service's data is now on the host that lacks its image."""
+        volumes = self.cluster[self._missing.host].engine.volumes
+        owners = {
+            self.cluster.store.volumes.get(name).hostname for name in self.site.list_services()[service]
+        }
+        return owners == {self._missing.host} and volumes.keys() >= set(self.site.list_services()[service])
 
     def _watch_outage(self, forecast: dict | None, began: float, *, is_automatic: bool) -> None:
         """Do nothing, and compare what happens with the forecasts."""
         site = self.site
         site.sleep(NOTICE_S)
+        stuck = self._missing.service if self._missing else ""  # it may be unable to start after its failover
         for finding in site.list_findings():
             text, service = f"{finding['What']}; {finding['Do']}", finding.get("Service")
             if service and (due := parse_failover_time(text)):
                 self.promises.forecasts.append(text)
                 is_back = site.wait(lambda service=service: site.locate(service), due + LATE_S - site.now)
-                self.promises.require(is_back, FORECAST, text)
+                self.promises.require(
+                    is_back or (service == stuck and self._has_failed_over(stuck)), FORECAST, text
+                )
         if self.story.failover == "auto":
-            is_back = site.wait(lambda: not self._list_recoverable(), GRACE_S + LATE_S)
-            self.promises.require(
-                is_back or not is_automatic, FORECAST, "a current standby has not taken over"
-            )
+            site.wait(lambda: not self._list_recoverable(), GRACE_S + LATE_S)
+            down = [one for one in self._list_recoverable() if one != stuck or not self._has_failed_over(one)]
+            self.promises.require(not (down and is_automatic), AVAILABLE, f"no standby has taken over {down}")
         if forecast:
             self.promises.check_forecast(forecast, began)

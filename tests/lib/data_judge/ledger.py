@@ -13,6 +13,12 @@ TICK_S = 1.0
 REPOSITORY = "the repository"
 
 
+class Installation(NamedTuple):
+    operation: str
+    host: str
+    broken: set[str]  # the hosts whose copies it could not use
+
+
 class Rewind(NamedTuple):
     """A task has started on a copy that lacks some of its predecessor's rows."""
 
@@ -43,7 +49,8 @@ class Ledger(SimVolumes):
         self.unjudged = []  # rewinds
         self.broken = set()  # hosts whose copies cannot be used now
         self.gone = set()  # hosts that have left for good
-        self._installed = {}  # by host and name: the operation whose copy has had no write yet
+        self.is_idle = False  # the tasks run, but write nothing
+        self._installed = defaultdict(dict)  # by name and host: the copies that no task has used yet
         super().__init__(cluster)
 
     def _equip(self, host):
@@ -52,10 +59,18 @@ class Ledger(SimVolumes):
 
         async def record_and_execute(step, progress):
             if step.action == "activate":
-                self._installed[host.name, step.volume] = step.operation
+                self._record_installation(host.name, step)
             return await execute(step, progress)
 
         host.volumes.execute = record_and_execute
+
+    def _record_installation(self, host, step):
+        """A move of data that no task has used since its failover lacks only what that failover lost."""
+        unused = self._installed[step.volume]
+        operation = "emptying" if step.operation == "failover" and not step.snapshot else step.operation
+        failovers = [one for one in unused.values() if one.operation == "failover"]
+        is_carried = step.operation == "move" and failovers
+        unused[host] = failovers[-1] if is_carried else Installation(operation, host, set(self.broken))
 
     def list_writers(self):
         found = super().list_writers()
@@ -77,15 +92,19 @@ class Ledger(SimVolumes):
     def _acknowledge(self, host: str, row: Row) -> None:
         name = row.volume
         rows = self.folders[host, name] if name.startswith("/") else self.storages[host].read(name)
-        operation = self._installed.pop((host, name), "")
+        installed = self._installed.pop(name, {}).get(host, Installation("", host, set()))
         if rows != self.history[name] and (missing := sorted(set(self.history[name]) - set(rows))):
             own = len(self.wanted[name].intersection(rows))
-            better = {place: count - own for place, count in self.count_usable(name).items() if count > own}
-            self.unjudged.append(Rewind(name, host, row.at, list(rows), missing, operation, better))
-        rows.append(row)
+            unusable = installed.broken if installed.operation == "failover" else ()
+            counts = self.count_usable(name).items()
+            better = {place: count - own for place, count in counts if count > own and place not in unusable}
+            rewind = Rewind(name, installed.host, row.at, list(rows), missing, installed.operation, better)
+            self.unjudged.append(rewind)
+        if not (self.is_idle and rows):
+            rows.append(row)
+            self.wanted[name].add(row)
+            self.required.add(row)
         self.history[name], self.places[name] = list(rows), host
-        self.wanted[name].add(row)
-        self.required.add(row)
 
     def _list_copies(self) -> Iterator[tuple[str, list[Row]]]:
         for host, storage in self.storages.items():
@@ -106,6 +125,11 @@ class Ledger(SimVolumes):
             if count > found.get(place, 0):
                 found[place] = count
         return found
+
+    def list_current(self, name: str) -> set[str]:
+        """Return the working hosts that have all rows of the copy that was last written."""
+        rows, unusable = set(self.history[name]), {*self.broken, *self.gone, REPOSITORY}
+        return {place for place, own in self._list_copies() if place not in unusable and rows.issubset(own)}
 
     def take_deleted(self) -> set[Row]:
         """Return the rows that have vanished from all copies outside ``accept_loss``, once."""

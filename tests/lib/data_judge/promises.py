@@ -23,6 +23,8 @@ NOT_LEFT = "a removal neither leaves the best copy behind nor calls it unneeded"
 CLEAN = "a clean shutdown loses nothing"
 INSTANT = "the volumes of a task fail over from one instant"
 RETURNS = "the site returns by itself or through the printed advice"
+AVAILABLE = "no group stays down beside a healthy node that has its current data"
+STAYS = "data leaves no host on which its tasks can run or still do"
 ADVICE = "the printed commands succeed"
 PLAN = "a plan comes true"
 FORECAST = "a forecast comes true"
@@ -104,7 +106,7 @@ class Promises:
                 )
                 self.require(is_warned, CONSENT, f"{rewind}, and no finding warns of it")
                 return
-        elif rewind.operation == "failover" and rewind.kept:
+        elif rewind.operation == "failover":  # its snapshot may be from before the first write
             self._check_failover(rewind, stated, is_chosen=is_chosen)
         elif name in self.restored:
             is_latest = rewind.kept == self.restored[name]
@@ -147,12 +149,18 @@ class Promises:
 
     def _covers(self, loss: StatedLoss, rewind: Rewind) -> bool:
         is_exempt = loss.is_conditional and self.fault == "partition"
-        return is_exempt or (len(rewind.missing) - 1) * TICK_S <= loss.seconds
+        return is_exempt or rewind.missing[-1].at - rewind.missing[0].at < loss.seconds
 
     def _list_notified(self, name: str) -> list[StatedLoss]:
         messages = self.site.receivers.messages["ops"][self._messages :]
         texts = (one.body.replace("no writes", "up to 0s") for one in messages if "Failover" in one.title)
         return [loss for text in texts for loss in parse_losses(text, name)]
+
+    def check_lossless(self) -> None:
+        """Check that no message about a clean shutdown's failover states a loss."""
+        for name in sorted(self.lossless):
+            stated = (*self._list_notified(name), *parse_losses("\n".join(self.forecasts), name))
+            self.require(not any(one.seconds for one in stated), LOSS, f"{name} has lost nothing: {stated}")
 
     def _check_losses(self, rewind: Rewind, stated: list[StatedLoss]) -> None:
         most = rewind.period_s + (UNKNOWN_IN_BLACKOUT_S if self.fault == "blackout" else UNKNOWN_S)

@@ -45,6 +45,8 @@ class JudgedSite:
         self.sim, self.cluster, self.story = sim, sim.cluster, story
         self.mounts = {"data"}
         self.leaving = ""  # a host through which the user no longer connects
+        self.impaired = ""  # likewise, although its tasks may run
+        self.releases = dict.fromkeys((PREFIX + service for service, _ in MOUNTS.values()), 1)
         self.log: list[str] = []
         self._client = Swarmctl(self, folder)
 
@@ -63,7 +65,7 @@ class JudgedSite:
             equip(host)
             host.settings["timing"] = "wan"  # Raft's heartbeats take most of the CPU time
             host.transmit = self.receivers._transmit
-            host.engine.registry = {f"{service}-image:1": Program() for service, _ in MOUNTS.values()}
+            host.engine.registry = {_name_image(one, n): Program() for one in self.releases for n in range(9)}
 
         cluster.prepare_host = prepare
         await cluster.start(3, 2 if self.story.has_workers else 0)
@@ -94,7 +96,8 @@ class JudgedSite:
         return is_met
 
     def list_working(self) -> list[str]:
-        return [name for name in self.cluster.hosts if name not in self.ledger.broken | self.ledger.gone]
+        unusable = self.ledger.broken | self.ledger.gone
+        return [name for name in self.cluster.hosts if name not in unusable and not name.startswith("copy")]
 
     def list_managers(self) -> list[str]:
         return [name for name in self.list_working() if name.startswith("m")]
@@ -104,7 +107,8 @@ class JudgedSite:
             self.sim.run(self.cluster.set_node(host, Availability=availability))
 
     def exchange(self, method: str, target: str, body: bytes | None) -> tuple[int, bytes]:
-        process = self.cluster[next(name for name in self.list_managers() if name != self.leaving)].process
+        names = (name for name in self.list_managers() if name not in (self.leaving, self.impaired))
+        process = self.cluster[next(names)].process
         head = h11.Request(method=method, target=target, headers=[("Host", "swarm")])
         return self.sim.run(process.run(_serve(process.daemon, Request(head, None, body or b""))))
 
@@ -145,6 +149,9 @@ class JudgedSite:
         is_shareable = story.failover or story.has_backups or (story.is_stack and story.is_recommended)
         if not is_shareable and self.mounts >= {"uploads", "worker"}:
             self.mounts.remove(mount)
+
+    def name_image(self, service: str) -> str:
+        return _name_image(service, self.releases[service])
 
     def list_data(self) -> list[str]:
         return sorted(set(map(name_data, self.mounts)))
@@ -199,7 +206,7 @@ class JudgedSite:
         project = {
             "services": {
                 service.removeprefix(PREFIX): {
-                    "image": _name_image(service),
+                    "image": self.name_image(service),
                     "restart": "always",
                     "volumes": [f"{name.removeprefix(PREFIX)}:{_name_target(name)}" for name in names],
                     "deploy": {"replicas": replicas, "labels": self._build_timing(names)},
@@ -239,12 +246,12 @@ class JudgedSite:
         kind = "bind" if PATH in names else "volume"
         mounts = [{"Type": kind, "Source": name, "Target": _name_target(name)} for name in names]
         more = {"Labels": labels, "TaskTemplate": template, "Container": {"Mounts": mounts}}
-        spec = service_spec(service, replicas, _name_image(service), **more)
+        spec = service_spec(service, replicas, self.name_image(service), **more)
         return self.call("POST", "/swarm-agent/service-defaults", spec) if self.story.is_recommended else spec
 
 
-def _name_image(service: str) -> str:
-    return f"{service.removeprefix(PREFIX)}-image:1"
+def _name_image(service: str, release: int) -> str:
+    return f"{service.removeprefix(PREFIX)}-image:{release}"
 
 
 def _name_target(name: str) -> str:

@@ -17,6 +17,11 @@ MOUNTS = {
 CHANGES = {"deploy": 4, "drain": 2, "remove": 3, "move": 1, "restore": 2, "prune": 1}
 OUTAGES = {"power_cut": 4, "shutdown": 2, "partition": 1, "blackout": 2, "two_lost": 2, "dead_engine": 2}
 POOL_FAULTS = {"missing_pool": 1, "full_pool": 1, "older_pool": 2}
+# With the events "shutdown" and "dead_engine", these are all rows of the product's table of conditions.
+BLOCKING = ("StateDiskPressure", "EngineDiskPressure", "EngineFailing", "NetworkUnavailable", "AddressLost")
+HARMLESS = ("VolumePoolPressure", "ProxyFailing", "ManagerFailed", "ManagerUnreachable", "DuplicateIdentity")
+# How a host comes to lack the image of an event's service. A standby notices only a "release".
+IMAGE_FAULTS = {"": 5, "release": 2, "pruned": 2, "pruned on the owner": 1}
 
 
 class Event(NamedTuple):
@@ -26,9 +31,13 @@ class Event(NamedTuple):
     mount: str = "data"  # that a deployment adds or removes; otherwise, whose host is meant
     role: str = "owner"  # of that host: "owner", "standby", or "previous" for that of the last event
     # Of a fault: it is "brief", is "repaired" once the site has recovered, or its host is "lost".
+    # An "unattended" one ends after the time for a failover, and before the user has followed any advice.
     ending: str = "repaired"
-    is_idle: bool = False  # the services have no replicas during a removal
+    is_idle: bool = False  # the services have no replicas during a removal, or write nothing around a fault
     is_hasty: bool = False  # the next event comes before any further transfer, and before warnings are read
+    condition: str = ""  # of the verb "impair"
+    ends_tasks: bool = True  # likewise: the host's containers crash once it has the condition
+    image: str = ""  # one of IMAGE_FAULTS, which lasts as long as the event's fault
 
     def __repr__(self) -> str:
         return _format_call(self)
@@ -74,14 +83,24 @@ def _draw_event(rng: random.Random, verbs: dict[str, int], last: Event | None) -
     if verb == "remove":
         return event._replace(is_idle=rng.random() < 0.3)
     if verb not in CHANGES:
-        event = event._replace(ending=_draw(rng, {"brief": 1, "repaired": 3, "lost": 2}))
+        ending = _draw(rng, {"brief": 2, "repaired": 3, "unattended": 2, "lost": 2})
+        event = event._replace(ending=ending, is_idle=rng.random() < 0.25)
+    if verb == "impair":
+        condition = rng.choice(2 * BLOCKING + HARMLESS)
+        event = event._replace(condition=condition, ends_tasks=rng.random() < 0.75)
+    if verb in ("shutdown", "power_cut", "dead_engine", "impair") and "impair" in verbs:
+        event = event._replace(image=_draw(rng, IMAGE_FAULTS))
     return event._replace(is_hasty=rng.random() < 0.5)
 
 
 def write_story(seed: int) -> DataStory:
     rng = random.Random(seed)
     failover = _draw(rng, {"auto": 5, "manual": 2, "": 3})
-    verbs = CHANGES | OUTAGES | (POOL_FAULTS if failover else {"drain": 6, "remove": 4})
+    verbs = (
+        CHANGES
+        | OUTAGES
+        | (POOL_FAULTS | {"impair": 8, "shutdown": 7} if failover else {"drain": 6, "remove": 4})
+    )
     events: list[Event] = []
     for _ in range(rng.randint(2, 4)):
         events.append(_draw_event(rng, verbs, events[-1] if events else None))

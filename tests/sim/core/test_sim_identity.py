@@ -1,8 +1,6 @@
 """Hosts that change their address, copies of hosts, and managers that Raft cannot reach."""
 
 import asyncio
-import shutil
-from copy import deepcopy
 
 import pytest
 
@@ -11,6 +9,7 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.stored.conditions import ADDRESS_LOST, DUPLICATE_IDENTITY, MANAGER_UNREACHABLE
 from tests.lib.sim_cluster import simulation
+from tests.lib.sim_faults import clone
 from tests.lib.sim_host import ApiError
 
 NEW = "10.9.0.200"
@@ -65,18 +64,6 @@ async def restart(host, **settings):
     await host.stop()
     host.settings = settings
     host.start()
-
-
-async def clone(c, name, new="copy", **settings):
-    """Start a host from a copy of another one's disk."""
-    host = c.add_host(new)
-    await host.kill()
-    shutil.copytree(c[name].directory, host.directory, dirs_exist_ok=True)
-    for number, disk in c[name]._disks.items():
-        host._disks[number] = deepcopy(disk, {id(disk._process): None})
-    host.settings = {key: value or host.addr for key, value in settings.items()}
-    host.start()
-    return host
 
 
 def is_connected(host):

@@ -4,8 +4,9 @@ import os
 
 import pytest
 
+from swarm_agent.core.objects.stored import conditions
 from tests.lib.data_judge import judge, promises
-from tests.lib.data_judge.stories import DataStory, Event
+from tests.lib.data_judge.stories import DataStory, Event, write_story
 from tests.lib.sim_volumes import SimStorage
 from tests.tiers import split_seeds
 
@@ -36,6 +37,10 @@ STORIES = {
         failover="auto",
         has_workers=True,
     ),
+    "reboot beside a missing image": DataStory(
+        (Event("shutdown", ending="brief", image="release"),), failover="auto"
+    ),
+    "full state disk": DataStory((Event("impair", condition="StateDiskPressure"),), failover="auto"),
     "drained data": DataStory(
         (Event("drain", is_hasty=True), Event("remove", role="previous")), is_recommended=False
     ),
@@ -46,6 +51,12 @@ STORIES = {
 def test_scripted_story_keeps_all_promises(name):
     verdict = judge.judge(STORIES[name])
     assert not verdict.broken, str(verdict)
+
+
+def test_stories_draw_every_condition():
+    of_other_verbs = (conditions.SHUTTING_DOWN, conditions.ENGINE_UNAVAILABLE)
+    drawn = {event.condition for seed in range(300) for event in write_story(seed).events} - {""}
+    assert drawn.union(of_other_verbs) == conditions.TYPES.keys()
 
 
 @pytest.mark.parametrize("seed", split_seeds(range(3, 3 + SEEDS), "sim-long", IN_CI))

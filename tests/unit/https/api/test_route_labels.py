@@ -147,7 +147,7 @@ def test_older_proxy_host_and_untrusted_wildcard_are_reported(tmp_path):
         assert "the routes of web fail on host1" in warnings
         assert "*.a.org gets a certificate from the private CA" in warnings
         (found,) = find_unavailable(store, next(store.services.all()), (), 0)
-        assert "need a newer release on host1" in found.what
+        assert "need a newer agent on host1" in found.what
 
     play(tmp_path, story)
 

@@ -16,6 +16,7 @@ Position = tuple[int, int]  # line and column
 _GUARD_OPTIONS = frozenset({"frozen", "gc", "kw_only", "slots"})
 # No operator changes these nodes of parso's tree, which are most nodes.
 _PLAIN_NODES = frozenset({"name", "string", "newline", "trailer", "atom_expr", "simple_stmt", "param"})
+_PARAMETERS = frozenset({"parameters", "param", "lambdef"})
 _PUNCTUATION = frozenset("()[]{},.:=")
 _BOUNDARIES: dict[type[ast.cmpop], type[ast.cmpop]] = {
     ast.Lt: ast.LtE,
@@ -63,6 +64,7 @@ def _list_places(source: str, operators: Iterable[Any]) -> dict[Position, list[t
         node
         for node in ast_nodes(get_ast(source))
         if node.type not in _PLAIN_NODES and getattr(node, "value", "") not in _PUNCTUATION
+        if not (node.type == "operator" and node.parent.type in _PARAMETERS)  # a star that is no product
     ]
     inert = [find_span(node) for node in _list_inert_nodes(source)]
     places: dict[Position, list[tuple[Any, int]]] = {}
@@ -91,9 +93,15 @@ def draw_sample(root: Path, modules: Iterable[str], seed: int, count: int) -> li
     ]
     rng = random.Random(seed)
     rng.shuffle(places)
-    mutants = []
-    for module, position, options in places[:count]:
+    mutants: list[Mutant] = []
+    for module, position, options in places:
+        if len(mutants) == count:
+            break
         mutated = str(mutating.mutate_code(sources[module], *rng.choice(options)))
+        try:
+            compile(mutated, module, "exec", dont_inherit=True)
+        except SyntaxError:
+            continue
         lines = list(difflib.unified_diff(sources[module].splitlines(), mutated.splitlines(), n=0))[3:]
         mutants.append(Mutant(module, position, mutated, "\n    ".join(lines)))
     return mutants

@@ -11,7 +11,14 @@ import msgspec
 import pytest
 
 from swarm_agent.core.ca import ca
-from swarm_agent.core.ca.identity_files import NodeIdentity, load_certificate, load_identity, save_identity
+from swarm_agent.core.ca.identity_files import (
+    NodeIdentity,
+    load_certificate,
+    load_identity,
+    remove_identity,
+    repair_identity,
+    save_identity,
+)
 from swarm_agent.core.ca.key_file import (
     NAME,
     KeyFile,
@@ -21,6 +28,7 @@ from swarm_agent.core.ca.key_file import (
     StoredKey,
     load_keys,
     remove_keys,
+    repair_keys,
 )
 from swarm_agent.core.ca.root import make_root
 from swarm_agent.core.ca.unlock import (
@@ -265,3 +273,19 @@ def test_a_cut_between_any_two_writes_leaves_key_and_certificate_usable(
             assert number >= 3
             return
     raise AssertionError("never ran to its end")
+
+
+@pytest.mark.parametrize("name", [NAME, "certificates/swarm-node.pem", "certificates/swarm-root-ca.crt"])
+@pytest.mark.parametrize("unlock_key", [b"", FIRST])
+def test_damaged_file_is_repaired_and_all_are_removed(tmp_path: Path, name: str, unlock_key: bytes) -> None:
+    save_identity(tmp_path, identity(), KeyFile.create(tmp_path, unlock_key=unlock_key))
+    path = tmp_path / name
+    content, mode = path.read_bytes(), 0o644 if name.endswith(".crt") else 0o600
+    assert stat.S_IMODE(path.stat().st_mode) == mode
+    path.write_bytes(content[:40] + b"!" + content[41:] if name.endswith(".pem") else content[:40])
+    repair_keys(tmp_path)
+    repair_identity(tmp_path)
+    assert (path.read_bytes(), stat.S_IMODE(path.stat().st_mode)) == (content, mode)
+    remove_keys(tmp_path)
+    remove_identity(tmp_path)
+    assert (load_keys(tmp_path), load_identity(tmp_path), load_certificate(tmp_path)) == (None, None, None)

@@ -126,6 +126,8 @@ def test_growth_reopens_sessions_gradually():
         for left in (6, 4, 2):
             cluster.add_node(f"new{left}")
             await asyncio.sleep(1)
+            cluster.set_node(f"new{left}", availability="pause")  # no change of the size
+            await asyncio.sleep(0.1)
             assert len(dispatcher.sessions) == left
         await cancel(tasks)
 

@@ -285,10 +285,11 @@ async def test_pause_is_stored_for_the_next_leader(last, pause_s):
     assert leader.node.status.pause == pause_s * SECOND
 
 
+@pytest.mark.parametrize("role", ["manager", "worker"])
 @pytest.mark.parametrize(("pause_s", "down_at"), [(0, 4), (20, 20)])
 @in_virtual_time
-async def test_new_leader_waits_for_a_node(pause_s, down_at):
-    node = make_node(status=NodeStatus(state=NodeState.READY, pause=pause_s * SECOND))
+async def test_new_leader_waits_for_a_node(pause_s, down_at, role):
+    node = make_node(role=role, status=NodeStatus(state=NodeState.READY, pause=pause_s * SECOND))
     leader = await Leader(node, make_node("n2", NodeState.DOWN)).start()
     await asyncio.sleep(0.1)
     assert [node.status.state for node in leader.store.nodes.all()] == [NodeState.UNKNOWN, NodeState.DOWN]

@@ -5,7 +5,16 @@ from msgspec.structs import replace
 
 from swarm_agent.core.dispatcher import usage_history
 from swarm_agent.core.dispatcher.usage_history import UsageHistory
-from swarm_agent.core.objects.samples import ALL_TASKS, NodeSample, TrafficSample, UsageSample
+from swarm_agent.core.objects.samples import (
+    ALL_TASKS,
+    NodeSample,
+    RequestStreak,
+    TrafficSample,
+    UsagePoint,
+    UsageSample,
+)
+from swarm_agent.core.objects.spec.specs import NodeSpec
+from tests.lib.direct_log import DirectLog, make_node
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 
@@ -76,3 +85,39 @@ def test_task_histories_are_bounded(swarm, monkeypatch):
     assert [len(history.get_history(task.id, 30)) for task in (one, two)] == [1, 0]
     report(history, two, 120)
     assert [len(history.get_history(task.id, 150)) for task in (one, two)] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_valid"),
+    [
+        ({}, True),
+        *(({name: 3}, True) for name in ("errors", "successes", "refusals")),
+        *(({name: 4}, False) for name in ("errors", "successes", "refusals")),
+        *(({name: -1}, False) for name in ("errors", "successes", "refusals", "duration_s", "refusing_s")),
+        ({"requests": (1 << 48) - 1}, True),
+        ({"requests": 1 << 48}, False),
+        ({"duration_s": 1e9}, False),
+    ],
+)
+def test_valid_streaks_of_a_proxy_are_kept_and_aged(fields, is_valid):
+    proxy = make_node("proxy", spec=NodeSpec(labels={"swarm-agent.proxy": "true"}))
+    history = UsageHistory(DirectLog(proxy, make_node("other")).store, 0)
+    streak = replace(RequestStreak("s", "t1", requests=3, errors=0, idle_s=2), **fields)
+    for node_id in ("proxy", "other"):
+        history.record(node_id, NodeSample(UsageSample(), streaks=(streak,)), 10)
+    found = {id_: sample.streaks for id_, sample in history.get_latest(15).items()}
+    assert found == {"proxy": (replace(streak, idle_s=7),) if is_valid else (), "other": ()}
+
+
+def test_history_counts_from_the_start_of_the_leadership():
+    history = UsageHistory(DirectLog(make_node()).store, 1030)
+    for now, memory in ((1030, 1), (1089, 2), (1090, 3)):
+        history.record("n1", NodeSample(UsageSample(cpu_minute=123_456_789, memory=memory)), now)
+    for invalid in (NodeSample(UsageSample(memory=-1)), NodeSample(UsageSample(), disk_free=-1)):
+        history.record("n1", invalid, 1150)
+    history.record("removed", NodeSample(UsageSample()), 1150)
+    assert history.get_history("n1", 1104) == (UsagePoint(74, 0.1235, 1),)
+    assert history.get_history("n1", 1105) == (UsagePoint(75, 0.1235, 1), UsagePoint(15, 0.1235, 3))
+    assert [list(history.get_latest(now)) for now in (1124.9, 1125)] == [["n1"], []]
+    history.forget("n1")
+    assert (history.get_history("n1", 1105), history.get_latest(1105)) == ((), {})

@@ -44,6 +44,7 @@ from swarm_agent.core.network.model.plan import (
     Guards,
     HostIPv6,
     Kernel,
+    Left,
     Plan,
     WireGuardPeer,
     plan,
@@ -602,3 +603,27 @@ def played(old: Plan, found: list[Change]) -> Plan:
             case SetGuards(new_guards):
                 guards = new_guards
     return Plan(node, overlays, ports, names, tasks, guards)
+
+
+@pytest.mark.parametrize("has_hashing", [True, False])
+def test_balancing_by_source_needs_a_kernel_that_hashes(has_hashing):
+    vip = VirtualIP("app", "s", "web", "10.0.9.2", by_source=True)
+    port = PublishedPort("s", "tcp", 80, 8080, "ingress", (), by_source=True)
+    sent = NetworkView("n1", 1, "192.0.2.1", overlays=(APP,), vips=(vip,), ports=(port,))
+    made = plan(sent, kernel=Kernel(hashing=has_hashing))
+    assert made.overlays["app"].by_source == (("10.0.9.2",) if has_hashing else ())
+    assert made.ports["tcp", 80].by_source is has_hashing
+
+
+def test_guards_have_only_valid_wireguard_ports():
+    peers = tuple(
+        Peer(f"n{n}", n, "192.0.2.2", tunnel_port=port) for n, port in enumerate((0, 1, 65535, 65536), 2)
+    )
+    assert plan(NetworkView("n1", 1, "192.0.2.1", peers)).guards.wireguard_ports == (1, 65535)
+
+
+def test_port_is_left_to_a_program_of_the_host():
+    ports = tuple(PublishedPort("s", "tcp", number, 8080, "ingress", ()) for number in (1, 2, 3))
+    left = Left(not_taken=frozenset({("tcp", 1)}), spared=frozenset({("tcp", 2)}))
+    made = plan(NetworkView("n1", 1, "192.0.2.1", ports=ports), left=left)
+    assert {number: port.spared for (_, number), port in made.ports.items()} == {2: True, 3: False}

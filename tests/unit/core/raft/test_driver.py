@@ -691,3 +691,51 @@ def test_acknowledgements_wait_for_the_followers_disk() -> None:
         assert min(replies) - began >= 0.5
 
     run(main())
+
+
+def test_bytes_trigger_a_snapshot_and_limit_the_kept_entries() -> None:
+    async def main() -> None:
+        cluster = RaftCluster(1, 1, snapshot_bytes=500, keep_bytes=200)
+        node = await cluster.start()
+        for _ in range(4):
+            await node.propose(bytes(100))
+        await asyncio.sleep(0.1)
+        assert node.status().snapshot_index == 0
+        index = await node.propose(bytes(100))
+        await asyncio.sleep(0.1)
+        assert (node.status().snapshot_index, node.core.log.first_index) == (index, index - 1)
+        meta, _ = await node.state()
+        assert (meta.index, meta.term, meta.conf) == (index, node.core.term, node.core.conf)
+
+    run(main())
+
+
+def test_cancelled_proposal_that_waits_for_a_transfer_never_enters_the_log() -> None:
+    async def main() -> None:
+        cluster = RaftCluster(1, 3)
+        leader = await cluster.start()
+        cluster.host(3).crash()
+        transfer = asyncio.ensure_future(leader.transfer(3))
+        await asyncio.sleep(0.01)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(leader.propose(b"cancelled"), 0.01)
+        with pytest.raises(TransferFailed):
+            await transfer
+        await leader.propose(b"next")
+        assert cluster.host(1).fsm.values() == [b"next"]
+
+    run(main())
+
+
+def test_voter_is_not_added_again_as_a_learner() -> None:
+    async def main() -> None:
+        cluster = RaftCluster(1, 2)
+        leader = await cluster.start()
+        last = leader.core.log.last_index
+        await leader.add_member(cluster.host(2).member)
+        await leader.update_member(cluster.host(2).member)
+        with pytest.raises(MembershipRefused, match="is a voter"):
+            await leader.add_member(msgspec.structs.replace(cluster.host(2).member, learner=True))
+        assert leader.core.log.last_index == last
+
+    run(main())

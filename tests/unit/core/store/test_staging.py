@@ -2,6 +2,8 @@
 
 import random
 
+import msgspec
+
 from swarm_agent.core.objects.stored.records import Content, GroupPart
 from swarm_agent.core.store import Group, Put, Store, StoreEntry, encode_entry, staging
 
@@ -50,3 +52,12 @@ def test_abandoned_parts_expire():
 
 def test_group_without_parts_is_encoded_as_before():
     assert b"parts" not in encode_entry(StoreEntry(1, (Group("", ()),)))
+
+
+def test_only_writes_above_the_size_of_a_part_need_parts():
+    def make_writes(size):
+        return [Put(GroupPart(id=name, data=bytes(size)), 0) for name in "ab"]
+
+    overhead = len(msgspec.msgpack.encode(make_writes(1 << 17)[0])) - (1 << 17)
+    largest = (1 << 19) - overhead
+    assert [staging.needs_parts(make_writes(largest + more)) for more in (-1, 0, 1)] == [False, False, True]

@@ -95,6 +95,7 @@ PLACES = {
     "tests/cluster/test_modules.py": "cluster-api",
     "tests/cluster/test_observing.py": "cluster-api",
     "tests/cluster/test_stacks.py": "cluster-api",
+    "tests/cluster/test_port_forward.py": "cluster-api",
     "tests/cluster/test_task_exec.py": "cluster-api",
     "tests/cluster/test_what_if.py": "cluster-api",
     "tests/cluster/test_containers.py": "cluster-services",

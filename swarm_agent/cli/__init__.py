@@ -28,6 +28,7 @@ _MODULES = {
     "one_off": "run",
     "tasks": "exec logs",
     "copying.command": "cp",
+    "port_forward": "port-forward",
     "backups": "backup fetch-backup restore recover",
     "stacks": "deploy ps restart stop start scale stack",
     "images.commands": "image",

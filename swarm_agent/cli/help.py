@@ -16,7 +16,7 @@ GROUPS = {
     "Data": "volume secret config image registry backup fetch-backup restore",
     "HTTPS": "route certificate",
     "Monitor": "status versions top stats logs dashboard notify plot audit",
-    "Troubleshoot": "doctor why retry history drain exec cp whatif net log-level",
+    "Troubleshoot": "doctor why retry history drain exec cp port-forward whatif net log-level",
     "Settings": "node identity policy completion help",
 }
 DAILY = "init use deploy ps logs restart stop start scale exec run cp why doctor top dashboard stack volume"
@@ -77,6 +77,7 @@ EXAMPLES = {
     "drain": ("node2 --wait",),
     "exec": ("--allow", "web.1 -- ls /"),
     "cp": ("web:/data/settings.yaml .", "./uploads/. web:/data/uploads", "db.2:/data - > data.tar"),
+    "port-forward": ("db 5432", "db 15432:5432", "web.2 :8000"),
     "node remove": ("--dry-run node2", "node2 node3", "--lost node1"),
     "whatif lose": ("node2", "--each zone"),
     "whatif add": ("node2",),

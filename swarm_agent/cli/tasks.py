@@ -226,11 +226,12 @@ def _allow(path: str, *, allowed: bool) -> None:
 
 
 def open_stream(
-    path: str, target: str, body: Json | None, doubt: str = ""
+    path: str, target: str, body: Json | None, doubt: str = "", failure: str = "the command was not started"
 ) -> tuple[socket.socket, http.client.HTTPResponse]:
     """A connection that the command has taken over, for its input, and an answer whose ``fp`` has its output.
 
     ``doubt``: the remark for a lost response, if this request is the one that starts the command.
+    ``failure``: how the error begins otherwise.
     """
     connection, is_sent = ApiConnection(path), False
     headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp"}
@@ -247,7 +248,7 @@ def open_stream(
         except (OSError, http.client.HTTPException) as err:
             if is_sent and doubt:
                 raise explain_failure(path, err, doubt) from err
-            raise Failed(f"the command was not started: {err}") from err
+            raise Failed(f"{failure}: {err}") from err
         on_failure.pop_all()
     sock.settimeout(None)
     return sock, answer

@@ -42,6 +42,7 @@ from swarm_agent.core.objects.underlay import Underlay
 from swarm_agent.core.rpc.grpc import Grpc
 from swarm_agent.core.rpc.messages import (
     CommandReply,
+    ContainerPort,
     DiscoveryQuery,
     DiscoveryResponse,
     ManagerHealth,
@@ -313,8 +314,8 @@ class Daemon:
     def logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
         return self.manager.read_logs(query)
 
-    async def engine_of(self, node_id: str) -> socket.socket:
-        return await self.manager.tunnels.open(node_id)
+    async def engine_of(self, node_id: str, target: ContainerPort | None = None) -> socket.socket:
+        return await self.manager.tunnels.open(node_id, target)
 
     def new_id(self) -> str:
         return new_id(self.rng)

@@ -9,12 +9,11 @@ import contextlib
 import shlex
 from collections.abc import Sequence
 
-from swarm_agent.cli.client import SSH, Failed
+from swarm_agent.cli.client import Failed
 from swarm_agent.cli.projects.short_names import find_stack
 from swarm_agent.cli.projects.swarm_choice import list_urls
 
-# A hint has one line for each command. {stack} is the project's stack, {docker} the docker command, and
-# {host} a manager.
+# A hint has one line for each command. {stack} is the project's stack, and {docker} the docker command.
 _DEPLOY = "To deploy the project (short for swarmctl stack deploy):\n  swarmctl deploy"
 _PS = "To list the project's services (short for swarmctl stack ps):\n  swarmctl ps"
 _REMOVE = (
@@ -40,12 +39,7 @@ _PUSH = "A deployment uploads the images that it builds. To upload another:\n  s
 _LOAD = "To upload an archive of images:\n  swarmctl image push --input FILE"
 _IMAGES = "To list the images that the managers store:\n  swarmctl image ls"
 _VOLUMES = "To list the volumes of all nodes:\n  swarmctl volume ls"
-_TUNNEL = (
-    "To reach a private port such as 5432, publish it on the hosts' own loopback:\n"
-    '  ports: ["127.0.0.1:5432:5432"]\n'
-    "Deploy that, and forward it to localhost:5432 on this machine:\n"
-    "  swarmctl deploy\n  ssh -N -L 5432:127.0.0.1:5432 {host}"
-)
+_TUNNEL = "To reach a service's private port from this machine:\n  swarmctl port-forward SERVICE 5432"
 _SAME = ("ps", "restart", "start", "stats", "stop", "top")
 _WORDS = {
     **dict.fromkeys(("up", "create", "update", "watch", "apply"), _DEPLOY),
@@ -68,7 +62,7 @@ _WORDS = {
     "attach": f"{_LOGS}\n{_EXEC}",
     "inspect": _INSPECT,
     "cp": "Use:\n  swarmctl cp SERVICE:PATH FILE\n  swarmctl cp FILE SERVICE:PATH",
-    **dict.fromkeys(("port-forward", "tunnel", "proxy", "forward"), _TUNNEL),
+    **dict.fromkeys(("tunnel", "proxy", "forward"), _TUNNEL),
     "export": "To print the running stack as a Compose file:\n  swarmctl stack export",
     "diff": "To show what has changed since the deployment:\n  swarmctl stack diff",
     "wait": "A deployment waits for the services and one-time tasks:\n  swarmctl deploy",
@@ -189,10 +183,9 @@ def _look_up(first: str, second: str) -> str:
 
 def _fill(hint: str) -> str:
     """The docker command does not read the project file, so it gets the address of a manager."""
-    stack, docker, host = "STACK", "docker", "USER@HOST"
+    stack, docker = "STACK", "docker"
     with contextlib.suppress(Failed, OSError):
         stack = ("{stack}" in hint and find_stack()) or stack
-        if ("{docker}" in hint or "{host}" in hint) and (urls := list_urls()):
+        if "{docker}" in hint and (urls := list_urls()):
             docker = f"DOCKER_HOST={shlex.quote(urls[0])} docker"
-            host = shlex.quote(urls[0]) if urls[0].startswith(SSH) else host
-    return hint.format(stack=stack, docker=docker, host=host)
+    return hint.format(stack=stack, docker=docker)

@@ -17,7 +17,7 @@ from swarm_agent.cli.projects.project_file import FILE, VARIABLE, read_project, 
 _ARGUMENTS = {
     **dict.fromkeys(("logs", "exec", "history", "story"), "task"),
     **dict.fromkeys(("run", "cp", "why", "plan", "revisions", "rollback", "pause", "retry"), "service"),
-    **dict.fromkeys(("rebalance", "stats", "plot", "doctor", "volume"), "service"),
+    **dict.fromkeys(("rebalance", "stats", "plot", "doctor", "volume", "port-forward"), "service"),
     "route": "route",
 }
 _COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")

@@ -18,7 +18,14 @@ from swarm_agent.core.ca.ca import Source
 from swarm_agent.core.network.model.contract import NetworkView
 from swarm_agent.core.objects.ports import PortKey
 from swarm_agent.core.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
-from swarm_agent.core.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
+from swarm_agent.core.rpc.messages import (
+    CommandReply,
+    ContainerPort,
+    ManagerHealth,
+    Order,
+    UsageQuery,
+    UsageResponse,
+)
 from swarm_agent.core.store import ApplyResult, Group, Store
 from swarm_agent.core.system.parts import Parts
 
@@ -228,8 +235,8 @@ class Backend(Leader, Protocol):
     def network_view(self) -> NetworkView | None:
         """What managers last told this node of the swarm's networks; None if it is no member."""
 
-    async def engine_of(self, node_id: str) -> socket.socket:
-        """A connection with the engine of another node. Raises SwarmError."""
+    async def engine_of(self, node_id: str, target: ContainerPort | None = None) -> socket.socket:
+        """A connection with the engine of another node, or with ``target`` there. Raises SwarmError."""
 
 
 class ScopedReader:

@@ -35,6 +35,7 @@ openapi = ManagerModule("core.api.openapi")
 revisions = ManagerModule("core.api.native.revisions")
 services = ManagerModule("core.api.docker.services")
 task_exec = ManagerModule("core.api.native.task_exec")
+task_forward = ManagerModule("core.api.native.task_forward")
 tasks = ManagerModule("core.api.docker.tasks")
 
 LIST = ("filters",)
@@ -205,4 +206,6 @@ ROUTES = (
           "Resize an exec instance's TTY", query=("h", "w")),
     route(MANAGER, DEPLOYER, "GET /swarm-agent/tasks/{id}/exec/{exec}/json", task_exec.inspect,
           "Inspect an exec instance", Json),
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/tasks/{id}/forward", task_forward.forward,
+          "Connect to a task's TCP port; without Upgrade, only check the request", STREAM, query=("port",)),
 )  # fmt: skip

@@ -11,7 +11,7 @@ from swarm_agent.core.ca.ca import Subject
 from swarm_agent.core.http.client import TunnelSocket
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import Unavailable
-from swarm_agent.core.rpc.messages import TunnelPiece, TunnelWanted
+from swarm_agent.core.rpc.messages import ContainerPort, TunnelPiece, TunnelWanted
 from swarm_agent.core.system import slowness
 from swarm_agent.core.system.waiting import await_shielded
 
@@ -25,7 +25,10 @@ Ask = Callable[[str, TunnelWanted], Awaitable[bool]]
 class _Request:
     """``sock`` is the manager's end; the client of the engine has the other one."""
 
-    def __init__(self, node_id: str, sock: socket.socket, peer: TunnelSocket) -> None:
+    def __init__(
+        self, node_id: str, sock: socket.socket, peer: TunnelSocket, target: ContainerPort | None
+    ) -> None:
+        self.target = target
         self.peer = peer
         self.node_id = node_id
         self.sock = sock
@@ -42,15 +45,15 @@ class NodeTunnels:
         self._ask = ask
         self._requests: dict[str, _Request] = {}
 
-    async def open(self, node_id: str) -> socket.socket:
-        """A connection with a node's engine, as if it were that engine's socket. Raises SwarmError."""
+    async def open(self, node_id: str, target: ContainerPort | None = None) -> socket.socket:
+        """A connection with a node's engine, or with ``target`` on that node. Raises SwarmError."""
         ours, other = socket.socketpair()
         theirs = TunnelSocket(fileno=other.detach())
         ours.setblocking(False)
         request_id = self._new_id()
-        request = self._requests[request_id] = _Request(node_id, ours, theirs)
+        request = self._requests[request_id] = _Request(node_id, ours, theirs, target)
         try:
-            await self._connected(request, TunnelWanted(request_id, self._addr))
+            await self._connected(request, TunnelWanted(request_id, self._addr, target))
         except BaseException:
             theirs.close()
             if not request.answer.done() or request.answer.cancelled() or request.answer.result():
@@ -82,8 +85,10 @@ class NodeTunnels:
         request = self._requests.get(first.request_id) if first is not None else None
         if first is None or request is None or request.node_id != caller.node_id or request.answer.done():
             return  # the client has given up, or never was
-        request.answer.set_result(first.error)
-        if first.error:
+        # An agent that does not know the field has connected its engine, which the client must not get.
+        error = first.error or ("" if first.target == request.target else "its agent cannot forward ports")
+        request.answer.set_result(error)
+        if error:
             return
         loop = asyncio.get_running_loop()
         receiving = asyncio.create_task(_receive(request, pieces), name=f"tunnel of {caller.node_id}")

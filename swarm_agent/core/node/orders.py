@@ -103,9 +103,7 @@ class MemberOrders:
         self._supervisor.spawn(self.logs.send(wanted), "logs")
 
     def tunnel_wanted(self, wanted: TunnelWanted) -> None:
-        self._supervisor.spawn(
-            open_tunnel(self._context.config.engine_socket, self._readers, wanted), "tunnel"
-        )
+        self._supervisor.spawn(open_tunnel(self._context.engine, self._readers, wanted), "tunnel")
 
     def examination_wanted(self, wanted: ExaminationWanted, outdated: tuple[str, ...]) -> None:
         for part in self._parts:

@@ -231,6 +231,7 @@ LEVELS: dict[int, Level] = {
             "deployments of only some services of a stack",
             "restores of the kept copies of a whole volume group, and the former owner of a failover",
             "time limits for jobs (swarm-agent.job.timeout)",
+            "forwarding of a task's ports",
         )
     ),
 }

@@ -232,11 +232,17 @@ class LogsWanted(msgspec.Struct, frozen=True, tag="logs"):
     logs: tuple[TaskLog, ...]
 
 
-class TunnelWanted(msgspec.Struct, frozen=True, tag="tunnel"):
+class ContainerPort(msgspec.Struct, frozen=True):
+    container_id: str
+    port: int
+
+
+class TunnelWanted(msgspec.Struct, frozen=True, omit_defaults=True, tag="tunnel"):
     """Open a ``Tunnel`` stream to the manager at this RPC address, and connect it with this node's engine."""
 
     request_id: str
     addr: str
+    target: ContainerPort | None = None  # instead of the engine (feature level 14)
 
 
 COMPARE_ONLY = ""
@@ -341,13 +347,14 @@ class LogPiece(msgspec.Struct, frozen=True):
     error: str = ""
 
 
-class TunnelPiece(msgspec.Struct, frozen=True):
+class TunnelPiece(msgspec.Struct, frozen=True, omit_defaults=True):
     """Bytes on their way to or from a node's engine; none: this direction has ended. The first piece from the node says which request it answers, or with ``error`` why
     it cannot."""
 
     data: bytes = b""
     request_id: str = ""
     error: str = ""
+    target: ContainerPort | None = None  # in the first piece: what the node has connected, if not its engine
 
 
 class Examined(msgspec.Struct, frozen=True):

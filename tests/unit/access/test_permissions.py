@@ -150,19 +150,25 @@ def test_exec_reaches_only_own_containers_without_privileges(tmp_path):
                 await clients.call("deployer", "POST", f"/swarm-agent/tasks/{task.id}/exec{suffix}", body)
             )[0]
 
+        async def forward(task):
+            return (await clients.call("deployer", "POST", f"/swarm-agent/tasks/{task.id}/forward?port=80"))[
+                0
+            ]
+
         await permit(home, "exec")
-        assert await send() == 403
+        assert await send() == await forward(own) == 403
         allow(home)
         assert await send() == 201
         assert home.backend.store.did.startswith("ran migrate in task shop_db.1")
         assert await send(task=tasks["blog_db"]) == 404
+        assert [await forward(own), await forward(tasks["blog_db"])] == [204, 404]
         assert [await send({**COMMAND, key: True}) for key in ("Privileged", "privileged")] == [403, 403]
         for container, status in ((CONTAINER, 200), ("another", 404)):
             body = json.dumps({"ContainerID": container}).encode()
             home.engine.answers[f"/exec/{EXEC_ID}/json"] = lambda call, body=body: call.whole(body)
             assert await send({}, suffix=f"/{EXEC_ID}/start") == status
         await permit(home, "run", "backup")
-        assert await send() == 403
+        assert await send() == await forward(own) == 403
 
     play(tmp_path, story)
 

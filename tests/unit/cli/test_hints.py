@@ -74,8 +74,7 @@ def test_every_word_of_docker_leads_to_a_command(capsys):
 @pytest.mark.parametrize(
     ("typed", "command"),
     [
-        ("port-forward db 5432", "ssh -N -L 5432:127.0.0.1:5432 ssh://root@manager-1.example.com"),
-        ("tunnel", "swarmctl deploy"),
+        ("tunnel", "swarmctl port-forward SERVICE 5432"),
         ("up -d", "swarmctl deploy"),
         ("down", "swarmctl stack rm shop"),
         ("down -v", "swarmctl stack rm --volumes shop"),

@@ -7,11 +7,13 @@ import contextlib
 import logging
 import socket
 
+from swarm_agent.core.agent.engine.engine_client import EngineClient
 from swarm_agent.core.agent.session.manager_clients import ManagerClients
 from swarm_agent.core.agent.session.session import first_to_end
-from swarm_agent.core.http.client import EngineConnection, EngineUnreachable
+from swarm_agent.core.agent.tasks.task_ports import connect_port
+from swarm_agent.core.http.client import EngineConnection
 from swarm_agent.core.http.hijacked_streams import detach_socket
-from swarm_agent.core.objects.errors import SwarmError
+from swarm_agent.core.objects.errors import SwarmError, strip_rpc_prefix
 from swarm_agent.core.rpc.grpc import Call
 from swarm_agent.core.rpc.messages import TunnelPiece, TunnelWanted
 
@@ -20,24 +22,31 @@ log = logging.getLogger(__name__)
 CHUNK = 64 * 1024
 
 
-async def open_tunnel(engine_socket: str, managers: ManagerClients, wanted: TunnelWanted) -> None:
-    """Carry bytes until the engine or the manager closes the connection."""
+async def open_tunnel(engine: EngineClient, managers: ManagerClients, wanted: TunnelWanted) -> None:
+    """Carry bytes until the engine, the wanted port of a container or the manager closes the connection."""
     log.debug("the manager at %s uses this node's engine for a command in a task", wanted.addr)
     try:
         async with managers.use(wanted.addr) as client:
             call = client.bidirectional("Tunnel")
             try:
-                engine = await EngineConnection.open(engine_socket)
-            except EngineUnreachable as err:
-                await call.write(TunnelPiece(request_id=wanted.request_id, error=str(err)))
+                sock = await _connect(engine, wanted)
+            except SwarmError as err:
+                await call.write(TunnelPiece(request_id=wanted.request_id, error=strip_rpc_prefix(str(err))))
                 await call.ended()
                 return
-            sock, _ = await detach_socket(engine.reader, engine.writer)
             with sock:
-                await call.write(TunnelPiece(request_id=wanted.request_id))
+                await call.write(TunnelPiece(request_id=wanted.request_id, target=wanted.target))
                 await first_to_end(_carry(call, sock), call.ended())
     except SwarmError as err:
         log.debug("the manager at %s ended its connection with this node's engine: %s", wanted.addr, err)
+
+
+async def _connect(engine: EngineClient, wanted: TunnelWanted) -> socket.socket:
+    if wanted.target is not None:
+        return await connect_port(engine, wanted.target)
+    connection = await EngineConnection.open(engine.socket_path)
+    sock, _ = await detach_socket(connection.reader, connection.writer)
+    return sock
 
 
 async def _carry(call: Call, engine: socket.socket) -> None:

@@ -31,7 +31,7 @@ _EXEC_ID = re.compile(r"[0-9a-f]{64}")
 
 async def create(backend: Reader, request: Request, wanted: str) -> object:
     """``POST /swarm-agent/tasks/{id}/exec``, as Docker's ``POST /containers/{id}/exec``."""
-    task = _task(backend, request, wanted)
+    task = authorize_task(backend, request, wanted)
     container = get_container(task)
     asked = parse_json(await request.body())
     if get_deployer(request) and not (isinstance(asked, dict) and asked.keys() <= set(_DEPLOYER_FIELDS)):
@@ -57,7 +57,7 @@ async def inspect(backend: Reader, request: Request, wanted: str, exec_id: str) 
 
 async def _about_exec(backend: Reader, request: Request, wanted: str, exec_id: str, verb: str) -> object:
     """``exec_id`` becomes part of a path on the engine, so it has to be what it seems."""
-    task = _task(backend, request, wanted)
+    task = authorize_task(backend, request, wanted)
     is_known = bool(_EXEC_ID.fullmatch(exec_id))
     if is_known and get_deployer(request):
         found = await query_engine(backend, task, f"/exec/{exec_id}/json")
@@ -67,7 +67,8 @@ async def _about_exec(backend: Reader, request: Request, wanted: str, exec_id: s
     return await pass_to_engine(backend, request, task, f"/exec/{exec_id}/{verb}")
 
 
-def _task(backend: Reader, request: Request, wanted: str) -> Task:
+def authorize_task(backend: Reader, request: Request, wanted: str) -> Task:
+    """Return the task if the caller may run commands in it."""
     store = get_unscoped(backend).store
     if get_deployer(request):
         authorizer = get_unscoped(backend).extensions.api.load_manager().require_authorizer()

@@ -10,13 +10,15 @@ from typing import Any
 
 import pytest
 
+from swarm_agent.core.agent.engine.engine_client import EngineClient
+from swarm_agent.core.agent.session import engine_tunnel
 from swarm_agent.core.agent.session.engine_tunnel import open_tunnel
 from swarm_agent.core.agent.session.manager_clients import ManagerClients
 from swarm_agent.core.ca.ca import Subject
 from swarm_agent.core.manager import node_tunnels
 from swarm_agent.core.manager.node_tunnels import NodeTunnels
 from swarm_agent.core.objects.errors import Unavailable
-from swarm_agent.core.rpc.messages import TunnelPiece, TunnelWanted
+from swarm_agent.core.rpc.messages import ContainerPort, TunnelPiece, TunnelWanted
 
 SIZE = 3_000_000
 
@@ -67,7 +69,9 @@ class Home:
 
     async def _ask(self, node_id: str, wanted: TunnelWanted) -> bool:
         if self.reached:
-            self.working.add(asyncio.create_task(open_tunnel(self.engine, self._managers, wanted)))
+            self.working.add(
+                asyncio.create_task(open_tunnel(EngineClient(self.engine), self._managers, wanted))
+            )
         return self.reached
 
 
@@ -151,4 +155,30 @@ def test_why_there_is_no_connection(tmp_path: Path) -> None:
         with pytest.raises(Unavailable, match="node n2 has no session with the leader"):
             await home.tunnels.open("n2")
 
+    play(tmp_path, echo, story)
+
+
+def test_port_of_a_container_is_connected_instead_of_the_engine(tmp_path, monkeypatch):
+    async def connect(_engine, target):
+        ours, theirs = socket.socketpair()
+        with theirs:
+            theirs.sendall(b"port %d" % target.port)
+        ours.setblocking(False)
+        return ours
+
+    async def story(home):
+        reader, writer = await streams(await home.tunnels.open("n2", ContainerPort("c", 80)))
+        assert await reader.read() == b"port 80"
+        writer.close()
+
+    monkeypatch.setattr(engine_tunnel, "connect_port", connect)
+    play(tmp_path, echo, story)
+
+
+def test_older_agent_does_not_expose_its_engine_as_a_port(tmp_path, monkeypatch):
+    async def story(home):
+        with pytest.raises(Unavailable, match="node n2: its agent cannot forward ports"):
+            await home.tunnels.open("n2", ContainerPort("c", 80))
+
+    monkeypatch.setattr(node_tunnels, "TunnelWanted", lambda id_, addr, _target: TunnelWanted(id_, addr))
     play(tmp_path, echo, story)

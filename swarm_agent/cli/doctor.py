@@ -11,7 +11,6 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli.client import Failed, Run, add_command, call
 from swarm_agent.cli.incidents import fold_findings, format_incident
 from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
-from swarm_agent.core.objects.causes.manual_sections import get_section
 from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.spec.defaults import DAY
 
@@ -76,7 +75,7 @@ def format_finding(finding: dict[str, Any]) -> list[str]:
     severity = f"{finding['Severity']}: " if "Severity" in finding else ""
     lines = [format_headline(finding), f"    {severity}{finding['Means']}", f"    -> {finding['Do']}"]
     if is_terminal():  # scripts may rely on three lines for each finding
-        lines.append(f"    see {get_section(finding['Code'])}")
+        lines.append(f"    see swarmctl help {finding['Code']}")
     return lines
 
 

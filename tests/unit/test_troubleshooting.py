@@ -25,9 +25,7 @@ def test_section_exists(section):
     assert anchor in list_anchors(ROOT / page)
 
 
-@pytest.mark.parametrize(
-    ("is_terminal", "added"), [(True, ["    see docs/recovery.md#the-disk-is-full"]), (False, [])]
-)
+@pytest.mark.parametrize(("is_terminal", "added"), [(True, ["    see swarmctl help NODE_FULL"]), (False, [])])
 def test_section_is_printed_only_on_a_terminal(monkeypatch, is_terminal, added):
     monkeypatch.setattr(doctor, "is_terminal", lambda: is_terminal)
     finding = {"Code": "NODE_FULL", "Node": "w1", "What": "cause", "Means": "effect", "Do": "fix"}

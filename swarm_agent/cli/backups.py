@@ -236,7 +236,7 @@ def _sent(data: bytes) -> Iterator[bytes]:
 
 
 def _restoring(connection: ApiConnection, elapsed: float) -> Sight:
-    doing = "the agent restores the swarm"
+    doing = "the agent is restoring the swarm"
     rows, steps = [ProgressRow(f"{doing}, {elapsed:.0f} s")], {"": doing}
     if not select.select([connection.sock], [], [], 0)[0]:
         return Sight(

@@ -82,7 +82,7 @@ def test_a_fit_host_has_none() -> None:
         ({"engine": {**FIT["engine"], "version": "19.03.15"}}, "Docker Engine 19.03.15 is too old: 20.10"),
         ({"engine": {**FIT["engine"], "swarm": "active"}}, "swarm leave --force"),
         ({"engine": {**FIT["engine"], "swarm": "locked"}}, "swarm leave --force"),
-        ({"swarm": {"state": "error", "reason": "no key"}}, "no key. Correct this problem"),
+        ({"swarm": {"state": "error", "reason": "no key"}}, "no key. Fix this problem"),
         ({"swarm": {"state": "locked", "reason": ""}}, "docker swarm unlock"),
     ],
 )

@@ -213,8 +213,10 @@ def _judge(view: View, service: Service, store: DataStore, mount: Mount) -> Data
         )
     if split := sharing.find_split(view, name, writers):
         if store.is_read_only:
-            remedy = "keep them on one node, or set it to false in x-swarm-backup and provide it yourself"
-            return store._replace(problem=f"its readers use several nodes: {remedy}")
+            remedy = (
+                "keep its readers on one node, or set it to false in x-swarm-backup and provide it yourself"
+            )
+            return store._replace(problem=f"it is read on several nodes: {remedy}")
         remedy = "keep all writers on one node"
         if store.kind != "host path":
             remedy += (

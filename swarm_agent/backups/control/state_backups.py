@@ -187,8 +187,8 @@ def check_key_removal(view: View, policy: BackupPolicy, services: Iterable[Servi
             else "run"
         )
         raise FailedPrecondition(
-            "the old keys are still needed, because the swarm's state in the backup target may lack the "
-            f"newest version of secret {policy.secret}: {cause} swarmctl backup first"
+            "the old keys are still needed, because the backup of the swarm's state may lack the newest "
+            f"version of secret {policy.secret}: {cause} swarmctl backup first"
         )
 
 

@@ -198,7 +198,7 @@ class _Runner:
         if other and backup_choice.is_ancestor(other.lineage or backup_choice.ORIGINAL, owner.lineage):
             raise VolumeError(
                 "no key was removed, because the swarm that this one was restored from still uses the "
-                f"repository (backup {backup_choice.describe(other)}): give each swarm its own repository"
+                f"repository (backup {backup_choice.describe(other)}). Give each swarm its own repository"
             )
 
     async def list_backups(self) -> VolumeReport:

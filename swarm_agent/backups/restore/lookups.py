@@ -172,8 +172,8 @@ def describe(volume: ManagedVolume) -> str:
     start_empty = f"to start empty, run swarmctl volume use {name} {volume.hostname} --allow-empty"
     if lookup.state == "unmounted":
         return (
-            f'volume "{name}" is new and may have backups, but {lookup.error}: mount it on node '
-            f"{volume.hostname}, and the check is repeated within a minute; {start_empty}"
+            f'volume "{name}" is new and may have backups, but {lookup.error}. Mount it on node '
+            f"{volume.hostname}, and the check is repeated within a minute. Or, {start_empty}"
         )
     repository = f"its repository {locate_repository(lookup.location, lookup.backup_of or name)}"
     found = f"{repository} exists ({lookup.error})" if lookup.error else f"{repository} has backups"
@@ -186,8 +186,9 @@ def describe(volume: ManagedVolume) -> str:
         )
     if lookup.state == "late":
         return (
-            f'volume "{name}" started empty and is not backed up, because {found}: {restore}, which '
-            f"replaces the present data; to keep the present data, run swarmctl volume accept {name}"
+            f'volume "{name}" started empty and is not backed up, because {found}. Choose its data: '
+            f"{restore}, which replaces the present data. To keep the present data, run swarmctl volume "
+            f"accept {name}"
         )
     return f'volume "{name}" is new and empty, but {found}: {restore}; {start_empty}'
 

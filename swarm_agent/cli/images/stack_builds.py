@@ -40,7 +40,8 @@ def add_build_options(command: argparse.ArgumentParser) -> None:
     command.add_argument(
         "--build",
         action="store_true",
-        help="also build the services that have both build: and image:; later deployments keep building them",
+        help="also build the services that have both the fields build and image; later deployments keep "
+        "building them",
     )
     add_engine_option(command)
 

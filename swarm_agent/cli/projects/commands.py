@@ -25,7 +25,7 @@ from swarm_agent.cli.terminal import wrap
 
 def use(path: str, arguments: argparse.Namespace) -> None:
     if arguments.managers and arguments.inventory:
-        raise Failed("name either the managers or --inventory")
+        raise Failed("name either the managers or --inventory, but not both")
     if arguments.host not in (None, os.environ.get("DOCKER_HOST")) or arguments.context or arguments.socket:
         raise Failed("name the managers after the command, as in swarmctl use root@192.0.2.11")
     if not (arguments.managers or arguments.inventory or arguments.stack is not None):

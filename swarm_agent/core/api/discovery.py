@@ -30,8 +30,8 @@ _PATH = re.compile(
 )
 _NEWEST, _OLDEST = (".".join(map(str, version)) for version in (versions.NEWEST, versions.OLDEST))
 _REFUSAL = (
-    f"this socket only serves service discovery ({SOCKET_LABEL}={DISCOVERY}): "
-    "GET of /_ping, /version, /services, /tasks, /nodes and /networks"
+    f"this socket only serves service discovery ({SOCKET_LABEL}={DISCOVERY}), which allows GET of /_ping, "
+    "/version, /services, /tasks, /nodes and /networks"
 )
 
 

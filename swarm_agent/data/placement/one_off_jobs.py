@@ -129,7 +129,7 @@ def _list_managed(view: View, slot: Task) -> list[ManagedVolume]:
     found = [one for one in managed.list_mounted(view, slot) if one.epoch and data_map.is_pinned(view, one)]
     for name in sorted(get_mounts(view, slot).keys() - {volume.id for volume in found}):
         if data_map.find_policy(view, name) is not None:
-            raise FailedPrecondition(f"volume {name} does not exist yet: start its service once")
+            raise FailedPrecondition(f"volume {name} does not exist yet: start its service once to create it")
     return found
 
 

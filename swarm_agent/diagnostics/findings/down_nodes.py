@@ -17,7 +17,7 @@ def build_finding(view: View, node: Node, reference: str, now: int) -> Finding:
     """``reference``: the node's name, or its id if several nodes have that name."""
     host = _get_name(node)
     which = "the node" if reference == host else f"the node {node.id}, one of several with this name,"
-    what = ": ".join(filter(None, (f"{which} is down", get_cause(node))))
+    what = ": ".join(filter(None, (f"{which} is {get_state(view, node)}", get_cause(node))))
     due = managed_volumes.describe_due_failovers(view, node.id, now)
     remedies = list_remedies(view, node)
     if due and not _may_be_locked(view, node):
@@ -30,6 +30,10 @@ def find_node(view: View, found: Finding) -> Node | None:
     named = [*view.nodes.by("hostname", found.node.lower()), view.nodes.get(found.node)]
     down = (node for node in named if node and node.status.state == NodeState.DOWN)
     return max(down, key=lambda node: node.status.since, default=None)
+
+
+def get_state(view: View, node: Node) -> str:
+    return "locked or down" if _may_be_locked(view, node) else "down"
 
 
 def get_cause(node: Node) -> str:

@@ -593,21 +593,20 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A task stores data outside its managed volume",
         "backups, standbys and moves lack that data, and a restart empties an anonymous volume",
-        "copy the data into a named volume and mount that; if it is of no value, mount a tmpfs there",
+        "copy the data into a named volume, and mount that volume at the same path",
     ),
     "DATA_NOT_BACKED_UP": Code(
         WARNING,
         "The swarm uses backups, but a volume or host path that a service writes has none",
         "the data is lost with its node",
-        "back it up as the finding shows; if it needs no backup, add {name} to the service's label "
+        "configure a backup as described above. If the data needs none, add {name} to the service's label "
         "swarm-agent.no-backup",
     ),
     "VOLUME_HAS_BACKUPS": Code(
         CRITICAL,
         "A new, empty volume has backups in its repository",
         "its task waits, or its backups fail, so that empty data does not take the place of the backups",
-        "restore it with swarmctl volume restore {name}, or go on without the backups as the finding shows; "
-        "swarmctl stack restore STACK --lost restores all volumes that a stack's tasks wait for",
+        "to continue from the last backup, run swarmctl volume restore {name}",
     ),
     "VOLUME_BACKUPS_UNKNOWN": Code(
         WARNING,

@@ -182,8 +182,8 @@ class _Narrator:
     def _format_title(self, cause: Finding, lost: list[ManagedVolume]) -> str:
         if cause.code == "NODE_DOWN" and (node := down_nodes.find_node(self._view, cause)):
             period = f" for {format_period(self._now - node.status.since)}" if node.status.since else ""
-            reason = down_nodes.get_cause(node)
-            return f"{cause.node} has been down{period}{reason and f' ({reason})'}"
+            state, reason = down_nodes.get_state(self._view, node), down_nodes.get_cause(node)
+            return f"{cause.node} has been {state}{period}{reason and f' ({reason})'}"
         if cause.code == _UNAVAILABLE and lost:
             names = [one.id for one in lost]
             return f"the data of {failovers.name_data(self._view, names)} is unavailable"

@@ -23,7 +23,7 @@ from swarm_agent.diagnostics.findings.findings import Finding, finding
 
 _NO_WAY_BACK = (
     "no node has the earlier data. If a removed host still has it, join that host again. "
-    "To keep this copy, run swarmctl volume accept"
+    "To keep this copy, run swarmctl volume accept {}{}"
 )
 
 
@@ -51,7 +51,7 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
             previous=next(iter(back), "NODE"),
             scope=scope,
         )
-        yield found if back else replace(found, do=f"{_NO_WAY_BACK} {claim.volume}{scope}")
+        yield found if back else replace(found, do=_NO_WAY_BACK.format(claim.volume, scope))
 
 
 def find_ignored_options(view: View, service: Service) -> Iterator[Finding]:

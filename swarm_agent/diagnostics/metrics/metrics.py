@@ -214,7 +214,7 @@ CONTROL_REJECTED = _counter(
 )
 CONTROL_FAULTS = _counter(
     "swarm_control_faults_total",
-    "Internal errors of the control loop; any value above 0 is a bug in the agent: see its log",
+    "Internal errors of the control loop. Any value above 0 is a bug, whose traceback is in the agent's log",
 )
 CONTROL_LAST_PASS = _gauge("swarm_control_last_pass_seconds", "Duration of the last pass of the control loop")
 MANAGER_SESSIONS = _gauge("swarm_manager_sessions", "Nodes that have a session with this leader")

@@ -197,9 +197,9 @@ def _decode_only(raw: Json) -> tuple[str, ...]:
     if (only := raw.get("Only")) is None:
         return ()
     if not (only and isinstance(only, list) and all(isinstance(name, str) for name in only)):
-        raise HttpError(400, "Only must be a list with the name of at least one service")
+        raise HttpError(400, "the field Only must be a list with the name of at least one service")
     if raw.get("Prune") or raw.get("Remove"):
-        raise HttpError(400, "Only cannot be combined with Prune or Remove")
+        raise HttpError(400, "the field Only cannot be combined with Prune or Remove")
     return tuple(only)
 
 

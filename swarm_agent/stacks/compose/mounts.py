@@ -45,7 +45,7 @@ def _mount(item: ComposeFields, names: StackNames) -> Mount:
     if kind == "bind" and not source:
         item.error("source", "a bind mount needs the path on the host")
     if kind == "tmpfs" and source:
-        item.error("source", "a tmpfs has no source")
+        item.error("source", "a tmpfs mount must not have a source")
     out = Mount(
         type=kind,
         source=source,

@@ -89,7 +89,7 @@ def secrets(names: StackNames, build_only: set[str]) -> tuple[SecretSpec, ...]:
     for key, declared in names.declared["secrets"].items():
         given = declared.fields
         if key in build_only:
-            reason = "only builds use this secret"
+            reason = "this secret is used only by builds"
             given.ignore(**dict.fromkeys(("driver", "driver_opts", "labels", "template_driver"), reason))
             given.finish()
             continue

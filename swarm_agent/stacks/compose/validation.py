@@ -93,8 +93,8 @@ def _list_inherited(project: Project) -> Iterator[Remark]:
             holder = holders.setdefault((claim, place), fields)
             if holder.place != fields.place:  # equal in a file that is a single line
                 text = (
-                    f"inherits {claim} from {_name_line(place, fields)}, but {holder.path.partition('.')[2]} "
-                    f"has it already: {_advise(fields, holder, keys[0])}"
+                    f"inherits {claim} from {_name_line(place, fields)}, but "
+                    f"{holder.path.partition('.')[2]} already uses it: {_advise(fields, holder, keys[0])}"
                 )
                 found.setdefault(keys[0], Remark(*fields.place, fields.path, text))
         yield from found.values()

@@ -42,8 +42,8 @@ def select_services(stack: str, spec: StackSpec, names: Iterable[str]) -> tuple[
         if (found := find(name)) is None:
             known = sorted((one.name or "").removeprefix(f"{stack}_") for one in spec.services)
             raise InvalidSpec(
-                f"the files have no service {name!r}, or its profile is not active: "
-                f"they have {join_names(known, _MAX_NAMES)}"
+                f"the files have no service {name!r}, or its profile is not active. Their services are "
+                f"{join_names(known, _MAX_NAMES)}"
             )
         selected[found.name or ""] = found
     for one in (pending := list(selected.values())):

@@ -246,7 +246,10 @@ def _has_opted_out(view: View, service: Service, name: str, mount: Mount) -> boo
 def _describe_loss(service: Service, members: set[str]) -> str:
     if service.id in members or options_of(service).volume_affinity != "require":
         return "it starts empty after its server is lost"
-    return f"{service.spec.name} waits if its server is lost: to start empty instead, set {AFFINITY}: ignore"
+    return (
+        f"{service.spec.name} waits for that data if its server is lost. To let it start empty instead, set "
+        f"{AFFINITY}: ignore"
+    )
 
 
 def _list_paths(services: Sequence[Service]) -> Iterator[tuple[str, bool]]:

@@ -150,8 +150,9 @@ def test_advice_for_a_down_manager_begins_with_unlock_under_autolock(autolock):
         await cluster["m3"].kill()
         await cluster["w1"].kill()
         await asyncio.sleep(10)
-        advice = {one["Node"]: one["Do"] for one in await asked(cluster) if one["Code"] == "NODE_DOWN"}
-        assert advice["m3"].startswith("docker swarm unlock on m3") == autolock
-        assert "unlock" not in advice["w1"]
+        found = {one["Node"]: one for one in await asked(cluster) if one["Code"] == "NODE_DOWN"}
+        assert found["m3"]["What"].startswith("the node is locked or down") == autolock
+        assert found["m3"]["Do"].startswith("docker swarm unlock on m3") == autolock
+        assert "lock" not in found["w1"]["What"] + found["w1"]["Do"]
 
     play(story)

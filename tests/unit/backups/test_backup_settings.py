@@ -165,7 +165,7 @@ def test_writers_with_separate_copies_cannot_begin_to_move(world):
         ("/srv/x:ro /srv/y:ro", REQUIRED, {}, {"/srv/x": "it is only read"}),
         ("/srv/x:ro", REQUIRED | label("no-backup=*"), {}, {"/srv/x": "excluded"}),
         ("/srv/x:ro", TARGET | READ, {}, {"/srv/x": "method"}),
-        ("/srv/x:ro", TARGET | READ, {"mode": GLOBAL}, {"/srv/x": "its readers use several nodes"}),
+        ("/srv/x:ro", TARGET | READ, {"mode": GLOBAL}, {"/srv/x": "it is read on several nodes"}),
         ("/etc/pki:ro", label("host-paths.require=/etc/pki"), {}, {}),
     ],
 )
@@ -350,7 +350,7 @@ def test_last_backup_keeps_the_name_of_its_ended_history(world):
         ({"results": result("backup")}, "succeeded 3m ago (b1, "),
         ({"last_backup": replace(LAST, at=NOW - 48 * HOUR)}, "succeeded 2 days ago"),
         ({"last_backup": replace(LAST, at=NOW - 47 * HOUR)}, "succeeded 47h ago"),
-        ({"last_backup": replace(LAST, instant=InstantCopy(reason="x"))}, "one instant, because x"),
+        ({"last_backup": replace(LAST, instant=InstantCopy(reason="x"))}, "point-in-time copy, because x"),
         ({"last_backup": replace(LAST, instant=InstantCopy(is_skipped=True))}, "while in use"),
         ({"repository": repository(damage="pack")}, "DAMAGED"),
         ({"repository": repository(failed_load=DumpLoad(state="failed"))}, "does NOT load"),
@@ -532,7 +532,7 @@ def test_volume_with_driver_options_is_neither_moved_nor_backed_up(world, labels
     with refused(error):
         admission.check_service(world.store, service)
     assert "driver options" in coverage.list_stores(world.store, service)[1].problem
-    assert "volume b, which has driver options" in stack_standbys.find_obstacle(service.spec)
+    assert "volume b has driver options" in stack_standbys.find_obstacle(service.spec)
 
 
 @pytest.mark.parametrize(

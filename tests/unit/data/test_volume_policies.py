@@ -279,7 +279,7 @@ def test_first_backup_needs_no_task_of_a_job(world, mode, state, is_ready):
             "new and empty, but its repository s3:r/a has backups: to continue",
         ),
         ({"inaccessible": True}, "found", "VOLUME_HAS_BACKUPS", "rejects the password"),
-        ({"unmounted": True}, "unmounted", "VOLUME_BACKUPS_UNMOUNTED", "mount it on node n1"),
+        ({"unmounted": True}, "unmounted", "VOLUME_BACKUPS_UNMOUNTED", "Mount it on node n1"),
     ],
 )
 def test_task_waits_unless_the_lookup_finds_no_backups(world, sent, state, code, text):

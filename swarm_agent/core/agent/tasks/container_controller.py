@@ -35,7 +35,7 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import ContainerStatus, Revision, Task
 from swarm_agent.core.system.waiting import wait_for_event
 
-RESTARTED = "the container was restarted outside the swarm: the task is replaced"
+RESTARTED = "the container was restarted outside the swarm, so the task is replaced"
 STALE_SOCKET = "the Docker socket that the container mounts was closed while swarm-agent was stopped"
 NO_EXIT_CODE = "the process has ended, and the Docker Engine has not reported its exit code"
 UNHEALTHY = "dockerexec: unhealthy container"

@@ -300,8 +300,8 @@ def _open_firewalld(nft: HostTables, chains: list[dict[str, Any]]) -> Way | None
     if not error:
         return Way(place, opened=True)
     fault = (
-        f"firewalld drops tasks' outbound traffic. Allow it with firewall-cmd --permanent --zone={_ZONE}"
-        f" --add-interface={HOST_LINK} && firewall-cmd --reload; the agent could not: {error}"
+        f"firewalld drops tasks' outbound traffic, and the agent could not change that ({error}). Run "
+        f"firewall-cmd --permanent --zone={_ZONE} --add-interface={HOST_LINK} && firewall-cmd --reload"
     )
     return Way(place, fault=fault)
 

@@ -304,7 +304,9 @@ def _parse_range(text: str) -> str:
     if given is None or "%" in text or getattr(given, "ipv4_mapped", None):
         raise ValueError(f"{text[:80]!r} is not an address or subnet such as 192.0.2.7 or 2001:db8::/32")
     if given.ip != given.network.network_address:
-        raise ValueError(f"{text} is not the start of a subnet: write {given.network} or {given.ip}")
+        raise ValueError(
+            f"{text} has host bits set, so it is not a subnet: write {given.network} or {given.ip}"
+        )
     return str(given.network)
 
 

@@ -96,8 +96,8 @@ class SealedCodec:
         key = next((k for k in self._keys.keys if k.id == key_id), None)
         if key is None:
             raise LogCorrupt(
-                f"{name}: the record at byte {offset} is encrypted with data key {key_id}, which the key file does not hold; "
-                "restore the state directory as a whole from a backup, or rejoin this node"
+                f"{name}: the record at byte {offset} is encrypted with data key {key_id}, which the key "
+                "file does not contain. Restore the whole state directory from a backup, or rejoin this node"
             )
         try:
             return self._cipher(key, where).decrypt(

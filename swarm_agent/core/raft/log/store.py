@@ -295,8 +295,8 @@ class Log:
         after = anything_valid_after(data, segment.size, segment.salt)
         if not last or after is not None:
             raise LogCorrupt(
-                f"log segment {segment.name} is damaged at byte {segment.size} and not at its end: "
-                "durable entries are lost; rejoin this node"
+                f"log segment {segment.name} is damaged at byte {segment.size}, before its end, so durable "
+                "entries are lost; rejoin this node"
             )
         self._disk.truncate(segment.name, segment.size)
         self._disk.sync(segment.name)

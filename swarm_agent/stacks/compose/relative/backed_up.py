@@ -96,8 +96,8 @@ class CheckoutCoverage:
                 added.append(source)
                 if path.is_writable and set(path.relative.split("/")) <= {".", ".."}:
                     text = (
-                        "is backed up as data, so a restore replaces the whole checkout: "
-                        "mount only the folders that the services write to, or add :ro"
+                        "is backed up as data, so a restore replaces the whole checkout. Mount only the "
+                        "folders that the services write to, or add :ro"
                     )
                     warnings.append(path.remark(text))
         spec = replace(project.spec, backup=replace(backup, host_paths=(*backup.host_paths, *added)))

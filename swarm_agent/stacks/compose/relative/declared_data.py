@@ -38,7 +38,12 @@ def check_declared(
         elif not path.is_writable:
             errors.append(path.remark(f"is listed under {DATA_KEY}, but all its mounts are read-only"))
         elif path.absolute in consent.send_files:
-            errors.append(path.remark(f"is listed under {DATA_KEY}: remove it there to send its files"))
+            errors.append(
+                path.remark(
+                    f"is listed under {DATA_KEY}, so its files are not sent. To send them, remove it from "
+                    "that list"
+                )
+            )
     if errors:
         raise BadProject(tuple(errors))
     return replace(project, notes=(*project.notes, *notes))

@@ -112,7 +112,7 @@ def test_equal_payloads_are_stored_differently_each_time() -> None:
 
 def test_an_unknown_key_is_named_and_a_wrong_one_refused() -> None:
     stored = codec(TWO).seal(b"x", b"a.wal:5")
-    with pytest.raises(LogCorrupt, match="data key 2, which the key file does not hold"):
+    with pytest.raises(LogCorrupt, match="data key 2, which the key file does not contain"):
         codec(ONE).open(stored, b"a.wal:5")
     impostor = DataKeys((DataKey(2, b"9" * 32),))
     with pytest.raises(LogCorrupt, match="cannot be decrypted with data key 2"):

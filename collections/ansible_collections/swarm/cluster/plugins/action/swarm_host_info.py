@@ -115,7 +115,7 @@ def agent_problems(host, min_free_mb, any_architecture, pending):
     version = tuple(host["python"]["version"])
     if version < PYTHON_AT_LEAST:
         found.append(
-            "Python %s is too old: %d.%d or newer is needed; install one and name it in ansible_python_interpreter"
+            "Python %s is too old: %d.%d or newer is needed. Install one and name it in ansible_python_interpreter"
             % ((".".join(map(str, version)),) + PYTHON_AT_LEAST)
         )
     if host["agent_python"]["error"]:

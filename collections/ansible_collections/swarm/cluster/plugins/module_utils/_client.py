@@ -25,8 +25,8 @@ ARGUMENTS = {
 }
 # What to do about a host that cannot take part in its swarm, the most costly solution last.
 BROKEN = (
-    "Correct this problem, then run systemctl restart swarm-agent. Only if that is impossible, run docker swarm leave "
-    "--force. That ends the host's membership and its tasks, and on the last manager it erases the swarm's state"
+    "Fix this problem, then run systemctl restart swarm-agent. Only if that is impossible, run docker swarm leave "
+    "--force. That ends the host's membership and its tasks, and on the last manager, the swarm's state is lost"
 )
 UNLOCK = (
     "On it, run docker -H unix:///run/swarm-agent/docker.sock swarm unlock; docker swarm unlock-key on another manager prints the key. "
@@ -139,7 +139,7 @@ class Client:
                 return
             if not self.check_mode or "in use by" not in str(error):
                 raise
-            module.warn("this can only be removed if an earlier task removes what uses it: %s" % error)
+            module.warn("the removal succeeds only if an earlier task removes what uses this object: %s" % error)
 
     def call(self, method, path, query=None, body=None, headers=None, raw=False):
         """The decoded response, or with ``raw`` its bytes. Raises ``ApiError`` for anything but success."""

@@ -40,7 +40,7 @@ def apply_scale(spec: Json, params: Json, only: list[str] | None = None) -> Json
     """Return a stack's spec with the counts of the option ``scale``. ``only``: the services to deploy."""
     counts, services = _read_counts(params), []
     if only and (held := counts.keys() - only):
-        raise Invalid("scale", f"names {min(held)}, which the option only does not deploy")
+        raise Invalid("scale", f'names {min(held)}, but the option "only" leaves that service out')
     for service in spec.get("Services") or ():
         count = counts.pop(service["Name"], None)
         if count is not None and set(service.get("Mode") or ()) - {"Replicated"}:

@@ -40,7 +40,9 @@ def _choose(revisions: list[Json], number: int) -> Json | None:
 def _choose_previous(service: Json, revisions: list[Json]) -> Json | None:
     """Return None after a rollback, which a second one would undo."""
     if "JobStatus" in service:
-        raise Invalid("revision", "is required for a job, because the swarm does not record its rollbacks")
+        raise Invalid(
+            "revision", "is required for a job, because the swarm does not record a job's rollbacks"
+        )
     if ((service.get("UpdateStatus") or {}).get("State") or "").startswith("rollback"):
         return None
     previous = next((one for one in revisions if one["Previous"]), None)

@@ -64,7 +64,7 @@ def mount(option, path):
     if kind == "bind" and not (source or "").startswith("/"):
         raise Invalid(path + ".source", "a bind mount needs the absolute path of a directory or file on the host")
     if kind == "tmpfs" and source:
-        raise Invalid(path + ".source", "a tmpfs has no source")
+        raise Invalid(path + ".source", "a tmpfs mount must not have a source")
     for names, owner in ((("propagation",), "bind"), (_OF_VOLUMES, "volume"), (("tmpfs_size", "tmpfs_mode"), "tmpfs")):
         for name in names:
             if option[name] is not None and kind != owner:

@@ -209,13 +209,13 @@ OPERATIONS = {"backup": back_up, "verify": verify, "rekey": rekey}
 def run(module: AnsibleModule) -> _volumes.Json:
     params = module.params
     if params["backup"] is not None and not (params["operation"] == "verify" and params["name"]):
-        raise Invalid("backup", "needs name and operation: verify")
+        raise Invalid("backup", "needs the option name, and operation: verify")
     if params["load"] and params["operation"] != "verify":
         raise Invalid("load", "needs operation: verify")
     if params["remove_old"] and params["operation"] != "rekey":
         raise Invalid("remove_old", "needs operation: rekey")
     if params["accept_size"] and not (params["operation"] == "backup" and params["name"]):
-        raise Invalid("accept_size", "needs name and operation: backup")
+        raise Invalid("accept_size", "needs the option name, and operation: backup")
     volumes, operate = _volumes.VolumeClient(module), OPERATIONS[params["operation"]]
     if params["operation"] == "verify":
         volumes.details.update(changed=False, verified={})

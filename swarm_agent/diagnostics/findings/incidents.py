@@ -117,7 +117,7 @@ def _format_down(services: Sequence[Service]) -> list[str]:
         names = join_names((one.spec.name or "").removeprefix(f"{stack}_") for one in own)
         urls = join_names(dict.fromkeys(url for one in own for url in list_urls(one.spec.labels)), 2)
         rows.append(f"{stack and f'{stack}: '}{names}{urls and f' ({urls})'}")
-    return rows or ["no service"]
+    return rows or ["no service because of this"]
 
 
 def _format_others(found: Sequence[Finding]) -> list[str]:
@@ -209,7 +209,10 @@ class _Narrator:
         starting, pending = self._sort_others([one for one in down if is_host and one.id not in users])
         steps = _format_due(due)
         steps += [f"the data of {_join(list(stuck))} stays unavailable until you act"] if stuck else []
-        steps += [f"no other node can run {join_names(pending)}"] if pending else []
+        bound = [one.spec.name or "" for one in down if one.spec.name in pending and self._awaits_data(one)]
+        unfit = [name for name in pending if name not in bound]
+        steps += [f"the tasks of {_join(bound)} wait for their data, and do not fail over"] if bound else []
+        steps += [f"no other node can run {_join(unfit)}"] if unfit else []
         steps += [f"new tasks of {join_names(starting)} are starting"] if starting else []
         names = {one.spec.name for one in down}
         others = (one for one in found if one is not cause and not (lost and one.code == _UNAVAILABLE))
@@ -221,13 +224,17 @@ class _Narrator:
             "Also": _format_others(
                 [o for o in others if o.code not in _OUTAGE_CODES or o.service not in names]
             ),
-            "To do": remedies + [f"to see why it waits: swarmctl why {name}" for name in pending[:1]],
+            "To do": remedies + [f"to see why it waits: swarmctl why {name}" for name in unfit[:1]],
         }
 
     def _locate(self, volume: ManagedVolume) -> str:
         if volume.lost_at:
             return managed.format_location(self._view, volume)
         return f"{volume.hostname} is broken ({owners.describe_fault(self._view, volume)})"
+
+    def _awaits_data(self, service: Service) -> bool:
+        reasons = (reason for slot in self._classify(service).slots for reason in slot.task.reasons)
+        return any(reason.code == "volume" for reason in reasons)
 
     def _sort_others(self, services: Sequence[Service]) -> tuple[list[str], list[str]]:
         """Return the names of the services that start elsewhere, and of those that no node accepts."""

@@ -215,6 +215,7 @@ def test_data_that_waits_for_the_user_is_not_called_automatic(tmp_path, has_stan
         text = " ".join(" ".join(lines).split())
         assert f"To do: start {owner}" in text
         assert "nothing" not in text
+        assert ("until you act" if has_standby else "wait for their data, and do not fail over") in text
         assert read_page(project)[1] == ["critical"]
         assert text.count("swarmctl volume failover") == has_standby
         if has_standby:

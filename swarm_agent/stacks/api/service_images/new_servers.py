@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from swarm_agent.backups.methods.server_data import needs_image, states_directory
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.labels.volume_options import PREFIX
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
@@ -45,6 +44,5 @@ async def check_new_servers(
         try:
             admission.check_server(view, service, images)
         except InvalidSpec as err:
-            problem = str(err).removeprefix(f"labels {PREFIX}*: ")
-            warnings.append(f"unless each server has a data directory of its own, {problem}")
+            warnings.append(f"{err}. Ignore this if each server has a data directory of its own")
     return warnings

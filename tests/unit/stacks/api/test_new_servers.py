@@ -75,7 +75,7 @@ def test_servers_with_inferred_directories_may_share_a_volume(tmp_path):
         stack = {"Spec": {"Services": specs}}
         status, response = await home.ask("POST", "/swarm-agent/stacks/shop/deploy", stack)
         assert status == 200, response
-        assert any(one.startswith("unless each server has a data directory") for one in response["Warnings"])
+        assert any("Ignore this if each server has" in one for one in response["Warnings"])
 
     play(tmp_path, story)
 

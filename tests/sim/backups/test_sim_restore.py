@@ -337,7 +337,7 @@ def test_rehearsal_names_a_constraint_and_leaves_production_running():
         await deploy(cluster, db)
         await operate(cluster, "backup")
         await lose_all_hosts(cluster, world, rehearsal="isolated")
-        with pytest.raises(ApiError, match=r"shop_db.1 cannot run on m2: node.hostname .* requires w1"):
+        with pytest.raises(ApiError, match=r"shop_db.1 cannot run on m2: node.hostname .* must be w1"):
             await operate(cluster, "restore", Force=True)
         (found,) = await list_findings(cluster, "VOLUME_UNAVAILABLE")
         assert "leave production's w1 as it is" in found["What"]

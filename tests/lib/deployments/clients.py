@@ -190,7 +190,8 @@ class Swarmctl:
             result = run_module(capture, self.socket, name, **options)
         changes = result.get("changes", [])
         if f"create stack {STACK}" in changes:
-            changes = [f"create service {PREFIX}{name}" for name in self.services]
+            names = options["stacks"][0]["only"] or self.services
+            changes = [f"create service {PREFIX}{name}" for name in names]
         text = "\n".join(
             [*changes, *(f"warning: {one}" for one in result["warnings"]), result.get("msg", "")]
         )

@@ -425,6 +425,8 @@ class Model:
         if only:
             held = {name: one for name, one in before.items() if name != only}
             choices = [held | ({only: one[only]} if only in one else {}) for one in choices]
+        if f"job {PREFIX}{JOB} stays, because it is still running" in self.swarm.read_latest()["Message"]:
+            choices = [one | {JOB: wanted[JOB]} for one in choices]
         self.live = {}
         for name in specs:
             earlier = [one.services for one in reversed(self.history.values()) if name in failing]
@@ -470,11 +472,13 @@ class Model:
         """Return what a rollback has left alone: the job, and a seed that has completed."""
         seed = present.get(WORKER)
         is_seed = seed and seed.image == EXITS and not self.worker_has_run
-        return {JOB, WORKER} if is_seed and self.read_specs()[WORKER] == seed else {JOB}
+        return {JOB, WORKER} if is_seed and self.read_specs().get(WORKER) == seed else {JOB}
 
     def keep_finished(self, target: Services, present: Services) -> Services:
+        """A job that an earlier rollback has removed is not created again."""
         kept = self.list_finished(present)
-        return {name: present[name] if name in kept else one for name, one in target.items()}
+        names = [name for name in target if name in present or name not in kept]
+        return {name: present[name] if name in kept else target[name] for name in names}
 
     def list_good(self) -> list[int]:
         """Return the deployments that worked and must still be kept, the latest first."""

@@ -127,8 +127,9 @@ class OperatedModel(Model):
         return result
 
     def plan_step(self, name: str) -> None:
-        """A stack with a policy gets no jobs for its steps, which the manual states."""
-        if not self.client.is_stack or self.story.has_policy or name not in self.project.services:
+        """A stack with a policy gets no jobs for its steps, and a service without replicas needs none."""
+        service = self.project.services.get(name)
+        if not self.client.is_stack or self.story.has_policy or not (service and service.replicas):
             return
         self.client.write_files(self.project.services)
         words = ("stack", "plan", "--strict", "-c", self.client.file, "--resolve-image", "never", STACK)

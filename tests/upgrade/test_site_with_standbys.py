@@ -20,7 +20,7 @@ from tests.servers.owner_faults import find_roles
 
 pytestmark = pytest.mark.part("upgrade")
 UPGRADE = ("upgrade", "-e", "cluster_engine=false")
-# Of a host that fails while an agent restarts, under a leader of 0.10: see docs/reference/upgrade-rules.md.
+# Of a host that fails while an agent restarts, under a leader of 0.10: see docs/reference/feature-levels.md.
 LATE_DETECTION_S = 240 * slowness.MAX
 
 

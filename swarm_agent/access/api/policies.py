@@ -17,7 +17,7 @@ from swarm_agent.core.objects.commands import SetPolicies
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec.normalise import parse_json
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
-from swarm_agent.stacks.compose.fields import parse_size
+from swarm_agent.core.objects.units import parse_size
 
 PolicyDocument = dict[str, Any]
 _LEVEL_10_COUNTS = ("max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")

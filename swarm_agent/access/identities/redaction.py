@@ -26,11 +26,10 @@ from swarm_agent.core.objects.spec.specs import (
     ServiceSpec,
     TaskTemplate,
 )
-from swarm_agent.core.objects.stored.deployment_records import Deployment, DeploymentAuthor
+from swarm_agent.core.objects.stored.deployment_records import LEADER, Deployment, DeploymentAuthor
 from swarm_agent.core.objects.stored.records import Revision, Service, Stack, Task, UpdateStatus
 from swarm_agent.core.objects.stored.volume_records import DumpLoad, ManagedVolume
 from swarm_agent.diagnostics.findings.redaction import redact
-from swarm_agent.stacks.deployments.history import LEADER
 
 HIDDEN: Final = "***"
 # The runtime quotes a command that it cannot start, and the engine the options of a failed mount.

@@ -19,6 +19,7 @@ from swarm_agent.core.objects.labels.options import DEFAULTS, options
 from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import BadConstraint, node_matches
+from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import Reservations, ServiceSpec, StackSpec
 from swarm_agent.core.objects.spec.stack_errors import name_errors
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
@@ -30,7 +31,6 @@ from swarm_agent.stacks.api.service_images.facts import read_image_facts
 from swarm_agent.stacks.compose.sources import Sources
 from swarm_agent.stacks.deployments import restoration
 from swarm_agent.stacks.recommended import choice, defaulted, table
-from swarm_agent.stacks.recommended.digests import get_image
 from swarm_agent.stacks.recommended.image_volumes import keep_volumes
 from swarm_agent.stacks.recommended.table import ServiceFacts
 

@@ -9,12 +9,12 @@ from typing import TypeVar
 
 from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.errors import Conflict
+from swarm_agent.core.objects.units import parse_size
 from swarm_agent.stacks.compose.budget import count_bytes
 from swarm_agent.stacks.compose.nodes import Place, Scalar, YamlNode, scalar_text
 from swarm_agent.stacks.compose.sources import Reading, Remark
 
 T = TypeVar("T")
-_SIZE = re.compile(r"(\d{1,20}(?:\.\d+)?) ?([kmgtp]?)i?b?", re.IGNORECASE)
 _TRUE = ("y", "yes", "true", "on", "1")
 _FALSE = ("n", "no", "false", "off", "0")
 
@@ -263,14 +263,6 @@ def _number(value: Scalar) -> float:
     if not re.fullmatch(r"[-+]?(\d{1,18}(\.\d*)?|\.\d+)", text):
         raise ValueError(f"{text!r} is not a number")
     return float(text)
-
-
-def parse_size(text: str) -> int:
-    """Bytes of ``512M`` or ``2g``. Raises ValueError."""
-    match = _SIZE.fullmatch(text)
-    if match is None:
-        raise ValueError(f"{text!r} is not a size: write it like 512M or 2G")
-    return int(float(match[1]) * 1024 ** " kmgtp".index(match[2].lower() or " "))
 
 
 def parse_mode(text: str) -> int:

@@ -6,8 +6,9 @@ import msgspec
 
 from swarm_agent.core.objects.errors import Conflict
 from swarm_agent.core.objects.spec.specs import BindOptions, DriverSpec, Mount, TmpfsOptions, VolumeOptions
+from swarm_agent.core.objects.units import parse_size
 from swarm_agent.core.objects.volumes import TEMPLATED
-from swarm_agent.stacks.compose.fields import ComposeFields, parse_mode, parse_size
+from swarm_agent.stacks.compose.fields import ComposeFields, parse_mode
 from swarm_agent.stacks.compose.host_paths import note_bind
 from swarm_agent.stacks.compose.names import Declared, StackNames
 from swarm_agent.stacks.compose.short_forms import SHORT_ABSOLUTE, UNKNOWN_OPTIONS

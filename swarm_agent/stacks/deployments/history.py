@@ -35,7 +35,6 @@ MAX_STACK_BYTES = 1 << 20  # each deployment rewrites the whole record
 ALWAYS_RESTORABLE = 2  # whatever their size; below feature level 10, the record must fit a log entry
 MAX_IMAGES = 10  # recorded for one deployment
 MIN_STEADY = 5 * defaults.SECOND  # a shorter run is no evidence that a release works
-LEADER = "the leader"  # the client of an automatic rollback
 
 _UNPROVEN = (StateReason.UPDATING, StateReason.PAUSED, StateReason.UPDATE_FAILED)
 

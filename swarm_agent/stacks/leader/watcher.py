@@ -9,14 +9,13 @@ from collections.abc import Awaitable, Callable
 from swarm_agent.core.objects.commands import FinishDeployment
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.spec.defaults import SECOND
-from swarm_agent.core.objects.stored.deployment_records import PENDING
+from swarm_agent.core.objects.stored.deployment_records import LEADER, PENDING
 from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.core.rpc.messages import CommandReply, Order
 from swarm_agent.core.store import ApplyResult, Group, Put, Store
 from swarm_agent.core.system import supervision
 from swarm_agent.core.system.waiting import wait_for_event
 from swarm_agent.stacks.deployments import results
-from swarm_agent.stacks.deployments.history import LEADER
 from swarm_agent.stacks.deployments.verdict import judge
 
 log = logging.getLogger(__name__)

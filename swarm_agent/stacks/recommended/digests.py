@@ -12,6 +12,7 @@ from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.images import complete_image, is_uploaded
 from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import IMAGE_LABEL, ServiceSpec
 
 MODES = ("always", "changed", "default")
@@ -25,10 +26,6 @@ def keeps_digest(spec: ServiceSpec, stored: ServiceSpec | None, mode: str, pull_
     is_pulled = pull_policy == "always" or is_uploaded(get_image(spec))
     has_data = _has_data(spec) or bool(kept_volumes.list_kept(stored.name, stored.task_template))
     return is_recommended(spec) and has_data and not is_pulled
-
-
-def get_image(spec: ServiceSpec) -> str:
-    return defaults.container(spec.task_template).image or ""
 
 
 def _has_same_tag(spec: ServiceSpec, stored: ServiceSpec) -> bool:

@@ -20,8 +20,8 @@ from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.kept_volumes import AFFINITY, UNREAD_IMAGE, list_kept, normalize
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec, VolumeOptions
-from swarm_agent.stacks.recommended.digests import get_image
 
 
 class ServiceFacts(NamedTuple):

@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterator, Sequence
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import ServiceSpec
-from swarm_agent.stacks.recommended.digests import get_image
 
 
 def check_successors(deployed: Collection[ServiceSpec], wanted: Sequence[ServiceSpec]) -> None:

@@ -80,6 +80,10 @@ def mode(spec: ServiceSpec) -> str:
     return "replicated" if given.global_job is None else "global-job"
 
 
+def get_image(spec: ServiceSpec) -> str:
+    return container(spec.task_template).image or ""
+
+
 def is_job(spec: ServiceSpec) -> bool:
     return spec.mode.replicated_job is not None or spec.mode.global_job is not None
 

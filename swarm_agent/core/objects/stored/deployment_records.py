@@ -59,6 +59,9 @@ class DeployedService(Part, frozen=True, kw_only=True):
         """Let other threads run: decoding a large stack would otherwise hold up Raft's heartbeats."""
 
 
+LEADER = "the leader"  # the client of an automatic rollback
+
+
 class DeploymentAuthor(Part, frozen=True, kw_only=True):
     """Who asked for a deployment."""
 

@@ -20,13 +20,13 @@ from swarm_agent.core.objects.images import is_uploaded, parse_image
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.registries import find_config_key, header, login_for
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import Placement, Platform, ServiceSpec, StackSpec
 from swarm_agent.images import catalog
 from swarm_agent.images.api import image_views
 from swarm_agent.stacks.compose.sources import Remark
 from swarm_agent.stacks.compose.stack import Project
 from swarm_agent.stacks.recommended import digests
-from swarm_agent.stacks.recommended.digests import get_image
 
 _NOT_OFFERED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 

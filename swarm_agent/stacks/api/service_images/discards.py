@@ -8,9 +8,9 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.control.revisions import same_but_placement
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.stored.records import Revision, Service
 from swarm_agent.stacks.api.service_images.facts import read_image_facts
-from swarm_agent.stacks.recommended.digests import get_image
 
 
 async def list_discards(

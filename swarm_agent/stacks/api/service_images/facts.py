@@ -28,12 +28,12 @@ from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.image_facts import ImageFacts, merge_facts
 from swarm_agent.core.objects.images import is_image_id, is_uploaded
 from swarm_agent.core.objects.registries import login_for
+from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.images import catalog, manifests
 from swarm_agent.images.parts import RegistryReader
-from swarm_agent.stacks.recommended.digests import get_image
 
 log = logging.getLogger(__name__)
 

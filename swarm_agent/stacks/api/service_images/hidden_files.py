@@ -21,10 +21,10 @@ from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.system import slowness
 from swarm_agent.images import catalog, manifests
-from swarm_agent.stacks.recommended.digests import get_image
 
 READ_S = 3.0  # for a whole deployment
 _BLOCK = 512

@@ -11,6 +11,7 @@ from swarm_agent.cli.stacks import history as history_command
 from swarm_agent.core.api.leader.execute import serve
 from swarm_agent.core.manager.audit import AuditLog
 from swarm_agent.core.objects.commands import RollBackStack
+from swarm_agent.core.objects.stored.deployment_records import LEADER
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.core.rpc.messages import Order
 from swarm_agent.stacks.deployments import history
@@ -130,7 +131,7 @@ def test_only_readers_of_the_audit_log_see_clients(shop):  # noqa: F811
         for image in BUILDS:
             await deploy(s, {"web": {"image": image}})
         clients, client = Clients(backend), "alice at 192.0.2.7 on host2"
-        for number, by in enumerate((client, history.LEADER), 1):  # the hosts take no restricted tasks
+        for number, by in enumerate((client, LEADER), 1):  # the hosts take no restricted tasks
             assert (await serve(backend, Order(RollBackStack("shop", to=number), by))).status == 200
         status, text = await clients.call("deployer", "POST", f"{STACK}/rollback", {"To": 1})
         assert status == 200, text

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 
 from swarm_agent.core.control.scheduler.feasibility import ARCHITECTURES
 from swarm_agent.core.http.server import HttpError
@@ -16,10 +17,11 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.image_records import ImagePlatform, StoredImage
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.store import View
-from swarm_agent.data.map import data_map
-from swarm_agent.data.placement import fit
 
 COPIES = 2
+
+ListNodeImages = Callable[[View, str], Iterable[str]]
+"""Takes a node's id; returns the images that the node may read although none of its tasks has them."""
 
 
 class UnknownImage(NotFound):
@@ -141,10 +143,10 @@ def list_known_blobs(view: View) -> dict[str, int]:
     return {digest: size for image in held for digest, size in image.blobs.items()}
 
 
-def may_read(view: View, node_id: str, reference: str) -> bool:
-    """Whether a task, a standby or a volume operation of the node names the image in this way."""
-    wanted = normalize(reference)
-    return bool(wanted) and wanted in map(normalize, dict.fromkeys(_list_assigned(view, node_id)))
+def may_read(view: View, node_id: str, reference: str, list_others: ListNodeImages) -> bool:
+    """Whether a task of the node, or ``list_others``, names the image in this way."""
+    wanted, names = normalize(reference), chain(_list_assigned(view, node_id), list_others(view, node_id))
+    return bool(wanted) and wanted in map(normalize, dict.fromkeys(names))
 
 
 def _list_assigned(view: View, node_id: str) -> Iterator[str]:
@@ -153,15 +155,3 @@ def _list_assigned(view: View, node_id: str) -> Iterator[str]:
         if revision and task.desired_state <= TaskState.COMPLETE and not task.status.state.terminal:
             yield defaults.container(revision.template).image or ""
             yield revision.pre_start.image if revision.pre_start else ""
-    for volume in view.volumes.all():
-        operation = volume.operation
-        may_receive = any(standby.node_id == node_id for standby in volume.standbys)
-        if operation and operation.target == node_id and operation.kind in ("move", "failover", "restore"):
-            writers = data_map.list_writers(view, volume.id) or data_map.list_writers(
-                view, operation.backup_of
-            )
-            yield from (defaults.container(user.service.spec.task_template).image or "" for user in writers)
-            may_receive = True
-        if may_receive:  # the node pulls these in advance
-            for user in data_map.list_users(view, volume.id):
-                yield from fit.list_images(view, user.service)

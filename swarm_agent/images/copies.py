@@ -39,6 +39,7 @@ class ImageContext(NamedTuple):
     is_leader: Callable[[], bool]
     execute: Callable[[Order], Awaitable[CommandReply]]
     connect: Callable[[str, str], Client]
+    list_node_images: catalog.ListNodeImages
 
 
 class _Turn:
@@ -120,7 +121,7 @@ class BlobCopies:
             raise NotFound("it has no intact copy")
 
     def _authorize(self, caller: str, reference: str, digest: str = "") -> StoredImage:
-        if not catalog.may_read(self._store, caller, reference):
+        if not catalog.may_read(self._store, caller, reference, self._context.list_node_images):
             raise PermissionDenied(f"access denied: no task of node {caller} uses {reference[:500]}")
         image = catalog.get_image(self._store, reference)
         if digest and digest not in image.blobs:

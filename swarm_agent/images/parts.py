@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from swarm_agent.core.agent.engine.engine_client import EngineClient
 from swarm_agent.core.ca.ca import Subject
@@ -12,9 +13,10 @@ from swarm_agent.core.manager.extensions import ManagerPart
 from swarm_agent.core.manager.leadership import Leadership
 from swarm_agent.core.manager.manager import Manager
 from swarm_agent.core.objects.image_facts import ImageFacts
+from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.rpc.grpc import Method
 from swarm_agent.core.rpc.messages import CopyStatus, ImageNames, ImageQuery
-from swarm_agent.core.store import Store
+from swarm_agent.core.store import Store, View
 from swarm_agent.images import catalog, retention
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.disk import BlobDisk
@@ -23,7 +25,16 @@ from swarm_agent.images.upstream import registry_client, selection
 from swarm_agent.images.upstream.copier import UpstreamCopier
 
 
-def create_image_service(manager: Manager, open_disk: Callable[[Path], BlobDisk]) -> ImageService:
+class ImageUses(NamedTuple):
+    """The images that other features need."""
+
+    list_node_images: catalog.ListNodeImages
+    list_kept_specs: Callable[[View], Iterable[ServiceSpec]]  # nodes do not remove their images
+
+
+def create_image_service(
+    manager: Manager, open_disk: Callable[[Path], BlobDisk], uses: ImageUses
+) -> ImageService:
     replica = manager.replica
     context = ImageContext(
         manager.settings.node_id,
@@ -33,6 +44,7 @@ def create_image_service(manager: Manager, open_disk: Callable[[Path], BlobDisk]
         lambda: replica.is_leader,
         manager.leader.execute,
         lambda addr, node_id: manager.environment.rpc.client(addr, manager.identity(), node_id),
+        uses.list_node_images,
     )
     with manager.supervisor.adopt("stored images"):
         return ImageService(context, open_disk(manager.settings.raft_dir.parent / IMAGE_FOLDER))
@@ -47,8 +59,8 @@ def create_copier(term: Leadership) -> UpstreamCopier:
 class ImageQueries(ManagerPart):
     """Serves the nodes' queries about images that need the leader."""
 
-    def __init__(self, manager: Manager) -> None:
-        self._replica = manager.replica
+    def __init__(self, manager: Manager, uses: ImageUses) -> None:
+        self._replica, self._uses = manager.replica, uses
 
     def list_methods(self) -> list[Method]:
         return [
@@ -58,7 +70,8 @@ class ImageQueries(ManagerPart):
 
     async def _await_copy(self, caller: Subject, query: ImageQuery) -> CopyStatus:
         upstream = self._replica.must_lead().find_loop(UpstreamCopier)
-        if upstream is None or not catalog.may_read(self._replica.store, caller.node_id, query.reference):
+        store, list_others = self._replica.store, self._uses.list_node_images
+        if upstream is None or not catalog.may_read(store, caller.node_id, query.reference, list_others):
             return CopyStatus()
         return await upstream.wait(query.reference)
 
@@ -66,7 +79,8 @@ class ImageQueries(ManagerPart):
         """Return the images that a node must not remove."""
         self._replica.must_lead()
         await self._replica.read_barrier()
-        needed = retention.list_needed(self._replica.store)
+        store = self._replica.store
+        needed = retention.list_needed(store, self._uses.list_kept_specs(store))
         return ImageNames(tuple(name for name in given.names if catalog.normalize(name) in needed))
 
 

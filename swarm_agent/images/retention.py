@@ -21,21 +21,23 @@ from swarm_agent.core.control.orchestrator.update import is_unfinished
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import STACK_LABEL
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.image_records import StoredImage
-from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import describe_outsider, get_policy
 from swarm_agent.images.catalog import keeps_upstream, list_holders, list_images, names_image, normalize
-from swarm_agent.stacks.deployments.history import list_restorable_specs
-from swarm_agent.stacks.deployments.targets import list_active_stacks, list_protected
-from swarm_agent.stacks.leader.watcher import is_running
 
 LEASE_S = 3600.0
 GRACE = 3600 * defaults.SECOND
 PRESSURE_LEASE_S = 600.0
 PRESSURE_GRACE = 120 * defaults.SECOND
 MAX_LEASES = 10_000
+
+
+def list_restorable_specs(stacks: Iterable[Stack]) -> Iterator[ServiceSpec]:
+    """Yield every spec that a rollback of a stack may restore."""
+    return (state.spec for stack in stacks for one in stack.deployments for state in one.list_states())
 
 
 def list_references(view: View) -> Iterator[tuple[str, str]]:
@@ -63,12 +65,10 @@ def list_expired(view: View, now: int, *, pressure: bool = False) -> list[Stored
     return [one for one in view.images.all() if one.id in expired or not (keeps or is_uploaded(one.id))]
 
 
-def list_needed(view: View) -> set[str]:
-    """Return the images of current and previous revisions and of last good deployments. Nodes keep these."""
+def list_needed(view: View, deployed: Iterable[ServiceSpec]) -> set[str]:
+    """Return the images that nodes keep: those of current and previous revisions, and of ``deployed``."""
     services = view.services.all()
     specs = (spec for one in services for spec in (one.spec, one.previous_spec) if spec is not None)
-    good = (one for stack in list_active_stacks(view) for one in list_protected(stack))
-    deployed = (state.spec for one in good for state in one.services.values())
     return {normalize(image) for spec in (*specs, *deployed) for image in list_images(spec)}
 
 
@@ -84,7 +84,7 @@ def find_blocker(view: View, image: StoredImage) -> str:
         if is_held and is_unfinished(service) and _may_run(view, service, image):
             return f"{describe_user(view, image, service)} needs {image.id} until its update has ended"
     for stack in view.stacks.all() if is_held else ():
-        before = stack.deployments[-1].before.values() if is_running(stack) else ()
+        before = stack.deployments[-1].before.values() if stack.is_deploying else ()
         if any(state and names_image(state.spec, image) for state in before):
             owner = find_uploading_stack(image.repository)
             user = "another stack" if owner != stack.id and get_policy(view, owner) else f"stack {stack.id}"

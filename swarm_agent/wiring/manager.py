@@ -14,6 +14,7 @@ from swarm_agent.data.leader.parts import Surveys
 from swarm_agent.data.leader.path_tracker import PathTracker
 from swarm_agent.data.leader.recovery import forget_write_times, mark_restored_claims
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher
+from swarm_agent.data.placement.volume_images import list_volume_images
 from swarm_agent.diagnostics.findings import deployments
 from swarm_agent.diagnostics.leader.doctor import DOCTOR, Doctor
 from swarm_agent.diagnostics.leader.parts import (
@@ -30,13 +31,22 @@ from swarm_agent.diagnostics.notifications.sender import transmit
 from swarm_agent.https.certificates.jobs import run_job
 from swarm_agent.https.certificates.keeper import CertificateKeeper
 from swarm_agent.images import findings as image_findings
-from swarm_agent.images.parts import ImageQueries, RegistryReader, create_copier, create_image_service
+from swarm_agent.images.parts import (
+    ImageQueries,
+    ImageUses,
+    RegistryReader,
+    create_copier,
+    create_image_service,
+)
 from swarm_agent.images.upstream.copier import UpstreamCopier
+from swarm_agent.stacks.deployments.targets import list_protected_specs
 from swarm_agent.stacks.leader.release_watcher import ReleaseWatcher
 from swarm_agent.stacks.leader.watcher import DeploymentWatcher
 from swarm_agent.wiring.control import CONTROL
 from swarm_agent.wiring.dispatcher import DISPATCHER
 from swarm_agent.wiring.environment import FeatureEnvironment
+
+IMAGE_USES = ImageUses(list_node_images=list_volume_images, list_kept_specs=list_protected_specs)
 
 FINDING_SOURCES: tuple[FindingSource, ...] = (
     lambda term: outbox.find_failures(term.parts.get(ReplicatedJournal).read()),
@@ -62,8 +72,8 @@ def build_manager_extensions(environment: FeatureEnvironment) -> ManagerExtensio
         dispatcher=DISPATCHER,
         parts=(
             create_past,
-            lambda manager: create_image_service(manager, environment.image_disk),
-            ImageQueries,
+            lambda manager: create_image_service(manager, environment.image_disk, IMAGE_USES),
+            lambda manager: ImageQueries(manager, IMAGE_USES),
             lambda manager: RegistryReader(manager.store, environment.read_registry_facts),
             Surveys,
             create_notifier_context,

@@ -48,7 +48,6 @@ from swarm_agent.stacks.deployments.outcome import (
 )
 from swarm_agent.stacks.deployments.retries import await_retried
 from swarm_agent.stacks.deployments.verdict import judge
-from swarm_agent.stacks.leader.watcher import is_running
 from swarm_agent.stacks.planning import start_warnings
 
 MOST_TASKS: Final = 20  # of a service, in an answer: a terminal shows no more
@@ -184,7 +183,7 @@ def _is_rollback_held(store: Store, service: Service, tasks: list[Task], now: in
 def describe_services(store: Store, stack: Stack | None, services: list[Service], now: int) -> list[Json]:
     """Return the progress of a stack's services. A failed one names what the stack's rollback waits for."""
     found = [progress_of(store, service, now) for service in services]
-    if stack is None or not is_running(stack):
+    if stack is None or not stack.is_deploying:
         return found
     if not any(rollback_hold.find_hold(store, service, now or store.now) for service in services):
         return found

@@ -19,7 +19,6 @@ from swarm_agent.stacks.api.stack_draft import StackDraft
 from swarm_agent.stacks.api.stack_writes import forecast_placements, survey_live_files
 from swarm_agent.stacks.deployments import failed_releases, history, restoration, results, targets
 from swarm_agent.stacks.deployments.verdict import DeploymentVerdict, judge
-from swarm_agent.stacks.leader.watcher import is_running
 from swarm_agent.stacks.planning.live_files import LiveFiles
 
 log = logging.getLogger(__name__)
@@ -93,7 +92,7 @@ async def finish(backend: Leader, command: FinishDeployment) -> Response:
 async def _try_finish(backend: Leader, name: str) -> bool:
     """Return False if somebody else changed the stack first."""
     stack = backend.store.stacks.get(name)
-    if stack is None or not is_running(stack):
+    if stack is None or not stack.is_deploying:
         return True
     verdict = judge(backend.store, stack, backend.now())
     if verdict.pending:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable
 
 import msgspec
 from msgspec.structs import replace
@@ -249,8 +249,3 @@ def _absorb(view: View, kept: Deployment, dropped: Iterable[Deployment]) -> Depl
         forgotten=tuple(dict.fromkeys((*kept.forgotten, *changes))),
         contents=tuple(dict.fromkeys(ref for ref in refs if view.contents.get(f"{ref.owner}.{ref.number}"))),
     )
-
-
-def list_restorable_specs(stacks: Iterable[Stack]) -> Iterator[ServiceSpec]:
-    """Yield every spec that a rollback of a stack may restore."""
-    return (state.spec for stack in stacks for one in stack.deployments for state in one.list_states())

@@ -21,7 +21,7 @@ from typing import NamedTuple
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import STACK_LABEL
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.deployment_records import (
     FAILED,
     PENDING,
@@ -144,6 +144,12 @@ def list_active_stacks(view: View) -> list[Stack]:
     """Leave out those without services: ``docker stack rm`` does not remove a stack's history."""
     names = {service.spec.labels.get(STACK_LABEL) for service in view.services.all()}
     return [stack for stack in view.stacks.all() if stack.id in names]
+
+
+def list_protected_specs(view: View) -> list[ServiceSpec]:
+    """Return the services' specs in the protected deployments of all active stacks."""
+    protected = (one for stack in list_active_stacks(view) for one in list_protected(stack))
+    return [state.spec for one in protected for state in one.services.values()]
 
 
 def list_default_target(stack: Stack) -> list[Deployment]:

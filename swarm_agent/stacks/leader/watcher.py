@@ -70,7 +70,7 @@ class DeploymentWatcher:
         if stack is None or not stack.deployments:
             return True
         try:
-            if not is_running(stack) or judge(self._store, stack, self._now()).pending:
+            if not stack.is_deploying or judge(self._store, stack, self._now()).pending:
                 if (recorded := results.record(self._store, stack, self._now())) is not None:
                     # After a conflict, the next round decides again.
                     await self._propose((Group(f"stack/{name}", (Put(recorded, stack.version),)),))
@@ -86,7 +86,7 @@ class DeploymentWatcher:
 
 def compute_delay_s(stack: Stack, now: int) -> float:
     """Return the time until the stack's next check, which grows with its age; 0 if it needs none."""
-    if is_running(stack):
+    if stack.is_deploying:
         return INTERVAL_S
     stored = [one for last in stack.deployments[-1:] for one in results.get_results(last).values()]
     if pending := [max(one.since, one.judged_at) for one in stored if one.state == PENDING]:
@@ -94,7 +94,3 @@ def compute_delay_s(stack: Stack, now: int) -> float:
     if any(results.is_open(one, now) for one in stored):
         return PROBATION_INTERVAL_S
     return MAX_INTERVAL_S if any(map(results.may_recover, stored)) else 0
-
-
-def is_running(stack: Stack) -> bool:
-    return bool(stack.deployments) and stack.deployments[-1].state == "running"

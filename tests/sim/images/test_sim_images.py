@@ -12,6 +12,7 @@ from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.errors import PermissionDenied
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.rpc.messages import BlobRange, CopyBlobs, ImageQuery
+from swarm_agent.data.placement.volume_images import list_volume_images
 from swarm_agent.images import catalog, retention
 from swarm_agent.images.blobs import PIECE
 from swarm_agent.images.copies import SENDERS
@@ -525,8 +526,8 @@ def test_standby_pulls_an_uploaded_image_in_advance():
         await cluster.set_image("worker", image)
         await world.until("it is pulled", lambda: cluster[standby].engine.loopback.received)
         assert world.owner != standby
-        assert not catalog.may_read(cluster.store, cluster[standby].node_id, unused)
-        assert not catalog.may_read(cluster.store, cluster["m1"].node_id, image)
+        assert not catalog.may_read(cluster.store, cluster[standby].node_id, unused, list_volume_images)
+        assert not catalog.may_read(cluster.store, cluster["m1"].node_id, image, list_volume_images)
 
     simulate(scenario, kind=GroupWorld)
 

@@ -8,6 +8,7 @@ from swarm_agent.cli.stacks.history import _describe_changes
 from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.images import retention
 from swarm_agent.stacks.deployments import history
+from swarm_agent.stacks.deployments.targets import list_protected_specs
 from swarm_agent.stacks.leader import watcher
 from tests.lib.fake_engine import Program
 from tests.sim.stacks import test_sim_stack_rollback as cluster
@@ -67,7 +68,8 @@ def test_last_good_deployment_outlives_the_history_with_its_image_and_secret(mon
             image = ("crash:1", "crashes:1")[c.store.stacks.get("shop").deployments[-1].number % 2]
             await deploy_with_secret(c, image, data, service("added", "web:2"))
         assert [one.number for one in c.store.stacks.get("shop").deployments] == [1, 4, 5, 6]
-        assert any(image.endswith("web:1") for image in retention.list_needed(c.store))
+        needed = retention.list_needed(c.store, list_protected_specs(c.store))
+        assert any(image.endswith("web:1") for image in needed)
         assert (await c.api("GET", "/swarm-agent/secrets/shop_key/versions"))[0]["Stacks"] == ["shop"]
         assert (await c.api("POST", f"{STACK}/rollback", {}))["To"] == 1
         (version,) = c.store.revisions.get(c.service("shop_web").revision_id).contents

@@ -468,6 +468,10 @@ class Stack(Record, frozen=True, kw_only=True, tag="stack"):
     spec: StackSpec  # without the data of secrets and configs
     deployments: tuple[Deployment, ...] = ()  # the latest, oldest first
 
+    @property
+    def is_deploying(self) -> bool:
+        return bool(self.deployments) and self.deployments[-1].state == "running"
+
 
 # --- networks, secrets, configs ------------------------------------------------------------------------------------
 class NetworkSubnet(Part, frozen=True, kw_only=True):

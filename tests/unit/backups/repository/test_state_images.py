@@ -21,6 +21,7 @@ from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.volume_steps import VolumeStep
+from swarm_agent.data.placement.volume_images import list_volume_images
 from swarm_agent.images import keeper
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.disk import BlobDisk
@@ -71,7 +72,14 @@ class Site:
     def open_store(self, name):
         backend = self.home.backend
         context = ImageContext(
-            NODE_ID, backend.store, backend.now, backend.read_barrier, bool, backend.ask_leader, None
+            NODE_ID,
+            backend.store,
+            backend.now,
+            backend.read_barrier,
+            bool,
+            backend.ask_leader,
+            None,
+            list_volume_images,
         )
         return ImageService(context, BlobDisk(self.root / name))
 

@@ -60,6 +60,7 @@ from swarm_agent.core.store import ApplyResult, Group, Put, Store, StoreEntry, e
 from swarm_agent.daemon import build_extensions
 from swarm_agent.data.leader.parts import Surveys
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher
+from swarm_agent.data.placement.volume_images import list_volume_images
 from swarm_agent.diagnostics.leader.doctor import Diagnosis, evaluate_state
 from swarm_agent.diagnostics.leader.parts import Diagnostics
 from swarm_agent.diagnostics.notifications.notifier import NotifierContext
@@ -383,7 +384,9 @@ async def _run(folder: Any, story: Callable[[House], Awaitable[None]]) -> None:
     async with engine_double(str(folder / "engine.sock")) as engine:
         backend = BackendDouble(EngineClient(str(folder / "engine.sock")))
         backend.state_dir = str(folder / "agent")
-        context = ImageContext(NODE_ID, backend.store, backend.now, backend.read_barrier, bool, None, None)
+        context = ImageContext(
+            NODE_ID, backend.store, backend.now, backend.read_barrier, bool, None, None, list_volume_images
+        )
         backend.images = ImageService(context, BlobDisk(folder / "images"))
         api = Api(backend)
 

@@ -11,6 +11,7 @@ from swarm_agent.core.objects import limits, registries
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.store import Store
 from swarm_agent.data.node import processes
+from swarm_agent.data.placement.volume_images import list_volume_images
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.manifests import OCI_INDEX, OCI_MANIFEST
@@ -45,7 +46,7 @@ def registry(tmp_path, monkeypatch):
 
 def copy(registry, image, logins=(), info=INFO, platforms=(("linux", "amd64"),), proven=None):
     async def run():
-        context = ImageContext("node", Store(), None, None, None, None, None)
+        context = ImageContext("node", Store(), None, None, None, None, None, list_volume_images)
         images = ImageService(context, BlobDisk(registry.folder.parent / "images"))
         name = f"127.0.0.1:{registry.server_port}/team/web@{image.digest}"
         try:

@@ -8,6 +8,7 @@ from swarm_agent.core.api.resolve import content_of
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import TaskStatus
 from swarm_agent.core.store import Delete, Group
+from swarm_agent.images import retention
 from swarm_agent.stacks.deployments import history
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api.test_stacks import shop  # noqa: F401
@@ -312,7 +313,7 @@ def test_only_the_latest_deployments_are_restorable(shop, monkeypatch):  # noqa:
         assert "deployment 2 of stack shop is no longer kept" in await roll_back(s, "--to", "2")
         assert "(restorable: 3, 4, 5, 6, 7)" in await roll_back(s, "--to", "9")
         assert "must be the number of a deployment" in await roll_back(s, "--to", "0")
-        specs = history.list_restorable_specs(s.home.backend.store.stacks.all())
+        specs = retention.list_restorable_specs(s.home.backend.store.stacks.all())
         assert [spec.task_template.container_spec.image[-1] for spec in specs] == list("345678")
         for body in ({"To": -1}, {"To": "1"}, {"to": 1}, []):
             assert (await s.home.refusal("POST", "/swarm-agent/stacks/shop/rollback", body))[0] == 400

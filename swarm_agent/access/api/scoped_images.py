@@ -12,9 +12,11 @@ from collections.abc import AsyncIterator, Mapping
 from typing import Final
 from weakref import WeakKeyDictionary
 
+from swarm_agent.access.api.scoped_backend import ScopedBackend
 from swarm_agent.access.identities.authentication import AccessRefused
 from swarm_agent.access.policy.admission import check_ownership
 from swarm_agent.access.policy.references import find_uploading_stack
+from swarm_agent.core.api.backend import Reader, get_unscoped
 from swarm_agent.core.objects.errors import NotFound
 from swarm_agent.core.objects.images import UPLOAD_DOMAIN
 from swarm_agent.core.objects.stored.identity_records import Identity
@@ -126,3 +128,10 @@ class ScopedImages:
 
     def _key(self, digest: str) -> tuple[str, int, str]:
         return self._identity.id, self._identity.created_at, digest
+
+
+def open_images(backend: Reader) -> ImageService | ScopedImages:
+    images = get_unscoped(backend).manager.parts.get(ImageService)
+    if isinstance(backend, ScopedBackend):
+        return ScopedImages(images, backend.store, backend.identity)
+    return images

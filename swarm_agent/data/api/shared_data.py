@@ -14,7 +14,6 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from swarm_agent.access.api import scoped_parts
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.leader.writes import is_idle
 from swarm_agent.core.http.server import Response, json_response
@@ -32,6 +31,7 @@ from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.store import View
+from swarm_agent.data.api import scoped_surveys
 
 MAX_NAMED = 10
 
@@ -50,7 +50,7 @@ class SharedDataCheck:
         mounts = [one for spec in by_name.values() for one in _list_mounts(spec) if one not in self._checked]
         if not mounts or self._backend.store.feature_level < features.LEVEL_11:
             return False
-        reports = await scoped_parts.survey_data(self._backend, DataQuery(mounts=tuple(mounts)))
+        reports = await scoped_surveys.survey_data(self._backend, DataQuery(mounts=tuple(mounts)))
         asked = {one.service: by_name[one.service] for one in mounts}
         refusals, warnings = judge_reports(self._backend.store, asked, reports)
         if refusals:

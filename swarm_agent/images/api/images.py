@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from swarm_agent.access.api.scoped_backend import ScopedBackend, open_for_image
-from swarm_agent.access.api.scoped_parts import open_images
+from swarm_agent.access.api.scoped_images import open_images
 from swarm_agent.access.identities.authentication import AccessRefused
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.leader.execute import at_leader

@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from swarm_agent.access.api import scoped_parts
 from swarm_agent.access.policy.quota import list_members
 from swarm_agent.backups.control import coverage, stack_labels
 from swarm_agent.core.api.backend import Leader
@@ -29,6 +28,7 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.core.objects.spec.stack_errors import locate_errors
 from swarm_agent.core.objects.stored.records import Config, Network, Secret, Service
 from swarm_agent.core.store import Delete, Group, PendingView, Put
+from swarm_agent.data.api import scoped_surveys
 from swarm_agent.data.failover import stack_standbys, standby_needs
 from swarm_agent.images import catalog
 from swarm_agent.stacks.api.plans import MAX_TASKS, shown_step
@@ -118,7 +118,7 @@ async def survey_live_files(backend: Leader, name: str, draft: StackDraft, *, is
     """This waits for nodes, so the draft may be outdated afterwards."""
     check = LiveFileCheck(backend.store, name, draft.view, draft.services, is_rollback=is_rollback)
     query = check.build_query()
-    return check.describe(await scoped_parts.survey_data(backend, query) if query else {})
+    return check.describe(await scoped_surveys.survey_data(backend, query) if query else {})
 
 
 async def _describe_plan(backend: Leader, draft: StackDraft, command: ApplyStack) -> Json:

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.access.api import scoped_parts
 from swarm_agent.access.api.scoped_backend import ScopedBackend
 from swarm_agent.core.api import readiness
 from swarm_agent.core.api.backend import Reader
@@ -23,6 +22,7 @@ from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import get_policy
+from swarm_agent.data.api import scoped_surveys
 from swarm_agent.stacks.api.preparation.stack_backups import resolve_folders
 from swarm_agent.stacks.api.stack_draft import list_of_stack
 from swarm_agent.stacks.compose.blanked_variables import ENV_FILE
@@ -138,7 +138,7 @@ async def _find_left_data(
     new = [path for path in paths if not deployed.is_known(path)]
     projects = [paths[0].stack.lower(), *([posixpath.basename(folder).lower()] if new else [])]
     query = DataQuery(projects=tuple(projects), paths=tuple(path.relative for path in paths), folder=folder)
-    reports, left = await scoped_parts.survey_data(backend, query), []
+    reports, left = await scoped_surveys.survey_data(backend, query), []
     for node in filter(None, map(backend.store.nodes.get, reports)):
         report, host = reports[node.id], node.description.hostname
         if report.error and (unchecked := [one for one in new if _may_mount(backend.store, node.id, one)]):
@@ -161,7 +161,7 @@ def _list_used(view: View, stack: str) -> Iterator[str]:
 
 
 async def _survey(backend: Reader, stack: str, paths: Mapping[str, MountedPath]) -> dict[str, PathOnNodes]:
-    found = await scoped_parts.survey_paths(backend, sorted(paths))
+    found = await scoped_surveys.survey_paths(backend, sorted(paths))
     used = set(_list_used(backend.store, stack))
     names = {node.id: node.description.hostname for node in backend.store.nodes.all()}
 

@@ -13,7 +13,6 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.access.api import scoped_parts
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
@@ -27,6 +26,7 @@ from swarm_agent.core.objects.stored.path_records import PathSurvey
 from swarm_agent.core.objects.volumes import list_mounts
 from swarm_agent.core.store import Store
 from swarm_agent.core.store.policies import get_policy
+from swarm_agent.data.api import scoped_surveys
 from swarm_agent.stacks.compose.fields import ComposeFields
 from swarm_agent.stacks.compose.stack import Project
 
@@ -48,7 +48,7 @@ async def apply_host_paths(backend: Reader, project: Project, *, is_admin: bool)
     elif len(paths) > host_paths.MAX_PATHS:
         raise InvalidSpec(f"the stack has more than {host_paths.MAX_PATHS} host paths, so split the stack")
     reading.warnings.clear()  # the project has them, in their condensed form
-    surveys = {} if refusal else await scoped_parts.survey_paths(backend, sorted(paths))
+    surveys = {} if refusal else await scoped_surveys.survey_paths(backend, sorted(paths))
     services = []
     described: set[str] = set()
     for spec in project.spec.services:

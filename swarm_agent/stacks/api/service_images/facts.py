@@ -17,7 +17,7 @@ import logging
 from collections.abc import Collection, Mapping, Sequence
 
 from swarm_agent.access.api.scoped_backend import ScopedBackend, open_for_image
-from swarm_agent.access.api.scoped_parts import open_images, survey_data
+from swarm_agent.access.api.scoped_images import open_images
 from swarm_agent.access.policy.references import check_image
 from swarm_agent.access.policy.walk import Scope
 from swarm_agent.core.api.backend import Backend, Reader, get_unscoped
@@ -32,6 +32,7 @@ from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.data.api.scoped_surveys import survey_data
 from swarm_agent.images import catalog, manifests
 from swarm_agent.images.parts import RegistryReader
 

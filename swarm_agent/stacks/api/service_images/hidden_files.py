@@ -15,7 +15,7 @@ import hashlib
 import re
 from collections.abc import AsyncIterator, Collection, Iterable
 
-from swarm_agent.access.api.scoped_parts import open_images
+from swarm_agent.access.api.scoped_images import open_images
 from swarm_agent.core.api.backend import Reader, get_unscoped
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import SwarmError

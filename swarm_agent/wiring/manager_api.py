@@ -7,6 +7,7 @@ from swarm_agent.access.api.authorizer import AUTHORIZER
 from swarm_agent.backups.api import commands as backups
 from swarm_agent.core.api.extensions import ManagerApi
 from swarm_agent.data.api import commands as data
+from swarm_agent.data.operations import other_stacks
 from swarm_agent.diagnostics.api import commands as diagnostics
 from swarm_agent.diagnostics.findings.volumes import format_task_warning
 from swarm_agent.https.api import commands as https
@@ -21,7 +22,7 @@ MANAGER_API = ManagerApi(
         **backups.COMMANDS,
         **https.COMMANDS,
         **images.COMMANDS,
-        **access.COMMANDS,
+        **access.build_commands(other_stacks.list_violations),
         **diagnostics.COMMANDS,
     },
     admission=ADMISSION,

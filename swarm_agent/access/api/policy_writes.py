@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from swarm_agent.access.policy.admission import describe_violations
 from swarm_agent.access.policy.audit import audit_policies
@@ -12,12 +12,14 @@ from swarm_agent.core.objects.commands import SetPolicies
 from swarm_agent.core.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.core.objects.stored.identity_records import Identity
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
-from swarm_agent.core.store import Group, PendingView, Store
+from swarm_agent.core.store import Group, PendingView, Store, View
 from swarm_agent.core.store.policies import get_policy
-from swarm_agent.data.operations import other_stacks
+
+PolicyCheck = Callable[[View, View, str], Iterable[str]]
+"""Takes the state before and after a change, and a stack; describes what its new policy forbids."""
 
 
-async def set_(backend: Leader, command: SetPolicies) -> Response:
+async def set_(backend: Leader, command: SetPolicies, *, list_violations: PolicyCheck) -> Response:
     """Change all policies at once, unless an existing object violates one."""
     store = backend.store
     before = {policy.id: policy.spec for policy in store.tables[StackPolicy].all()}
@@ -30,7 +32,7 @@ async def set_(backend: Leader, command: SetPolicies) -> Response:
         view = _draft(store, changed)
         audit = audit_policies(view, [stack for stack, spec in changed.items() if spec is not None])
         for stack in changed:
-            audit.violations.extend(other_stacks.list_violations(store, view, stack))
+            audit.violations.extend(list_violations(store, view, stack))
         _check(audit.violations)
         for service in audit.services:
             view.put(service)

@@ -15,6 +15,7 @@ from swarm_agent.data.host_names.controller import HostNameController
 from swarm_agent.data.operations.controllers import VolumeClaimController, VolumeController
 from swarm_agent.data.operations.ownership import ManagedVolumeController
 from swarm_agent.data.placement.host_paths import HostPathFilter
+from swarm_agent.data.placement.rollback_hold import RollbackHold
 from swarm_agent.data.placement.slot_claims import VolumeSlotRule
 from swarm_agent.data.placement.upgrade_labels import mark_upgrade
 from swarm_agent.data.placement.volume_rules import VolumeFilter, VolumeHold, VolumeUpdateRule
@@ -33,7 +34,7 @@ CONTROL = ControlExtensions(
     task_additions=(replace_refused_revision, mark_upgrade),  # the second depends on the revision
     slot_rules=(VolumeSlotRule(),),
     task_holds=(VolumeHold(), BackupHold()),
-    update_rules=(VolumeUpdateRule(), EarlyFailure()),
+    update_rules=(VolumeUpdateRule(), RollbackHold(), EarlyFailure()),
     # The core checks ports last in any case. Here, a taken port is reported before an exceeded quota.
     rollback_checks=(http_admission.check_service, must_be_free, quota.check_rollback),
     replica_limits=(quota.find_replica_limit,),

@@ -16,8 +16,10 @@ from __future__ import annotations
 from swarm_agent.backups.methods.catalogue import BY_IMAGE
 from swarm_agent.backups.methods.server_data import is_database_path
 from swarm_agent.backups.methods.servers import get_image_name
+from swarm_agent.core.control.extensions import UpdateRule
 from swarm_agent.core.control.orchestrator import upgrades
 from swarm_agent.core.control.tasks import at_work
+from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
@@ -28,6 +30,11 @@ from swarm_agent.stacks.deployments.early_failure import get_error_deadline
 
 # These refuse the files of another major version, or read them as they are.
 _NEVER_CONVERTING = frozenset({"postgres", "redis", "valkey"})
+
+
+class RollbackHold(UpdateRule):
+    def delay_rollback(self, tx: Transaction, service: Service, blamed_id: str, restored: ServiceSpec) -> int:
+        return find_hold(tx.view, service, tx.now, blamed_id, restored)
 
 
 def never_converts(spec: ServiceSpec) -> bool:

@@ -11,7 +11,6 @@ from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.scheduler.pipeline import PlacementFilter, PlacementRequest, TaskBinding
 from swarm_agent.core.control.scheduler.rejections import where
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Node, Reason, Revision, Service, Task
 from swarm_agent.core.objects.volumes import list_mounts, uses_volumes
 from swarm_agent.core.store import View
@@ -22,7 +21,6 @@ from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.data.placement import (
     predecessors,
     reinstatement,
-    rollback_hold,
     update_volumes,
     volume_affinity,
 )
@@ -82,13 +80,10 @@ class VolumeHold(TaskHold):
 
 
 class VolumeUpdateRule(UpdateRule):
-    """Prevents a rollback while the data is unavailable or is being upgraded."""
+    """Prevents a rollback while the data is unavailable."""
 
     def blocks_task(self, view: View, service: Service, task: Task) -> bool:
         return update_volumes.waits_for_volume(view, service, task)
 
     def blocks_resumption(self, view: View, service: Service) -> bool:
         return update_volumes.lacks_volume(view, service)
-
-    def delay_rollback(self, tx: Transaction, service: Service, blamed_id: str, restored: ServiceSpec) -> int:
-        return rollback_hold.find_hold(tx.view, service, tx.now, blamed_id, restored)

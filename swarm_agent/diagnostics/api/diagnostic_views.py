@@ -6,6 +6,7 @@ import msgspec
 from msgspec import UNSET
 
 from swarm_agent.core.api.answers import ApiAnswer, Maybe, ReasonView
+from swarm_agent.diagnostics.api.log_tail import CrashLogView
 from swarm_agent.diagnostics.findings.incidents import Incident
 
 
@@ -38,17 +39,6 @@ class PastTaskView(ApiAnswer, frozen=True, kw_only=True):
     desired_state: str
     err: str
     text: str
-
-
-class CrashLogView(ApiAnswer, frozen=True, kw_only=True):
-    """The last lines of the task that crashed last. ``error``: why lines may be missing."""
-
-    task_id: str = msgspec.field(name="TaskID")
-    slot: int | None
-    node: str
-    first_lines: Maybe[list[str]] = UNSET  # of a longer log, without any of ``lines``
-    lines: list[str]
-    error: str
 
 
 class TaskExplainedView(ApiAnswer, frozen=True, kw_only=True):

@@ -8,7 +8,11 @@ from datetime import datetime
 from itertools import takewhile
 from typing import NamedTuple
 
+import msgspec
+from msgspec import UNSET
+
 from swarm_agent.core.api import views
+from swarm_agent.core.api.answers import ApiAnswer, Maybe
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.control.orchestrator.first_failure import find_first_failure
 from swarm_agent.core.control.tasks import lost_node
@@ -30,6 +34,17 @@ class LogTail(NamedTuple):
 
     lines: list[LogLine]
     error: str = ""
+
+
+class CrashLogView(ApiAnswer, frozen=True, kw_only=True):
+    """The last lines of the task that crashed last. ``error``: why lines may be missing."""
+
+    task_id: str = msgspec.field(name="TaskID")
+    slot: int | None
+    node: str
+    first_lines: Maybe[list[str]] = UNSET  # of a longer log, without any of ``lines``
+    lines: list[str]
+    error: str
 
 
 def build_engine_query(count: int | str) -> dict[str, str]:
@@ -56,7 +71,7 @@ async def read_tail(backend: Reader, task: Task, count: int, timeout_s: float) -
 
 
 async def describe_log(backend: Reader, task: Task) -> Json:
-    """Return an ``answers.CrashLogView``."""
+    """Return a ``CrashLogView``."""
     until = _find_rollback_time(backend.store.services.get(task.service_id), task)
     tail = await read_tail(backend, task, READ_LINES, LOG_TIMEOUT_S)
     lines = [line for line in tail.lines if _is_before(line, until)] or tail.lines

@@ -38,16 +38,8 @@ from swarm_agent.diagnostics.findings.explain import (
     select_findings,
     standing,
 )
-from swarm_agent.diagnostics.views.overview import (
-    Fact,
-    ServiceFact,
-    TaskFact,
-    host_name,
-    node_name,
-    reason_text,
-    service_fact,
-    task_fact,
-)
+from swarm_agent.diagnostics.views.overview import ServiceFact, host_name, service_fact
+from swarm_agent.diagnostics.views.task_facts import Fact, TaskFact, node_name, reason_text, task_fact
 
 MAX_ATTEMPTS = 10  # on a service's page
 

@@ -20,8 +20,9 @@ from swarm_agent.diagnostics.dashboard.layout import (
     MOST_ROWS,
     render,
 )
-from swarm_agent.diagnostics.views.overview import SwarmFacts, TaskFact
+from swarm_agent.diagnostics.views.overview import SwarmFacts
 from swarm_agent.diagnostics.views.past import PastView
+from swarm_agent.diagnostics.views.task_facts import TaskFact
 
 LISTED: Final = 50  # changes on the page Time
 MATRIX: Final = 30  # hosts whose paths are shown as a matrix

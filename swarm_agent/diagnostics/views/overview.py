@@ -6,16 +6,15 @@ from collections import defaultdict
 from collections.abc import Generator, Sequence
 from typing import Final
 
-import msgspec
 from msgspec.structs import astuple
 
 from swarm_agent.core.control.impairment import is_impaired
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
-from swarm_agent.core.control.tasks import live, lost_node
+from swarm_agent.core.control.tasks import live
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, TaskTemplate
-from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task
+from swarm_agent.core.objects.stored.records import Node, Service, Task
 from swarm_agent.core.store import Change, Store
 from swarm_agent.core.system.supervision import guard_request
 from swarm_agent.diagnostics.findings import mutes
@@ -27,7 +26,15 @@ from swarm_agent.diagnostics.findings.service_state import (
     find_culprit,
     summarize_service,
 )
-from swarm_agent.diagnostics.findings.slots import CRASH_LOOP, StateReason, count_failures
+from swarm_agent.diagnostics.findings.slots import StateReason
+from swarm_agent.diagnostics.views.task_facts import (
+    Fact,
+    TaskFact,
+    get_task_warning,
+    node_name,
+    reason_text,
+    task_fact,
+)
 
 _SLICE: Final = 100  # tasks between two pauses
 _UPDATE_WORDS: Final[dict[StateReason | None, str]] = {
@@ -36,28 +43,6 @@ _UPDATE_WORDS: Final[dict[StateReason | None, str]] = {
     StateReason.PAUSED: "paused",
     StateReason.UPDATE_FAILED: "paused",
 }
-
-
-class Fact(msgspec.Struct, frozen=True, rename="pascal"):
-    """Base of all facts. Times are nanoseconds since the epoch, 0 for never; sizes are bytes."""
-
-
-class TaskFact(Fact, frozen=True):
-    """``state``, ``wanted``: Docker's words; ``why``: what keeps it from running, or its last error;
-    "" for nothing. ``revision``: of its service, 0 if unknown."""
-
-    id: str
-    service: str
-    slot: int
-    node: str
-    state: str
-    wanted: str
-    since: int
-    why: str = ""
-    revision: int = 0
-    failures: int = 0  # early exits in a row before it; 0 once it has run for a while
-    warning: str = ""  # such as that it runs on an empty or older copy of its volume
-    summary: str = ""  # the state as our views show it, such as "crash loop"
 
 
 class NodeFact(Fact, frozen=True):
@@ -203,10 +188,6 @@ def _collect_incidents(
     return tuple(incidents)
 
 
-def node_name(node: Node) -> str:
-    return node.description.hostname or node.id
-
-
 def host_name(store: Store, node_id: str) -> str:
     node = store.nodes.get(node_id)
     return node_name(node) if node is not None else ""
@@ -216,35 +197,6 @@ def image_name(template: TaskTemplate | None) -> str:
     """Without its digest; "" if there is none."""
     container = template.container_spec if template is not None else None
     return (container.image or "" if container is not None else "").partition("@")[0]
-
-
-def reason_text(reason: Reason) -> str:
-    return f"{reason.text} ({reason.best})" if reason.best else reason.text
-
-
-def task_fact(store: Store, task: Task, now: int = 0) -> TaskFact:
-    node = store.nodes.get(task.node_id)
-    status, revision = task.status, store.revisions.get(task.revision_id)
-    state = "lost" if task.node_id and lost_node(node) else status.state.word
-    failures = count_failures(store, task, now or store.now)
-    return TaskFact(
-        task.id,
-        task.service_name,
-        task.slot,
-        node_name(node) if node is not None else "",
-        state,
-        task.desired_state.word,
-        status.timestamp or task.created_at,
-        status.err or "; ".join(map(reason_text, task.reasons)) if not task.node_id or status.err else "",
-        revision.number if revision is not None else 0,
-        failures,
-        _get_warning(task),
-        _summarize_task(state, failures),
-    )
-
-
-def _get_warning(task: Task) -> str:
-    return "; ".join(reason.text for reason in task.reasons if reason.code == "volume-moved")
 
 
 def _find_cause(store: Store, service: Service, state: ServiceState) -> str:
@@ -315,7 +267,7 @@ def service_fact(store: Store, service: Service, tasks: list[Task], now: int) ->
         why,
         crash_looping,
         _find_cause(store, service, state) if unhealthy else "",
-        next((_get_warning(s.running) for s in state.slots if s.running and s.running.reasons), ""),
+        next((get_task_warning(s.running) for s in state.slots if s.running and s.running.reasons), ""),
         _format_summary(word, running, wanted, crash_looping),
         state.reason.value,
         summarize_service(service, state, now),
@@ -330,13 +282,3 @@ def _format_summary(word: str, running: int, wanted: int, crash_looping: int) ->
     if word == "healthy" and not running:
         return "idle" if wanted else "stopped"
     return {"working": "running", "done": "idle"}.get(word, word)
-
-
-def _summarize_task(state: str, failures: int) -> str:
-    """Docker's task state "ready" means "not started yet", which is where a crashing task mostly is."""
-    starting = state in ("assigned", "accepted", "preparing", "ready", "starting")
-    if failures >= CRASH_LOOP and (starting or state == "running"):
-        return "crash loop"
-    if starting:
-        return "restarting" if failures else "starting"
-    return state

@@ -36,7 +36,7 @@ from swarm_agent.diagnostics.findings.service_state import (
     summarize_service,
 )
 from swarm_agent.diagnostics.findings.slots import GRACE, SlotState, StateReason
-from swarm_agent.diagnostics.views.overview import task_fact
+from swarm_agent.diagnostics.views.task_facts import task_fact
 from swarm_agent.stacks.deployments import certificates, results, update_outage
 from swarm_agent.stacks.deployments.outcome import (
     ChangeOutcome,

@@ -47,7 +47,8 @@ from swarm_agent.diagnostics.api.dashboard.serving import (
     respond_with_error,
 )
 from swarm_agent.diagnostics.dashboard.layout import PATH, build_url, count, render, slot
-from swarm_agent.diagnostics.views.overview import SwarmFacts, node_name
+from swarm_agent.diagnostics.views.overview import SwarmFacts
+from swarm_agent.diagnostics.views.task_facts import node_name
 from swarm_agent.stacks.api import stacks
 
 Form = Mapping[str, str]

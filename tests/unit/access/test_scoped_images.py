@@ -31,12 +31,12 @@ def test_deployer_changes_only_its_own_images(tmp_path):
         assert (await push(call, "swarm.internal/shop/api", image))[0] == 200
         for name in (f"{FOREIGN}/web", "shopping/web", "web"):
             status, text = await push(call, f"swarm.internal/{name}", image)
-            assert (status, "below swarm.internal/shop/" in text) == (403, True)
+            assert (status, "begin with swarm.internal/shop/" in text) == (403, True)
         listed = [image["Repository"] for image in json.loads((await call("GET", IMAGES))[1])]
         assert listed == ["swarm.internal/shop/api", "swarm.internal/shop/web"]
         assert (await call("GET", "/distribution/swarm.internal/shop/api/json"))[0] == 200
         status, text = await call("DELETE", f"{IMAGES}/swarm.internal%2F{FOREIGN}%2Fweb")
-        assert (status, "only images below swarm.internal/shop/" in text) == (403, True)
+        assert (status, "whose names begin with swarm.internal/shop/" in text) == (403, True)
         assert (await call("DELETE", f"{IMAGES}/swarm.internal%2Fshop%2Fapi"))[0] == 200
 
     as_deployer(tmp_path, story)

@@ -199,7 +199,8 @@ hdr www-authenticate 'Basic realm="restricted", charset="UTF-8"' if {{ {status} 
     http-request return status 429 {text} "too many login attempts\\n" if {{ {status} 429 }}
     http-request return status 503 {text} "the route is unavailable\\n"
 .if !{is_direct}
-    use_backend {relay} if plain
+    # Without a task, this frontend responds itself. After a reload, the old process counts no servers.
+    use_backend {relay} if plain || {{ stopping }}
 .endif
     use_backend %[var(txn.backend)]"""
 

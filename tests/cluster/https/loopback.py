@@ -148,6 +148,10 @@ class ProxyHost:
         options = f"-ks --noproxy * --http{protocol} --resolve {HOST}:{port}:127.0.0.1"
         return ["curl", *options.split(), f"https://{HOST}:{port}{path}"]
 
+    def read_master_pid(self):
+        status = Path(f"/proc/{self.ask('read_pid')}/status").read_text()
+        return int(status.partition("PPid:")[2].split()[0])
+
     def count_requests(self):
         return self.ask("send", "show sess", "").count("fe=public")
 

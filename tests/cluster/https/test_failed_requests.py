@@ -1,6 +1,8 @@
 """A request whose task sends no response runs once, and is logged and counted. Real HAProxy, on loopback."""
 
 import contextlib
+import os
+import signal
 import socket
 import subprocess
 
@@ -130,6 +132,20 @@ def test_request_on_a_lost_host_is_not_repeated_on_another(host, tasks, pool, tm
         view = replace(view, targets=(*view.targets, tasks[0].target()))
         host.take(view, UnreachablePeers(lost, lost, lost))
         assert (statuses.result(30), tasks[0].paths) == (["200", "502"], [])
+
+
+@in_long_tier
+def test_last_request_of_a_connection_runs_once_after_a_reload(host, tmp_path):
+    with serve_dying_task(host, tmp_path, "http") as task:
+        serve(host, route(task, path="/api", strip_path=True))
+        with host.connect() as idle:
+            idle.request("GET", "/api/ok", headers={"Host": HOST})
+            idle.getresponse().read()
+            pid = host.ask("read_pid")
+            os.kill(host.read_master_pid(), signal.SIGUSR2)
+            until(lambda: host.agent.access_log._pid not in ("", pid), "the new process")
+            assert host.post("/api/close", connection=idle) == {"task": 502}
+        assert task.paths == ["/ok", "/close"]
 
 
 @in_long_tier

@@ -7,7 +7,6 @@ import signal
 import ssl
 import subprocess
 import threading
-from pathlib import Path
 
 import pytest
 
@@ -205,8 +204,7 @@ def outdated(host, tasks, monkeypatch):
         host.take(view)
         host.wait_for("a")
         host.stop_agent()
-    status = Path(f"/proc/{host.ask('read_pid')}/status").read_text()
-    master = int(status.partition("PPid:")[2].split()[0])
+    master = host.read_master_pid()
     monkeypatch.setattr(controller.service_manager, "control_unit", control_unit)
     return view, reloads
 

@@ -2,7 +2,7 @@
 
 When a task's connection breaks before the response, HAProxy can add two to ``eresp``. A release of which a
 third of the requests fail would then look as if half of them did. Between two readings, a server therefore
-keeps at most one error for each request that has no response, or whose response was cut off.
+keeps at most one error for each request that has no response, as its route does.
 A request that is still running, or whose client has left, can hide a double count.
 """
 
@@ -13,14 +13,14 @@ from typing import NamedTuple
 from swarm_agent.https.proxy.configuration import ServerKey
 from swarm_agent.https.proxy.traffic import parse_rows
 
-_COLUMNS = ("stot", "scur", "eresp", "srv_abrt", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx")
+_COLUMNS = ("stot", "scur", "eresp", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx")
 
 
 class _Reading(NamedTuple):
     requests: int = 0
     running: int = 0
     errors: int = 0
-    complete: int = 0  # responses that were not cut off
+    responses: int = 0
     surplus: int = 0  # of the errors
 
 
@@ -33,10 +33,10 @@ class DoubleCountFilter:
         """Return the response of the process ``pid`` with corrected rows of servers."""
         last = self._last if pid == self._pid else {}
         self._pid, self._last = pid, {}
-        for key, (requests, running, errors, aborts, *responses) in parse_rows(statistics, _COLUMNS):
+        for key, (requests, running, errors, *responses) in parse_rows(statistics, _COLUMNS):
             before = last[key] if key in last and last[key].requests <= requests else _Reading()
-            now = _Reading(requests, running, errors, sum(responses) - aborts)
-            possible = before.running + now.requests - before.requests - (now.complete - before.complete)
+            now = _Reading(requests, running, errors, sum(responses))
+            possible = before.running + now.requests - before.requests - (now.responses - before.responses)
             surplus = max(0, errors - before.errors - max(0, possible))
             self._last[key] = now._replace(surplus=before.surplus + surplus)
         counts = {

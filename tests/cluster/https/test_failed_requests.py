@@ -76,7 +76,8 @@ def check_failures(host, task):
 
     until(lambda: len(list_errors()) >= len(failed), "the records")
     assert list_errors() == failed
-    until(lambda: count() == [(len(sent), len(failed))] * 2, "the counters of the route and the task")
+    until(lambda: all(one[:1] == (len(sent),) for one in count()), "the counters of the route and the task")
+    assert count() == [(len(sent), len(failed))] * 2
 
 
 @pytest.fixture(autouse=True)

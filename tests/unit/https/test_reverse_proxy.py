@@ -87,15 +87,15 @@ def test_route_is_failing_while_nearly_all_requests_fail(readings, expected):
 
 def test_failure_that_haproxy_counts_twice_counts_once():
     def correct(pid, row):
-        header = "# pxname,svname,eresp,stot,scur,srv_abrt,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,"
+        header = "# pxname,svname,eresp,stot,scur,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,"
         return int(errors.correct(f"{header}\nb0,a,{row},0,0,0,", pid).splitlines()[1].split(",")[2])
 
     errors = DoubleCountFilter()
-    assert correct("1", "6,10,0,0,7") == 3
-    assert correct("1", "6,15,5,0,7") == 3  # five requests wait
-    assert correct("1", "16,15,0,0,7") == 8  # and fail
-    assert correct("1", "17,16,0,1,8") == 9  # a response is cut off
-    assert correct("2", "1,20,0,0,19") == 1
+    assert correct("1", "6,10,0,7") == 3
+    assert correct("1", "6,15,5,7") == 3  # five requests wait
+    assert correct("1", "16,15,0,7") == 8  # and fail
+    assert correct("1", "17,16,0,8") == 8  # a connection is reset after its response
+    assert correct("2", "1,20,0,19") == 1
 
 
 def test_latency_of_several_hosts_is_weighted_by_their_requests():

@@ -227,6 +227,7 @@ LEVELS: dict[int, Level] = {
             "a reason code for tasks that lack a network or a published port",
             "the images and host paths that a standby has",
             "the return of a failover whose tasks cannot start",
+            "the end of the writes that a restore has replaced",
             "the label http.sticky",
             "deployments of only some services of a stack",
             "restores of the kept copies of a whole volume group, and the former owner of a failover",

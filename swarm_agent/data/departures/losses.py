@@ -18,6 +18,7 @@ from swarm_agent.core.objects.stored.loss_records import LostNode, VolumeLoss
 from swarm_agent.core.objects.stored.records import Cluster, Node
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.store import View
+from swarm_agent.data.failover import writes
 from swarm_agent.data.map import managed
 
 MAX_NODES = 8
@@ -34,9 +35,12 @@ def estimate(view: View, node: Node, volume: ManagedVolume, operation: VolumeOpe
         until = operation.snapshot + operation.loss
         return replace(loss, saved_at=operation.snapshot, until=until, may_lose_more=operation.may_lose_more)
     if operation.copy:
-        return replace(loss, saved_at=_find_saved_at(volume, operation.copy))
-    backup = operation.restored or volume.last_backup
-    return replace(loss, backup=backup.id, saved_at=backup.at) if backup else loss
+        loss = replace(loss, saved_at=_find_saved_at(volume, operation.copy))
+    elif backup := operation.restored or volume.last_backup:
+        loss = replace(loss, backup=backup.id, saved_at=backup.at)
+    # The writers may have ended long before the node went down, as on a broken owner.
+    end = operation.written_until if operation.finished_at else writes.find_end(view, [volume])
+    return replace(loss, until=min(loss.until, max(end, loss.saved_at))) if end else loss
 
 
 def _find_saved_at(volume: ManagedVolume, copy: KeptCopy) -> int:

@@ -292,6 +292,8 @@ def is_step_complete(view: View, volume: ManagedVolume, operation: VolumeOperati
 def advance(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     """The record after the current step has succeeded."""
     if get_rule(operation).installs or operation.steps[0] == "reattach":
+        if operation.kind == "restore" and view.cluster and view.cluster.feature_level >= features.LEVEL_14:
+            operation = replace(operation, written_until=writes.find_end(view, [volume]))
         volume = _commit(view, volume, operation, now)
     if operation.steps[1:]:
         operation = backup_retention.spare_readers(view, volume, operation)

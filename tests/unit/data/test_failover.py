@@ -16,7 +16,7 @@ from swarm_agent.core.objects.stored.pool_records import (
     UNREADABLE,
     PoolState,
 )
-from swarm_agent.core.objects.stored.volume_records import VolumeStandby
+from swarm_agent.core.objects.stored.volume_records import KeptCopy, VolumeOperation, VolumeStandby
 from swarm_agent.data.departures import losses
 from swarm_agent.data.failover import owners, rules, writes
 from swarm_agent.data.failover.rules import FailoverVerdict, OutageCause
@@ -246,6 +246,19 @@ def test_loss_of_a_broken_owner_ends_with_its_last_possible_lease(group, fault, 
     group.set_task()
     group.record(601)
     assert group.loss() == loss
+
+
+@pytest.mark.parametrize(("level", "recorded"), [(13, at(600)), (14, at(7) + 1)])
+def test_loss_of_a_restore_ends_with_the_writers_of_a_broken_owner(level, recorded):
+    group = Group(level=level)
+    group.stop(ENGINE_UNAVAILABLE)
+    group.lose(600)
+    node = replace(group.node("n1"), status=replace(group.node("n1").status, since=at(600)))
+    copy = KeptCopy(node_id="n2", name="", reason="diverged", snapshot=at(0))
+    restore = VolumeOperation(id="r", kind="restore", target="n2", steps=("activate",), copy=copy)
+    assert losses.estimate(group.store, node, group.volume, restore).until == at(7) + 1
+    after = operations.advance(group.store, group.volume, restore, at(700))
+    assert losses.estimate(group.store, node, after, after.results["restore"]).until == recorded
 
 
 def test_standby_without_its_pool_is_passed_over(group):

@@ -182,6 +182,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     loss: int = 0  # failover: the period whose writes may be missing
     former_owner: str = ""  # failover: a node id (feature level 14)
     may_lose_more: bool = False  # failover: no lease ends the writers of a cut-off owner (feature level 13)
+    written_until: int = 0  # restore: that of the data which it has replaced (feature level 14)
     size: int = 0  # bytes in the first pass
     source: str = ""  # move (level 6), failover (level 14): the node to return to if the task cannot start
     failures: int = 0  # of the attempts just before this one (feature level 6)

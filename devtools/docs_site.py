@@ -33,7 +33,13 @@ PINNED = {
     "Quick start": "docs/quick-start.md",
     "Troubleshooting": "docs/troubleshooting.md",
 }
-NOT_SEARCHED = ("CHANGELOG.md", "CONTRIBUTING.md", "docs/design/*")
+NOT_SEARCHED = ("CHANGELOG.md", "CONTRIBUTING.md", "docs/design/*", "tests/*.md")
+FOR_CONTRIBUTORS = {
+    "Contributing": "CONTRIBUTING.md",
+    "Architecture": "docs/design/architecture.md",
+    "Test hosts": "tests/hosts.md",
+    "Tested flags": "tests/flags.md",
+}
 REDIRECT = """<!doctype html>
 <meta charset="utf-8">
 <title>Moved</title>
@@ -143,7 +149,9 @@ def collect_files(root: Path, tracked: set[Path]) -> Iterator[tuple[Path, bytes]
 def build_navigation(readme: str, tracked: set[Path]) -> list[Any]:
     rules = sorted(str(path) for path in tracked if path.match("docs/reference/*-rules.md"))
     notes = sorted(str(path) for path in tracked if path.match("docs/design/*.md"))
-    elsewhere = {*PINNED.values(), *rules, *notes}
+    elsewhere = {*PINNED.values(), *FOR_CONTRIBUTORS.values(), *rules, *notes}
+    entries: list[Any] = [{title: page} for title, page in FOR_CONTRIBUTORS.items()]
+    entries.append({"Design notes": [note for note in notes if note not in FOR_CONTRIBUTORS.values()]})
     sections: dict[str, list[dict[str, str]]] = {}
     for title, rows in re.findall(r"(?m)^\| (\w+) \| \|\n((?:\|.*\n)+)", readme):
         links = re.findall(r"\[([^]]+)\]\(([^)#]+\.md)\)", rows)
@@ -152,7 +160,7 @@ def build_navigation(readme: str, tracked: set[Path]) -> list[Any]:
         *({title: page} for title, page in PINNED.items()),
         *({title: pages} for title, pages in sections.items()),
         {"Rules": rules},
-        {"Design": notes},
+        {"For contributors": entries},
     ]
 
 
@@ -166,7 +174,8 @@ def main() -> int:
     except FileNotFoundError as error:
         sys.exit(str(error))
     shutil.copytree(ASSETS, WORK / "pages" / "assets")
-    navigation = build_navigation((ROOT / "README.md").read_text(), tracked)
+    published = {path for path in tracked if (WORK / "pages" / path).exists()}  # without the redirects
+    navigation = build_navigation((ROOT / "README.md").read_text(), published)
     (WORK / "mkdocs.yml").write_text(json.dumps({**SETTINGS, "nav": navigation}))
     command = [sys.executable, "-m", "zensical", "build", "--strict"]
     if code := subprocess.run(command, cwd=WORK, timeout=600, check=False).returncode:

@@ -1,4 +1,4 @@
 """Real hosts on one machine: containers with systemd, sshd and a Docker Engine of their own.
 
-The demo, the Molecule scenarios and the benchmarks make their hosts here. ``docs/design/hosts.md`` says how they work.
+The demo, the Molecule scenarios and the benchmarks make their hosts here. ``tests/hosts.md`` says how they work.
 """

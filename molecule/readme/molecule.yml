@@ -1,6 +1,6 @@
 ---
 # A new user: a clone on a clean controller, hosts with engines 20.10, 26 and 28, the tutorial stack.
-# SWARM_TEST_INVENTORY selects your own disposable hosts instead (docs/design/hosts.md#check-a-platform).
+# SWARM_TEST_INVENTORY selects your own disposable hosts instead (tests/hosts.md#check-a-platform).
 prerun: false
 driver:
   name: default

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import sys
 
 from devtools.hosts import releases
@@ -9,7 +10,7 @@ from devtools.hosts.hosts import ROOT, TEST_PREFIX
 from tests.bench.machine import describe_engine
 from tests.bench.sections import write_section
 from tests.servers import observers
-from tests.servers.events import PAUSE_S, SNAPSHOT_AGE_S, Event, open_site
+from tests.servers.events import SNAPSHOT_AGE_S, Event, open_site
 from tests.servers.lab import GRACE_S, LOGS
 from tests.servers.rows import ROWS, play_row
 
@@ -18,8 +19,8 @@ MAX_LOSS_S = 60
 METHOD = """\
 ## Losing and replacing servers
 
-`./run bench volumes --only servers`: up to six container hosts that share one disk and {cores} cores. Each
-event ran once, with {engine}.
+`./run bench volumes --only servers`: up to six container hosts that share one disk and {cores} cores. The
+hosts have {engine}. Each row gives the range of the events of one kind.
 
 `site.yml` installs three managers with a stack that has the recommended defaults and `x-swarm-backup`. It
 has nginx with a writable `./nginx.conf`, two web replicas, a worker, PostgreSQL and Redis. Each host's
@@ -28,8 +29,7 @@ in Redis, and the worker's thumbnail beside the upload. The stores hold only a f
 empty database, so moves and restores of real data take longer.
 
 - The *outage* is the longest time without a complete order. After a fault, it is that of the worse of the
-  two remaining hosts. During a planned change, any host counts, as behind a load balancer. A *pause* is
-  such a time of over {pause} s.
+  two remaining hosts. During a planned change, any host counts, as behind a load balancer.
 - With standbys, the stack has `x-swarm-standbys: 1`, and **the grace period is {grace} s instead of 2
   minutes**. The owner fails at least {age} s after a snapshot.
 - A host that loses power first loses its link, so it resets no connection. Its disk keeps unsynced writes.
@@ -42,9 +42,25 @@ empty database, so moves and restores of real data take longer.
 - The *load* is the machine's load average in the event's last minute. **A load far above the number of
   cores lengthens an outage,** most of which is then the engine starting the containers.
 
-| event | edits, commands | outage | pauses | acknowledged writes lost | load |
+| kind of event | events | commands | outage | acknowledged writes lost | load |
 |---|---|---|---|---|---|
 """
+# Each kind has a pattern for the names of its events. An event that matches none gets its own row.
+KINDS = {
+    "Without standbys, a host without the data loses power": "^without standbys: .* without the data",
+    "Without standbys, the host with the data dies, and is restored from backups": "has only backups",
+    "The owner loses power": "^with standbys: .* with the data loses power",
+    "The owner loses its network": "^with standbys: .* with the data loses its network",
+    "The owner's engine dies, or it boots without its pool": "engine dies|without its pool",
+    "The owner boots from an older copy of its pool": "older copy",
+    "The owner reboots or shuts down, by hand or by the playbook": "cleanly|reboot.yml",
+    "A reboot interrupts the quorum; from the quorum": "reboot.*; from the quorum",
+    "All servers lose power, and the owner stays off; from the quorum": "^all servers lose power",
+    "The owner and another of the three servers are lost": "another of the three",
+    "Standbys are added": "^the line is added",
+    "Standbys are removed": "^the line is deleted",
+    "Servers are replaced or removed": "are replaced|back to one",
+}
 
 
 def find_miss(event):
@@ -57,17 +73,29 @@ def find_miss(event):
     return ""
 
 
-def format_row(event):
-    stores = ", ".join(f"{store} {count}" for store, count in sorted(event.lost.items()))
+def format_range(values, digits=0):
+    low, high = (f"{value:.{digits}f}" for value in (min(values), max(values)))
+    return low if low == high else f"{low} to {high}"
+
+
+def format_row(kind, events):
     cells = (
-        event.name,
-        f"{event.edits}, {event.commands}",
-        f"{event.outage_s:.1f} s",
-        event.pauses,
-        f"{event.lost_s:.0f} s: {stores}" if stores else 0,
-        f"{event.load:.0f}",
+        kind,
+        len(events),
+        format_range([one.commands for one in events]),
+        f"{format_range([one.outage_s for one in events], 1)} s",
+        f"{format_range([one.lost_s for one in events])} s" if any(one.lost for one in events) else "none",
+        format_range([one.load for one in events]),
     )
     return f"| {' | '.join(map(str, cells))} |\n"
+
+
+def format_table(events):
+    groups = {kind: [] for kind in KINDS}
+    for event in events:
+        kinds = (kind for kind, pattern in KINDS.items() if re.search(pattern, event.name))
+        groups.setdefault(next(kinds, event.name[0].upper() + event.name[1:]), []).append(event)
+    return "".join(format_row(kind, group) for kind, group in groups.items() if group)
 
 
 def load_events():
@@ -91,11 +119,10 @@ def measure(recorded):
         engine=describe_engine(releases.SYSTEM_ENGINE),
         cores=os.cpu_count(),
         period=observers.PERIOD_S,
-        pause=PAUSE_S,
         grace=GRACE_S,
         age=SNAPSHOT_AGE_S,
     )
-    table = "".join(map(format_row, events))
+    table = format_table(events)
     print(table, end="")
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, method + table)
     return [f"{event.name}: {miss}" for event in events if (miss := find_miss(event))]

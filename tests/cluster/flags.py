@@ -1,6 +1,6 @@
 """Every flag of ``docker service create`` and ``docker service update``: how it is given, and what must be seen of it.
 
-``docs/design/flags.md`` is this table for people; ``tests/unit/core/api/test_flags_table.py`` holds the two together, and both to the CLI's own help.
+``tests/flags.md`` is this table for people; ``tests/unit/core/api/test_flags_table.py`` holds the two together, and both to the CLI's own help.
 """
 
 from __future__ import annotations
@@ -250,7 +250,7 @@ def known() -> dict[str, str]:
 
 
 def table() -> str:
-    """``docs/design/flags.md``."""
+    """``tests/flags.md``."""
     rows = "\n".join(f"| `{name}` | {effect} |" for name, effect in known().items())
     return (
         "# Flags of `docker service create` and `docker service update`\n\n"
@@ -266,4 +266,4 @@ def table() -> str:
 if __name__ == "__main__":
     from pathlib import Path
 
-    (Path(__file__).parents[2] / "docs/design/flags.md").write_text(table())
+    (Path(__file__).parents[2] / "tests/flags.md").write_text(table())

@@ -1,4 +1,4 @@
-"""Runs operations on hosts that stay afterwards. See docs/design/hosts.md."""
+"""Runs operations on hosts that stay afterwards. See tests/hosts.md."""
 
 import argparse
 import signal

@@ -64,6 +64,7 @@ def test_link_to_moved_page_is_reported(tmp_path):
         ("CHANGELOG.md", True),
         ("a/CHANGELOG.md", True),
         ("docs/design/raft.md", True),
+        ("tests/hosts.md", True),
         ("docs/hosts.md", False),
     ],
 )
@@ -81,3 +82,11 @@ def test_navigation_has_every_page_of_the_manual_once():
     pages = {file.relative_to(root) for file in files if not links.is_moved(file.read_text())}
     navigation = json.dumps(docs_site.build_navigation((root / "README.md").read_text(), pages))
     assert not [page for page in pages if navigation.count(f'"{page}"') != 1], "see the README's tables"
+
+
+def test_pages_for_contributors_share_the_last_entry():
+    notes = {Path("docs/design/architecture.md"), Path("docs/design/raft.md")}
+    *for_users, last = docs_site.build_navigation((docs_site.ROOT / "README.md").read_text(), notes)
+    for page in (*notes, "CONTRIBUTING.md", "tests/hosts.md", "tests/flags.md"):
+        assert json.dumps(last["For contributors"]).count(f'"{page}"') == 1
+        assert f'"{page}"' not in json.dumps(for_users)

@@ -26,7 +26,7 @@ def test_every_flag_the_cli_lists_is_in_the_table(verb: str) -> None:
 
 
 def test_the_page_is_the_table() -> None:
-    assert (ROOT / "docs/design/flags.md").read_text() == flags.table()
+    assert (ROOT / "tests/flags.md").read_text() == flags.table()
 
 
 def test_what_stands_apart_is_tested_apart() -> None:

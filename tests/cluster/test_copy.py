@@ -63,7 +63,7 @@ def test_folder_is_copied_in_and_out(lab, source, tmp_path, name):
     create(lab, name)
     if name == "stopped":
         run(lab, "stop", name)
-        assert b"would vanish" in run(lab, "cp", source, f"{name}:/", code=2)
+        assert b"would be lost" in run(lab, "cp", source, f"{name}:/", code=2)
     for _ in range(2):  # the second copy replaces files
         run(lab, "cp", source, f"{name}:/data")
     run(lab, "cp", f"{name}:data/source", tmp_path / "back")

@@ -59,7 +59,7 @@ def test_it_is_forbidden_at_first(tmp_path_factory):
         for number in (1, 2):
             done = ctl(lab[number], "exec", "web.1", "--", "echo", "in")
             assert (done.returncode, done.stdout) == (2, b"")
-            assert b"not allowed in this swarm; swarmctl exec --allow changes that" in done.stderr
+            assert b"not allowed in this swarm; to allow it, run swarmctl exec --allow" in done.stderr
 
 
 @pytest.mark.parametrize("number", [1, 2])

@@ -170,7 +170,7 @@ def complete_backup(
                 "removed volume, name their repository and secret"
             )
         raise InvalidSpec(
-            f"no service configures backups of volume {names[0]}: name their repository and secret"
+            f"no service configures backups of volume {names[0]}: give a repository and a secret"
         )
     return backup
 

@@ -134,7 +134,7 @@ def test_anonymous_volume_is_deleted_only_with_force(project):
     before = project.list_containers(), project.list_volumes()
     for line in ("stop", "restart db"):
         output = project.run(line)
-        assert (output.code, "would delete the data of shop_db in /data:" in output.err) == (2, True)
+        assert (output.code, "would delete the data of shop_db in /data." in output.err) == (2, True)
     assert (project.list_containers(), project.list_volumes()) == before
     project.succeed("restart cache")
     project.succeed("stop --force")

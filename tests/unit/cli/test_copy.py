@@ -274,7 +274,7 @@ def test_copy_to_a_stopped_global_service_warns_of_the_other_nodes(web, monkeypa
     monkeypatch.setattr(TaskMounts, "is_lasting", lambda *_: True)
     web.mode, web.status, web.slots = "Global", {"State": "stopped", "Total": 0}, []
     assert not web.copy("in", "src/a", "dst")
-    assert b"goes to only one node" in web.capsys.readouterr().err
+    assert b"copied to only one node" in web.capsys.readouterr().err
 
 
 def test_nearest_mount_decides():

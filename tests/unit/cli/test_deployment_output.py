@@ -53,7 +53,7 @@ def test_inherited_route_and_port_are_refused_with_their_cure(run, inherit):
     async def story(shop):
         shop.write("compose.yaml", ANCHOR % inherit)
         route, port, code = await shop.deploy()
-        assert "worker: inherits the route shop.example.com from line 7, but django has it" in route
+        assert "worker: inherits the route shop.example.com from line 7, but django already uses it" in route
         assert "inherits the port 8000/tcp from line 5" in port
         assert code == "exit 2"
         cures = [line.partition("write ")[2].removesuffix(" in this service") for line in (route, port)]

@@ -98,7 +98,7 @@ def test_bad_requests_store_no_image(run):
             ((), "name an image, or an archive"),
             (("-i", "absent"), "cannot read absent"),
             (("-i", "two.tgz", "--name", "one"), "several images would be named swarm.internal/one:latest"),
-            (("-i", "two.tgz", "api"), "has no image api, only: db:1, web:1"),
+            (("-i", "two.tgz", "api"), "has no image api; it has db:1, web:1"),
             (("-i", "two.tgz", "--name", "../x"), "cannot be an image's name"),
             (("-i", "mixed.tgz"), "is for linux/arm64, but the nodes are linux/amd64"),
             (("-i", "changed.tar"), "wrong digest"),

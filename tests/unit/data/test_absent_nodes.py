@@ -32,7 +32,7 @@ def test_volumes_of_a_stack_move_together(world):
     assert list_transfers(plan) == ["move a b n3", "move c n2"]
     first = plan.transfers[0]
     assert (first.text, first.stack, len(first.records)) == (
-        "move a, b from n1 to n3, with one stop of db, web",
+        "move a, b from n1 to n3, which stops db, web once",
         "shop",
         2,
     )

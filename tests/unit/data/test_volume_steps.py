@@ -229,7 +229,7 @@ def test_task_that_may_have_written_stays_on_the_target(swarm):
     for _ in range(3):
         end_task(swarm, TaskState.FAILED, started_at=swarm.now)
     assert swarm.volume.owner == "n2"
-    assert swarm.volume.results["move"].error.endswith("moves back with: swarmctl volume move data n1")
+    assert swarm.volume.results["move"].error.endswith("To move it back, run swarmctl volume move data n1")
 
 
 @pytest.mark.parametrize("labels", [MOVES, REPLICATED])

@@ -259,7 +259,7 @@ def test_wildcard_does_not_cover_the_host_of_another_stack(tmp_path):
         await swarm.restrict(hosts="*.example.com")
         await swarm.deploy("deployer", route("shop", "shop.example.com"))
         taken = route("shop", "blog.example.com", "/login")
-        assert "another stack serves blog.example.com" in await swarm.refuse(
+        assert "blog.example.com, because another stack serves" in await swarm.refuse(
             "deployer", DEPLOY, build_stack(taken)
         )
         await swarm.deploy("admin", route("docs", "shop.example.com", "/docs"), stack="docs")

@@ -125,7 +125,7 @@ def test_lack_of_room_also_names_a_pause_that_would_be_too_long(node, excess):
     node.room, node.survey.open_size = 4, (500 << 20) * LIMIT + excess
     with pytest.raises(VolumeError, match="/state is full") as raised:
         node.copy()
-    assert ("besides" in str(raised.value), node.passes) == (bool(excess), "")
+    assert ("Also, comparing" in str(raised.value), node.passes) == (bool(excess), "")
 
 
 @pytest.mark.parametrize("is_known", [True, False])

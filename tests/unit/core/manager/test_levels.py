@@ -56,7 +56,7 @@ def test_what_is_told_depends_on_what_helps(monkeypatch: pytest.MonkeyPatch) -> 
     assert features.too_low(2, 2) == ""
     assert features.too_low(3, 2) == ""
     beyond = features.too_low(features.FIRST, next_level.NUMBER, "host7")
-    assert beyond.startswith("host7 knows")
+    assert beyond.startswith("host7 supports")
     assert f"install a release that knows level {next_level.NUMBER}" in beyond
     monkeypatch.setitem(features.LEVELS, next_level.NUMBER, next_level.NEXT)
     assert "feature_level in its agent.toml" in features.too_low(features.FIRST, next_level.NUMBER)

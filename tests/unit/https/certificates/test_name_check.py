@@ -38,7 +38,7 @@ def check(port, lookup, proxy=OURS, **more):
         (CLOSED, [OURS], "passed", ""),  # only a load balancer may connect to the proxy hosts
         (OURS, [CLOSED, OURS], "passed", f"resolves to {CLOSED}, which does not respond"),
         (OURS, [CLOSED], "unconfirmed", "(connection refused)"),
-        (OURS, [OURS, OTHER, CLOSED], "failed", f"resolves to {OTHER}, which gives another response"),
+        (OURS, [OURS, OTHER, CLOSED], "failed", f"resolves to {OTHER}, which gives a response that"),
         (OTHER, [OURS], "failed", "proxy host node1 does not serve"),
         (CLOSED, [CLOSED], "failed", "no proxy host responds"),
     ],
@@ -54,7 +54,7 @@ def test_verdict(port, proxy, addresses, verdict, detail):
     [
         ((301, f"https://{HOST}"), 200, "", False),
         ((308, f"https://{HOST}:443"), 200, "", False),
-        ((301, f"https://{HOST}"), 404, "redirects to HTTPS and then gives another response", False),
+        ((301, f"https://{HOST}"), 404, "redirects to HTTPS and then gives a response that", False),
         ((301, f"https://{HOST}"), 525, "(HTTP 525)", True),
         ((301, f"https://{HOST}"), None, "(the TLS handshake failed)", True),
         ((301, "https://other.example.com"), 200, "(HTTP 301)", False),

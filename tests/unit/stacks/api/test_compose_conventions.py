@@ -197,7 +197,7 @@ def test_each_risk_is_reported_once(shop, capsys):
         )
         text = f"services:\n  a: {{image: a, {fields}{more}}}\n  b: {{image: b, {fields}, mem_limit: 5m}}"
         s.write("compose.yaml", text)
-        risks = ("UNSET_VARIABLE", "selinux", "/srv/a is on no node", "start interval", "below 6 MiB")
+        risks = ("UNSET_VARIABLE", "selinux", "/srv/a exists on no node", "start interval", "below 6 MiB")
         planned = await s.ctl("plan", "shop")
         assert planned.count("constraints: scheduling constraints") == 1
         options = {"compose": [str(s.folder / "compose.yaml")], "resolve_image": "never", "detach": True}

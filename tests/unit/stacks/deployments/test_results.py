@@ -205,7 +205,7 @@ def test_rollback_without_a_target_is_refused(shop):
     with pytest.raises(Refused, match="the previous deployment, 1, has failed: no good earlier"):
         shop.preview()
     shop.release(web="web:1")
-    warning = "deployment 2 was replaced before shop_web had worked, but no recent one is better"
+    warning = "deployment 2 was replaced before shop_web had worked, but no recent deployment worked better"
     assert shop.preview()["Warnings"] == [warning]
     shop.release(web="crashes:1")
     shop.roll_back()

@@ -9,6 +9,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
+from difflib import get_close_matches
 from itertools import takewhile
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
@@ -50,7 +51,10 @@ def read_topic(topic: str) -> list[ManualBlock]:
     """Return a section with its subsections, beginning with its heading. Raises UnknownTopic."""
     found = _TOPIC.fullmatch(SECTIONS.get(topic.upper(), topic).removeprefix("docs/"))
     if found is None:
-        raise UnknownTopic(f"this version has no finding {topic!r}")
+        similar = "".join(
+            f" (did you mean {one}?)" for one in get_close_matches(topic.upper()[:100], SECTIONS, 1)
+        )
+        raise UnknownTopic(f"this version has no finding {topic!r}{similar}")
     page, anchor = found.groups()
     try:
         text = (FOLDER / page).read_text(encoding="utf-8")

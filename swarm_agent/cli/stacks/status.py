@@ -43,7 +43,10 @@ def list_project(path: str, arguments: argparse.Namespace) -> None:
     names: list[str] = arguments.names
     arguments.stack = arguments.stack or find_stack()
     if not arguments.stack and not names:
-        raise Failed("there is no project here: run swarmctl ps STACK; swarmctl stack ls lists the stacks")
+        raise Failed(
+            "there is no project here: run swarmctl ps STACK, or tie this folder to a stack with "
+            "swarmctl use --stack NAME"
+        )
     if not arguments.stack:
         arguments.stack, *names = names
     list_services(path, arguments, [] if names == [arguments.stack] else names, with_progress=False)

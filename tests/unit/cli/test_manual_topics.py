@@ -89,6 +89,7 @@ def test_code_needs_no_swarm_and_its_links_can_be_followed(capsys):
     ("words", "cause"),
     [
         ("FROM_A_NEWER_VERSION", "has no finding 'FROM_A_NEWER_VERSION'"),
+        ("VOLUME_DIVERGED", "did you mean VOLUME_COPY_DIVERGED?"),
         ("../README.md", "has no finding"),
         ("absent.md", "has no page absent.md"),
         ("recovery.md absent", "has no section absent"),

@@ -186,7 +186,10 @@ class PackageManager(ABC):
         if self.params["folder"]:
             installed = self.install_archives()
         else:
-            installed = self.install(missing) if missing else []
+            try:
+                installed = self.install(missing) if missing else []
+            except PackageError as error:
+                raise PackageError(f"{error}. This host lacks {', '.join(missing)}") from error
             if outdated:
                 self.upgrade(outdated)
         if left := find_missing(self.params):

@@ -36,7 +36,7 @@ def lab(tmp_path_factory):
 def test_first_failure_outlasts_a_crash_loop(lab):
     def read_log():
         done = lab[1].run_ctl("logs", "--since", "24h", "app")
-        return done if re.search(r"lacks the logs of [3-9] tasks", done.stderr) else None
+        return done if re.search(r"no longer has the logs of [3-9] tasks", done.stderr) else None
 
     done = until(read_log, "deleted tasks", 180)
     first, *later = (line.partition(" | ")[2] for line in done.stdout.splitlines())

@@ -234,7 +234,7 @@ def test_why_names_the_missing_memory_and_the_missing_label(lab: Lab) -> None:
         "the reason",
         20,
     )
-    assert "requests 900 GiB of memory" in said
+    assert "a task needs 900 GiB of memory" in said
     said = until(
         lambda: (s := swarmctl(lab[2], "why", "fast")) and "constraints" in s and s, "the reason", 20
     )

@@ -425,7 +425,10 @@ class Model:
         if only:
             held = {name: one for name, one in before.items() if name != only}
             choices = [held | ({only: one[only]} if only in one else {}) for one in choices]
-        if f"job {PREFIX}{JOB} stays, because it is still running" in self.swarm.read_latest()["Message"]:
+        if (
+            f"job {PREFIX}{JOB} is not changed, because it is still running"
+            in self.swarm.read_latest()["Message"]
+        ):
             choices = [one | {JOB: wanted[JOB]} for one in choices]
         self.live = {}
         for name in specs:

@@ -135,7 +135,7 @@ def test_plan_counts_the_room_of_all_moves_and_assumed_hosts():
         await site.create("b", "data-b", on="w2", TaskTemplate=large)
         assert not (await site.plan("w1"))["Obstacles"]
         (obstacle,) = (await site.plan("w1", "w2"))["Obstacles"]
-        assert "b.1 cannot run on m1: requests" in obstacle["Text"]
+        assert "b.1 cannot run on m1: a task needs" in obstacle["Text"]
         plan = await site.plan("w1", "w2", Assume=[{"Hostname": "new"}])
         assert (list_codes(plan), {one["Target"] for one in plan["Transfers"]}) == ([], {"m1", "new"})
         assert list_codes(await site.plan("w1", "w2")) == ["no-target"]

@@ -206,11 +206,16 @@ class Runner:
         return pickle.loads(self._result_file.read_bytes())
 
     def _measure(self, file: str) -> dict[str, Baseline]:
-        if file not in self._baselines:
+        """Return the baselines of a file's tests. Those that fail without a mutant are left out."""
+        while file not in self._baselines:
             result = self._fork(lambda child: child.run(self._items[file]))
-            if not isinstance(result, dict):
-                pytest.exit(f"{file} fails without a mutant: {result!r}")
-            self._baselines[file] = result
+            if isinstance(result, dict):
+                self._baselines[file] = result
+            elif isinstance(result, str):
+                print(f"warning: {result} fails without a mutant, and is left out", flush=True)
+                self._items[file] = [item for item in self._items[file] if item.nodeid != result]
+            else:
+                pytest.exit(f"{file} ends with {result.name} without a mutant")
         return self._baselines[file]
 
     def _try_call(self, number: int) -> Verdict:
@@ -254,7 +259,9 @@ class Runner:
             pytest.exit(f"mutant {number} has no result: {done.stderr.decode()}")
         if not (killer := pickle.loads(self._result_file.read_bytes())):
             return Verdict(False, "survived all tests of its module")
-        self._measure(killer.partition("::")[0])  # it must pass without the mutant
+        file, _, test = killer.partition("::")
+        if test and killer not in self._measure(file):
+            return Verdict(False, f"has no verdict, because {killer} fails without it")
         return Verdict(True, f"killed by {killer}")
 
 

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import json
 import ssl
+import urllib.error
+import urllib.request
 from collections.abc import Callable
 from typing import Any
 
@@ -218,3 +221,20 @@ def test_verification_is_not_stricter_on_newer_pythons(monkeypatch):
     with pytest.raises(Unavailable):
         asyncio.run(ExternalSigner(lambda: None, post)._ask(THEIRS, (URL,), external._SignRequest(""), str))
     assert used == [(0, ssl.CERT_REQUIRED, True)]
+
+
+@pytest.mark.parametrize("is_refusal", [False, True])
+def test_answer_is_read_up_to_its_limit_whatever_its_status(monkeypatch, is_refusal):
+    def post(size):
+        def open_url(request, **_options):
+            if is_refusal:
+                raise urllib.error.HTTPError(request.full_url, 400, "", {}, body)
+            return body
+
+        monkeypatch.setattr(urllib.request, "urlopen", open_url)
+        with io.BytesIO(bytes(size)) as body:
+            return external._posted(URL, b"", None)
+
+    assert len(post(256 * 1024)) == 256 * 1024
+    with pytest.raises(ValueError, match="too long"):
+        post(256 * 1024 + 1)

@@ -1,4 +1,4 @@
-"""Tasks on impaired nodes, stopped services, and updates that are retried or fail their requests."""
+"""Impaired nodes, stopped services, updates that are retried or fail their requests, and waiting tasks."""
 
 from __future__ import annotations
 
@@ -6,12 +6,21 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.control.orchestrator import stopping
+from swarm_agent.core.control.orchestrator.rebalance import RebalancePolicyController
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
-from swarm_agent.core.objects.spec.specs import Empty, ReplicatedJob, ServiceMode, UpdateConfig
+from swarm_agent.core.objects.spec.specs import (
+    ContainerSpec,
+    Empty,
+    Mount,
+    ReplicatedJob,
+    ServiceMode,
+    UpdateConfig,
+)
 from swarm_agent.core.objects.stored.conditions import ENGINE_UNAVAILABLE, SHUTTING_DOWN, NodeCondition
 from swarm_agent.core.objects.stored.deployment_records import RouteErrors
+from swarm_agent.core.store import Change
 from tests.lib.specs import a_spec
 from tests.lib.update_helpers import count_images, get_status, make_cluster
 
@@ -184,3 +193,67 @@ def test_failing_requests_stop_an_update(cluster, action, fields, after_20_s, at
     assert get_status(cluster, web).state == after_20_s
     cluster.advance(170)
     assert get_status(cluster, web).state == at_last
+
+
+# -- what tasks wait for -----------------------------------------------------------------------------------
+
+
+def list_reasons(cluster, service_id):
+    return [reason.text for task in cluster.tasks(service_id) for reason in task.reasons]
+
+
+@pytest.mark.parametrize(("first", "second"), [("alpha", "zeta"), ("zeta", "alpha")])
+def test_waiting_task_shows_the_dependency_that_is_unmet_now(cluster, first, second):
+    services = [deploy(cluster, a_spec(0, name=name)) for name in (first, second)]
+    web = deploy(cluster, a_spec(labels={"swarm-agent.depends-on": f"{first}:healthy,{second}:healthy"}))
+    for name, service_id in zip((first, second), services, strict=True):
+        assert list_reasons(cluster, web) == [f"waits for service {name} to be healthy"]
+        cluster.update(service_id, a_spec(1, name=name))
+        cluster.advance(1)
+    assert cluster.running(web)
+
+
+@pytest.mark.parametrize("is_complete", [True, False])
+@pytest.mark.parametrize("condition", ["completed", "started", "healthy"])
+def test_stopped_dependency_counts_only_if_its_completion_is_awaited_and_done(
+    cluster, condition, is_complete
+):
+    job = deploy(cluster, a_spec(name="job", mode=ServiceMode(replicated_job=ReplicatedJob())))
+    if is_complete:
+        cluster.fail(*cluster.running(job), TaskState.COMPLETE)
+    change(cluster, job, stopped_at=cluster.now)
+    web = deploy(cluster, a_spec(labels={"swarm-agent.depends-on": f"job:{condition}"}))
+    is_met = is_complete and condition == "completed"
+    assert list_reasons(cluster, web) == ([] if is_met else ["waits for service job, which is stopped"])
+
+
+def test_task_that_its_volume_binds_to_a_node_starts_once_its_affinity_is_met(cluster):
+    cluster.keeps_volumes = True
+    container = ContainerSpec(image="web:1", mounts=(Mount(type="volume", source="data", target="/data"),))
+    labels = {"swarm-agent.volume-affinity": "require"}
+    web = deploy(cluster, a_spec(1, container_spec=container, labels=labels))
+    cluster.update(web, a_spec(0, container_spec=container, labels=labels))
+    database = deploy(cluster, a_spec(0, name="database"))
+    labels["swarm-agent.placement.affinity"] = "service==database"
+    cluster.update(web, a_spec(1, container_spec=container, labels=labels))
+    cluster.advance(60)
+    assert list_nodes(cluster, web) == [""]
+    cluster.update(database, a_spec(1, name="database"))
+    cluster.settle()
+    assert list_nodes(cluster, web) == ["n1"]
+
+
+def test_change_of_a_service_starts_a_rebalance_only_with_a_new_policy(cluster):
+    web = deploy(cluster, a_spec(1, labels={"swarm-agent.rebalance": "on-join"}))
+    controller = RebalancePolicyController(cluster.store, cluster.controllers.memory)
+
+    def is_queued_by(policy, delay):
+        old = cluster.service(web)
+        cluster.update(
+            web, a_spec(1, labels={"swarm-agent.rebalance": policy, "swarm-agent.restart.max-delay": delay})
+        )
+        return bool(controller.interests(Change(old, cluster.service(web))))
+
+    assert not is_queued_by("on-join", "1s")
+    assert is_queued_by("continuous", "2s")
+    assert not is_queued_by("continuous", "3s")

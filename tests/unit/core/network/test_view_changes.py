@@ -88,3 +88,13 @@ def test_node_finds_the_parts_that_differ():
     for other in (part.digest - 1, part.digest + 1):
         assert view.differing({"swarm": other, "ingress": 0}) == ("ingress", "swarm")
     assert view.differing({}) == ("swarm",)
+
+
+def test_change_is_encoded_once_for_all_nodes_and_only_so_many_are_kept():
+    part = SentPart("swarm")
+    for number in range(40):
+        part.put("mtu", number)
+    encoded = [part.since(version) for version in range(32)]
+    assert all(part.since(version) is raw for version, raw in enumerate(encoded))
+    part.since(32)
+    assert part.since(0) is not encoded[0]

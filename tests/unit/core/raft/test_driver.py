@@ -29,6 +29,7 @@ from swarm_agent.core.raft import (
 )
 from swarm_agent.core.raft.core import Append, AppendReply
 from swarm_agent.core.raft.driver import Driver
+from swarm_agent.core.raft.errors import LogCorrupt
 from tests.lib.fake_disk import DiskFaults, FakeProcessDisk
 from tests.lib.raft_cluster import RaftCluster, until
 from tests.lib.virtual_loop import VirtualLoop, run
@@ -737,5 +738,26 @@ def test_voter_is_not_added_again_as_a_learner() -> None:
         with pytest.raises(MembershipRefused, match="is a voter"):
             await leader.add_member(msgspec.structs.replace(cluster.host(2).member, learner=True))
         assert leader.core.log.last_index == last
+
+    run(main())
+
+
+def test_member_that_has_taken_part_starts_only_with_its_log() -> None:
+    async def main() -> None:
+        cluster = RaftCluster(1, 1)
+        host = cluster.host(1)
+
+        async def start(*, known: bool) -> None:
+            options = {"transport": cluster.net.transport(host.addr), "rng": random.Random(0), "known": known}
+            node = await RaftNode.start(
+                host.config, disk=host.disk.open(), fsm=host.fsm, bootstrap=host.member, **options
+            )
+            await until(lambda: node.is_leader)
+            await node.stop()
+
+        with pytest.raises(LogCorrupt, match="the log is missing"):
+            await start(known=True)
+        await start(known=False)
+        await start(known=True)
 
     run(main())

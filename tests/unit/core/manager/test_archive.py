@@ -65,5 +65,5 @@ def test_every_changed_byte_is_noticed(at: int) -> None:
 
 
 def test_nothing_may_follow() -> None:
-    with pytest.raises(ArchiveUnreadable, match="follow"):
+    with pytest.raises(ArchiveUnreadable, match="extra bytes after its end"):
         unseal(archive() + b"x", KEY)

@@ -255,8 +255,9 @@ def _retry_rejected(tx: Transaction, left: Mapping[str, str]) -> None:
     """End the back-off of the slots that their former node has rejected, which may last five minutes."""
     for user in data_map.list_group_users(tx.view.base, left):
         tasks = data_map.list_slot_tasks(tx.view.base, [user])
-        last = max(tasks, key=lambda task: task.created_at, default=None)
-        is_rejected = last and last.status.state == TaskState.REJECTED and last.node_id in left.values()
+        former = (task for task in tasks if task.node_id in left.values())  # the next one may exist already
+        last = max(former, key=lambda task: task.created_at, default=None)
+        is_rejected = last and last.status.state == TaskState.REJECTED
         if is_rejected and is_replicated(user.service.spec) and user.service.id not in tx.quarantined:
             tx.view.group(user.service.id)
             retry_slot(tx, user.service, user.slot)

@@ -66,6 +66,14 @@ def test_random_story_keeps_all_promises(seed):
 
 
 @pytest.mark.slow
+def test_move_ends_a_back_off_that_began_during_its_hold():
+    event = Event("dead_engine", is_hasty=True, image="pruned")
+    story = DataStory((event,), 90087, ("wal",), "auto", is_recommended=False, has_backups=True)
+    verdict = judge.judge(story)
+    assert not verdict.broken, str(verdict)
+
+
+@pytest.mark.slow
 def test_failover_to_truncated_snapshots_is_detected(monkeypatch):
     store = SimStorage._store_snapshot
     monkeypatch.setattr(SimStorage, "_store_snapshot", lambda self, step, rows: store(self, step, rows[:1]))

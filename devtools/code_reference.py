@@ -6,7 +6,7 @@ import posixpath
 
 from devtools.daemon_reference import GENERATED
 from swarm_agent.core.objects.causes.manual_sections import get_section
-from swarm_agent.diagnostics.findings.findings import CODES
+from swarm_agent.status.findings import CODES
 from swarm_agent.takeover.blockers import REMEDIES
 
 _FINDINGS = """\

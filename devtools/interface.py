@@ -115,7 +115,9 @@ def _list_api() -> Entries:
                 yield f"json {name}", key
                 yield "json keys", key
     # Responses that have no schema are built from literals. Those about attaching are requests to the engine.
-    for path in {*PACKAGE.glob("**/api/**/*.py")} - {*PACKAGE.glob("**/api/**/attach*.py")}:
+    patterns = ("**/api/**/*.py", "authorization/*.py", "status/log_tail.py")
+    handlers = {path for pattern in patterns for path in PACKAGE.glob(pattern)}
+    for path in handlers - {*PACKAGE.glob("**/api/**/attach*.py")}:
         for node in ast.walk(ast.parse(path.read_text())):
             for key in node.keys if isinstance(node, ast.Dict) else ():
                 if isinstance(key, ast.Constant) and re.fullmatch(r"[A-Z]\w*[a-z]\w*", str(key.value)):

@@ -74,7 +74,7 @@ def _collection(paths: str) -> str:
 _RAFT = _core("raft/ store/")
 _DATA_DECISIONS = _daemon(
     "data/departures/ data/failover/ data/host_names/ data/map/ data/operations/ data/placement/ "
-    "backups/control/ backups/restore/"
+    "data/backups/control/ data/backups/restore/"
 )
 _DEPLOYMENTS = _daemon("stacks/deployments/ stacks/leader/ stacks/planning/")
 _DEPLOYMENTS += _core("control/private_ports.py control/start_checks.py")
@@ -82,28 +82,31 @@ _SCHEDULER = _daemon(
     "core/control/scheduler/ core/control/orchestrator/upgrades.py core/control/slot_volumes.py data/placement/"
 )
 _CONTROL = _core("control/ objects/ store/") + _DATA_DECISIONS + _DEPLOYMENTS
-_CONTROL += _daemon("diagnostics/findings/ https/control/ takeover/guard.py wiring/")
-_TASKS = _daemon("core/agent/tasks/ data/node/ https/node/ stacks/node/")
+_CONTROL += _daemon("status/ data/findings/ diagnostics/findings/ https/control/ takeover/guard.py wiring/")
+_TASKS = _daemon("core/agent/tasks/ data/node/ https/node/")
 _DISPATCHER = _daemon("core/dispatcher/ data/leader/ https/control/")
 _AGENT = _daemon("core/agent/ diagnostics/node/ images/image_cleanup.py wiring/") + _TASKS + _DISPATCHER
 _LOOP = _core("system/ http/ daemon.py") + _daemon("daemon.py")
 _MEMBER = _LOOP + _core("node/ manager/ ca/ rpc/ environment.py extensions.py config.py")
-_MEMBER += _daemon("wiring/ backups/leader/ diagnostics/leader/ diagnostics/views/ images/image_sources.py")
+_MEMBER += _daemon(
+    "wiring/ data/backups/leader/ diagnostics/leader/ diagnostics/views/ images/image_sources.py"
+)
 _NETWORK = _core("network/ netd/")
 _API = _daemon(
-    "core/api/ access/api/ backups/api/ data/api/ diagnostics/api/ https/api/ images/api/ stacks/api/"
+    "core/api/ access/api/ data/api/ data/backups/api/ diagnostics/api/ https/api/ images/api/ stacks/api/"
 )
+_API += _daemon("authorization/ status/")
 _DOCKER_API = _core("api/docker/ agent/attached/ network/dns") + _daemon("images/api/distribution.py")
-_VOLUMES = _daemon("data/ backups/ cli/volumes/ wiring/ core/store/rehearsal.py")
-_BACKUPS = _daemon("backups/ core/manager/backup.py cli/backups.py")
+_VOLUMES = _daemon("data/ cli/volumes/ wiring/ core/store/rehearsal.py")
+_BACKUPS = _daemon("data/backups/ core/manager/backup.py cli/backups.py")
 _BACKUPS += _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_")
 _IMAGES = "tests/cluster/builds/ " + _daemon("images/ cli/images/")
 _IMAGES += _collection(
     "plugins/module_utils/_stack plugins/action/swarm_stack.py plugins/modules/swarm_image_"
 )
-_FINDINGS = _daemon("diagnostics/notifications/ diagnostics/findings/") + _collection(
-    "roles/swarm_agent/tasks/silence.yml"
-)
+_FINDINGS = _daemon("diagnostics/notifications/ diagnostics/findings/ data/findings/ status/")
+_FINDINGS += _daemon("https/control/route_findings.py stacks/deployments/service_state.py")
+_FINDINGS += _collection("roles/swarm_agent/tasks/silence.yml")
 _PROXY = _daemon("https/")
 _DASHBOARD = _daemon("diagnostics/dashboard/ diagnostics/api/dashboard/")
 _SIMULATION = "tests/lib/ tests/sim/ " + _RAFT
@@ -163,7 +166,7 @@ _WITHOUT_HOSTS = (
         "optional",
         20,
         command="devtools.mutation",
-        covers="devtools/mutation tests/unit/data/ tests/unit/backups/test_ tests/unit/stacks/deployments/ "
+        covers="devtools/mutation tests/unit/data/ tests/unit/stacks/deployments/ "
         + _DATA_DECISIONS
         + _DEPLOYMENTS
         + _RAFT
@@ -202,7 +205,7 @@ _FEATURES = (
         + _API
         + _DEPLOYMENTS
         + _core("http/ discovery/ store/policies.py")
-        + _daemon("access/ cli/ diagnostics/ stacks/ takeover/api/")
+        + _daemon("access/ authorization/ cli/ diagnostics/ stacks/ status/ takeover/api/")
         + _collection("plugins/")
         + "tests/unit/stacks/compose/generated_projects.py ",
     ),
@@ -293,7 +296,7 @@ _FEATURES = (
         "root restic",
         f"{_RESTIC}, tests.cluster.database_programs",
         split="worksteal",
-        covers=_daemon("backups/methods/ backups/node/ backups/repository/ data/node/")
+        covers=_daemon("data/backups/methods/ data/backups/node/ data/backups/repository/ data/node/")
         + "tests/lib/live_backups.py",
     ),
     Part(

@@ -19,8 +19,8 @@ TEXT_FIELDS = frozenset({"message", "err", "error", "refused", "text", "what", "
 SENTENCE_WORDS = frozenset({"message", "failure", "warning", "err"})  # the last word of a name that holds one
 # These read the errors of other programs. Everywhere else, an exception's text is ours.
 ADAPTERS = (
-    "backups/node",
-    "backups/repository",
+    "data/backups/node",
+    "data/backups/repository",
     "core/agent",
     "core/rpc",
     "data/node",

@@ -145,8 +145,8 @@ def fetch(path: str, arguments: argparse.Namespace) -> None:
     """Download a backup of the swarm's state from a backup target. Needs restic, but no swarm."""
     import asyncio  # noqa: PLC0415 - like the others, it would slow down every command
 
-    from swarm_agent.backups.repository import state_archive  # noqa: PLC0415
     from swarm_agent.core.objects import backup_choice  # noqa: PLC0415
+    from swarm_agent.data.backups.repository import state_archive  # noqa: PLC0415
     from swarm_agent.data.node import processes  # noqa: PLC0415
 
     directory = Path(arguments.directory)

@@ -9,8 +9,8 @@ from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.findings import Finding, finding
 from swarm_agent.images import catalog
+from swarm_agent.status.findings import Finding, finding
 
 MAX_NAMED = 3
 

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from swarm_agent.access.policy import admission as stack_policies
-from swarm_agent.backups.control import backups, state_backups
 from swarm_agent.core.api.leader.extensions import Admission, Rule
 from swarm_agent.core.control import changes
 from swarm_agent.core.objects.spec.specs import ClusterSpec, ServiceSpec
 from swarm_agent.core.objects.stored.records import Config, Content, Node, Service
 from swarm_agent.data.api.shared_data import SharedDataCheck
+from swarm_agent.data.backups.control import backups, state_backups
 from swarm_agent.data.failover import standby_needs
+from swarm_agent.data.findings import volumes
 from swarm_agent.data.operations import admission as volume_admission
 from swarm_agent.data.placement.predecessors import record_predecessors
-from swarm_agent.diagnostics.findings import update_forecast, volumes
 from swarm_agent.https.control import http_admission, route_secrets
 from swarm_agent.images import catalog
 from swarm_agent.images.api import image_writes
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
-from swarm_agent.stacks.planning import standbys
+from swarm_agent.stacks.planning import standbys, update_forecast
 from swarm_agent.stacks.recommended import defaulted
 from swarm_agent.takeover import guard as takeover_guard
 

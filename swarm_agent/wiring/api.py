@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from swarm_agent.access.api import routes as access
 from swarm_agent.access.api.listeners import ClientAuthority
-from swarm_agent.backups.api import routes as backups
 from swarm_agent.core.api import routes as core
 from swarm_agent.core.api.extensions import ApiExtensions, ManagerApi
 from swarm_agent.core.api.routing import RouteTable, add_dry_runs
 from swarm_agent.data.api import routes as data
+from swarm_agent.data.backups.api import routes as backups
 from swarm_agent.diagnostics.api import routes as diagnostics
 from swarm_agent.https.api import routes as https
 from swarm_agent.images.api import routes as images

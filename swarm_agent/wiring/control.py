@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from swarm_agent.access.policy import quota
 from swarm_agent.access.policy.admission import replace_refused_revision
-from swarm_agent.backups.control.backup_first import BackupHold
-from swarm_agent.backups.control.backups import PasswordRetention
-from swarm_agent.backups.restore.isolation import RehearsalFilter
 from swarm_agent.core.control.admission import must_be_free
 from swarm_agent.core.control.extensions import ControlExtensions
+from swarm_agent.data.backups.control.backup_first import BackupHold
+from swarm_agent.data.backups.control.backups import PasswordRetention
+from swarm_agent.data.backups.restore.isolation import RehearsalFilter
 from swarm_agent.data.departures.controller import DepartureController
 from swarm_agent.data.departures.losses import LossRetention
 from swarm_agent.data.host_names.controller import HostNameController
 from swarm_agent.data.operations.controllers import VolumeClaimController, VolumeController
 from swarm_agent.data.operations.ownership import ManagedVolumeController
 from swarm_agent.data.placement.host_paths import HostPathFilter
-from swarm_agent.data.placement.rollback_hold import RollbackHold
 from swarm_agent.data.placement.slot_claims import VolumeSlotRule
-from swarm_agent.data.placement.upgrade_labels import mark_upgrade
 from swarm_agent.data.placement.volume_rules import VolumeFilter, VolumeHold, VolumeUpdateRule
 from swarm_agent.https.control import http_admission
 from swarm_agent.stacks.deployments.early_failure import EarlyFailure
+from swarm_agent.stacks.deployments.rollback_hold import RollbackHold
+from swarm_agent.stacks.deployments.upgrade_labels import mark_upgrade
 
 CONTROL = ControlExtensions(
     controllers=(

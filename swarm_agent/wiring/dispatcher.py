@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from swarm_agent.backups.restore import isolation
 from swarm_agent.core.dispatcher.extensions import DispatcherExtensions, ViewAddition
 from swarm_agent.core.network.model.view_parts import PROXY
+from swarm_agent.data.backups.restore import isolation
 from swarm_agent.data.departures import finality
 from swarm_agent.data.leader.assignments import add_volumes
 from swarm_agent.data.leader.lease_horizon import LeaseHorizon

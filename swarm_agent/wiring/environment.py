@@ -7,17 +7,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from swarm_agent.core.network.host.port_report import Connect, connect
 from swarm_agent.data.node.foreign_data.host_files import HostFolders, LocalFolders
 from swarm_agent.data.node.path_check import InspectPath, inspect_path
 from swarm_agent.data.node.pool_monitor import ReadPool, open_pool
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
 from swarm_agent.data.node.volume_steps import StepExecutor
 from swarm_agent.data.node.volume_support import list_tools
 from swarm_agent.diagnostics.node.disk_usage import DiskSurvey, SurveyDisks
-from swarm_agent.diagnostics.node.port_report import Connect, connect
 from swarm_agent.https.node.route_response import SendRequest, send_request
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.relay import Listen, listen_on_loopback
-from swarm_agent.stacks.node.mount_folders import MountFolders
 
 if TYPE_CHECKING:
     from swarm_agent.diagnostics.notifications.sender import Transmit

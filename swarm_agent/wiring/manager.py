@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarm_agent.backups.leader.state_backup import StateBackupScheduler, begin_new_history
 from swarm_agent.core.manager.extensions import LeaderLoop, ManagerExtensions
 from swarm_agent.core.manager.leadership import Leadership
 from swarm_agent.core.manager.manager import Manager
 from swarm_agent.core.objects.findings import Finding
+from swarm_agent.data.backups.leader.state_backup import StateBackupScheduler, begin_new_history
 from swarm_agent.data.leader.data_survey import DataSurveyor
 from swarm_agent.data.leader.parts import Surveys
 from swarm_agent.data.leader.path_tracker import PathTracker

@@ -7,11 +7,11 @@ from pathlib import Path
 from swarm_agent.access.api.listeners import SshSockets
 from swarm_agent.core.extensions import CreateNodePart, CreateServer
 from swarm_agent.data.node.part import NodeData, NodeVolumes
+from swarm_agent.data.node.project_files.part import NodeProjectFiles
 from swarm_agent.diagnostics.metrics.server import ObserveServer
 from swarm_agent.diagnostics.node.self_check import SelfCheck
 from swarm_agent.https.node.part import NodeRoutes
 from swarm_agent.images.image_sources import NodeImages
-from swarm_agent.stacks.node.part import NodeProjectFiles
 from swarm_agent.wiring.environment import FeatureEnvironment
 
 LISTENERS: tuple[CreateServer, ...] = (

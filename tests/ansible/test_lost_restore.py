@@ -16,7 +16,7 @@ from swarm_agent.diagnostics.findings.incidents import list_incidents
 from tests.ansible.test_stack_backup_commands import swarmctl  # noqa: F401
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.sim_host import ApiError
-from tests.sim.backups.test_sim_stack_backups import EXPORTS, FILES, Site, service
+from tests.sim.data.backups.test_sim_stack_backups import EXPORTS, FILES, Site, service
 
 # ruff: noqa: F811
 

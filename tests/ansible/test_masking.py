@@ -6,7 +6,7 @@ from ansible.module_utils.common.parameters import remove_values
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, mask_secrets
 
 from swarm_agent.core.agent.tasks.container_words import health_of
-from swarm_agent.diagnostics.api.log_tail import shorten_line
+from swarm_agent.status.log_tail import shorten_line
 
 
 def test_secrets_are_masked_as_ansible_masks_them():

@@ -10,7 +10,7 @@ from swarm_agent.cli.volumes import lost_volumes
 from tests.ansible.test_stack_backup_commands import swarmctl  # noqa: F401
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.sim_host import ApiError
-from tests.sim.backups.test_sim_stack_backups import FILES, Site, service
+from tests.sim.data.backups.test_sim_stack_backups import FILES, Site, service
 
 # ruff: noqa: F811
 

@@ -55,7 +55,8 @@ def test_shared_backup_target_is_recognised_before_the_installation() -> None:
     _check, first, *_plays = yaml.safe_load((COLLECTION / "playbooks/restore.yml").read_text())
     (guard,) = (task for task in tasks([first]) if "stack restore" in str(task.get("ansible.builtin.fail")))
     assert (
-        guard["when"].split("'")[1] in (ROOT / "swarm_agent/backups/repository/state_archive.py").read_text()
+        guard["when"].split("'")[1]
+        in (ROOT / "swarm_agent/data/backups/repository/state_archive.py").read_text()
     )
 
 

@@ -14,7 +14,7 @@ from swarm_agent.cli.volumes import operations, restarts
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.fake_engine import Program
 from tests.lib.sim_host import ApiError
-from tests.sim.backups.test_sim_stack_backups import EXPORTS, FILES, Site, service
+from tests.sim.data.backups.test_sim_stack_backups import EXPORTS, FILES, Site, service
 
 SERVICES = {"web": service("files:/u", "cache:/c", f"{EXPORTS}:/e")}
 BOTH = ["shop_cache", FILES]

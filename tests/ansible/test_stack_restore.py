@@ -5,7 +5,7 @@ import pytest
 from tests.ansible.test_stack_backup_commands import swarmctl  # noqa: F401
 from tests.ansible.test_volume_operations import swarm  # noqa: F401
 from tests.lib.sim_host import ApiError
-from tests.sim.backups.test_sim_stack_backups import FILES, Site, service
+from tests.sim.data.backups.test_sim_stack_backups import FILES, Site, service
 
 # ruff: noqa: F811
 

@@ -14,9 +14,9 @@ from swarm_agent.core.objects.stored.volume_records import DumpLoad
 from tests.ansible.test_outcomes import Swarm, call_without_thread
 from tests.lib.ansible_modules import run_module
 from tests.lib.sim_cluster import simulation
-from tests.sim.backups.test_sim_backups import record_steps
-from tests.sim.backups.test_sim_retention import report_shrinking
-from tests.sim.backups.test_sim_verification import STOP, set_hanging
+from tests.sim.data.backups.test_sim_backups import record_steps
+from tests.sim.data.backups.test_sim_retention import report_shrinking
+from tests.sim.data.backups.test_sim_verification import STOP, set_hanging
 from tests.sim.data.test_sim_stack_homes import SPREAD, Shop, service
 from tests.sim.data.test_sim_volumes import REPLICATED, World
 

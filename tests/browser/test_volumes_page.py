@@ -13,7 +13,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from tests.browser.test_pages import Visitor, see
 from tests.browser.test_pictures import BEGIN, PICTURES
-from tests.unit.backups.api.test_volume_backups import HOUR, add_node, build_service, deploy
+from tests.unit.data.backups.api.test_volume_backups import HOUR, add_node, build_service, deploy
 
 
 async def add_volumes(home):

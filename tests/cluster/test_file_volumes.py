@@ -10,9 +10,9 @@ from swarm_agent.core.objects.spec.project_files import ArchiveEntry
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ContainerSpec, Mount, TaskTemplate, VolumeOptions
 from swarm_agent.core.objects.stored.records import Revision
 from swarm_agent.data.node.processes import VolumeError
-from swarm_agent.stacks.node.mount_folders import MountFolders
-from swarm_agent.stacks.node.project_mounts import bind_files, seed_volumes
-from swarm_agent.stacks.node.seeded_folders import VolumeSeed
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
+from swarm_agent.data.node.project_files.project_mounts import bind_files, seed_volumes
+from swarm_agent.data.node.project_files.seeded_folders import VolumeSeed
 from tests.cluster import test_volume_steps
 from tests.cluster.swarm_lab import SHELL
 from tests.cluster.test_volume_steps import both_kinds, new_step, transfer

@@ -6,8 +6,8 @@ import contextlib
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups.node import lookup
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
+from swarm_agent.data.backups.node import lookup
 from swarm_agent.data.node.processes import VolumeError
 from tests.cluster.network.lab import run
 from tests.cluster.swarm_lab import SHELL

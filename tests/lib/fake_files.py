@@ -45,7 +45,7 @@ class FakeFiles:
         return {}
 
     async def compare_seed(self, folder, earlier):
-        from swarm_agent.stacks.node.seeded_folders import SeedComparison  # noqa: PLC0415 - a feature
+        from swarm_agent.data.node.project_files.seeded_folders import SeedComparison  # noqa: PLC0415 - a feature
 
         if self.unchanged is None:
             raise FilesError("cannot read the volume: planted")

@@ -7,10 +7,10 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups.node import backup_steps
-from swarm_agent.backups.repository.restic import ResticRepository
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.volume_steps import VolumeStep
+from swarm_agent.data.backups.node import backup_steps
+from swarm_agent.data.backups.repository.restic import ResticRepository
 from tests.cluster import backup_programs
 
 PASSWORD = "correct horse"

@@ -43,6 +43,13 @@ def test_forecast_reads_its_request(module):
     assert run_python("-m", f"swarm_agent.{module}", stdin=msgspec.msgpack.encode(paper)) == "[]"
 
 
+def test_view_of_a_backup_runs_under_its_released_name():
+    """Without arguments, the program ends before it touches any mount."""
+    command = [sys.executable, "-m", "swarm_agent.backups.node.live.view"]
+    result = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=False)
+    assert "main() missing 2 required positional arguments: 'action' and 'work'" in result.stderr
+
+
 def test_released_collection_reads_the_feature_level():
     script = "from swarm_agent.objects import features as f; print(getattr(f, 'latest', int)())"
     assert int(run_python("-c", script)) == features.latest()

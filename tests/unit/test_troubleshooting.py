@@ -9,8 +9,8 @@ from swarm_agent.cli import doctor
 from swarm_agent.core.control.scheduler.feasibility import TEXTS
 from swarm_agent.core.objects.causes.manual_sections import SECTIONS, get_section
 from swarm_agent.data.placement.host_paths import PathFilter
-from swarm_agent.diagnostics.findings.findings import CODES
 from swarm_agent.diagnostics.notifications.rules import NO_LEADER
+from swarm_agent.status.findings import CODES
 
 PAGE = (ROOT / "docs/troubleshooting.md").read_text()
 

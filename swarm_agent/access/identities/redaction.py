@@ -29,7 +29,7 @@ from swarm_agent.core.objects.spec.specs import (
 from swarm_agent.core.objects.stored.deployment_records import LEADER, Deployment, DeploymentAuthor
 from swarm_agent.core.objects.stored.records import Revision, Service, Stack, Task, UpdateStatus
 from swarm_agent.core.objects.stored.volume_records import DumpLoad, ManagedVolume
-from swarm_agent.diagnostics.findings.redaction import redact
+from swarm_agent.status.redaction import redact
 
 HIDDEN: Final = "***"
 # The runtime quotes a command that it cannot start, and the engine the options of a failed mount.

@@ -13,7 +13,7 @@ from swarm_agent.cli.images.transport import open_store
 from swarm_agent.core.system.bounded_read import MAX_CONTENT_BYTES, read_file
 
 if TYPE_CHECKING:
-    from swarm_agent.backups.repository.restic import ResticRepository
+    from swarm_agent.data.backups.repository.restic import ResticRepository
 
 
 def add_target_options(command: argparse.ArgumentParser) -> None:
@@ -29,9 +29,9 @@ def open_repository(arguments: argparse.Namespace, scratch: Path | None = None) 
     """Yield the repository of the swarm's state. restic keeps its cache below ``scratch``."""
     import tempfile  # noqa: PLC0415 - like the others, it would slow down every command
 
-    from swarm_agent.backups.repository.restic import ResticRepository  # noqa: PLC0415
     from swarm_agent.core.objects import backup_credentials  # noqa: PLC0415
     from swarm_agent.core.objects.labels import volume_options  # noqa: PLC0415
+    from swarm_agent.data.backups.repository.restic import ResticRepository  # noqa: PLC0415
 
     subject = "--repository"
     try:
@@ -53,7 +53,7 @@ def open_repository(arguments: argparse.Namespace, scratch: Path | None = None) 
 
 def restore(path: str, arguments: argparse.Namespace) -> None:
     """Upload the images that the managers have lost from a backup target. Needs restic."""
-    from swarm_agent.backups.repository.image_restore import ImageRestore  # noqa: PLC0415
+    from swarm_agent.data.backups.repository.image_restore import ImageRestore  # noqa: PLC0415
     from swarm_agent.data.node.processes import VolumeError  # noqa: PLC0415
 
     try:

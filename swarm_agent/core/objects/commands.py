@@ -486,7 +486,7 @@ class StartVolumeOperation(Command, frozen=True):
     stack: str = ""  # move: all of its volumes, instead of one (feature level 12)
     backup_ids: dict[str, str] = {}  # restore: by volume of ``stack``, instead of one (feature level 12)
     load: bool = False  # verify (feature level 12)
-    only_lost: bool = False  # restore, like the next: see ``backups.restore.plans`` (feature level 13)
+    only_lost: bool = False  # restore, like the next: see ``data.backups.restore.plans`` (feature level 13)
     despite_kept: bool = False
     whole_group: bool = False  # restore: the kept copies of all volumes of the group (feature level 14)
 

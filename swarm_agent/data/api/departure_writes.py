@@ -17,9 +17,9 @@ from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, DepartureRequest
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.store import Group, Put, rehearsal
+from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.data.departures import data, requests
 from swarm_agent.data.departures.plan import DeparturePlan, find_reconnecting, plan_departures
-from swarm_agent.stacks.api.service_images.facts import read_image_facts
 
 RECONNECTION_S = 10.0
 _POLL_S = 0.25

@@ -8,9 +8,6 @@ import contextlib
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backups, state_backups, verification
-from swarm_agent.backups.control import retention as backup_retention
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.api.backend import Leader, Reader, get_unscoped
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control.stack_members import list_services
@@ -29,6 +26,9 @@ from swarm_agent.core.objects.stored.volume_records import BackupHealth, Managed
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import Group, Put, Store
 from swarm_agent.data.api.volume_views import LiveVolumes, StackMovedView, VolumeStartedView, show_backup
+from swarm_agent.data.backups.control import backups, state_backups, verification
+from swarm_agent.data.backups.control import retention as backup_retention
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import planning, stack_data

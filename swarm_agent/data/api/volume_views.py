@@ -9,10 +9,6 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backup_results, backups, coverage, migrations, verification
-from swarm_agent.backups.control import health as backup_health
-from swarm_agent.backups.restore import lookups
-from swarm_agent.backups.restore.restores import judge_outcome
 from swarm_agent.core.api.answers import ApiAnswer, Maybe
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.control.stack_members import list_services
@@ -37,12 +33,16 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.core.objects.volumes import is_shared, uses_volumes
 from swarm_agent.core.store import Store, View
+from swarm_agent.data.backups.control import backup_results, backups, coverage, migrations, verification
+from swarm_agent.data.backups.control import health as backup_health
+from swarm_agent.data.backups.restore import lookups
+from swarm_agent.data.backups.restore.restores import judge_outcome
 from swarm_agent.data.failover import switchover
+from swarm_agent.data.findings import volume_data
+from swarm_agent.data.findings.managed_volumes import is_broken
 from swarm_agent.data.host_names.slots import has_own_name
 from swarm_agent.data.map import claims, data_map, managed, other_copies
 from swarm_agent.data.operations import advice
-from swarm_agent.diagnostics.findings import volume_data
-from swarm_agent.diagnostics.findings.managed_volumes import is_broken
 
 CopyState = Literal["current", "previous", "unused", "shared"]
 

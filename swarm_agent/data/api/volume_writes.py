@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.backups.restore import giving_up
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.writes import write_until
 from swarm_agent.core.api.resolve import resolve
@@ -14,6 +13,7 @@ from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import Put
 from swarm_agent.data.api.volume_views import show_claim
+from swarm_agent.data.backups.restore import giving_up
 from swarm_agent.data.host_names.restores import list_switched
 from swarm_agent.data.operations import selection
 

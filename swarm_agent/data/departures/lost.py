@@ -20,7 +20,6 @@ import contextlib
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control.tasks import get_mounts, lost_node, runs_under_lease
 from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.errors import FailedPrecondition, UserError
@@ -31,6 +30,7 @@ from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import data, losses, project_files
 from swarm_agent.data.departures.data import NeededVolume, join_names
 from swarm_agent.data.departures.model import (

@@ -12,7 +12,6 @@ from collections.abc import Sequence
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backups, stack_labels
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.kept_volumes import AFFINITY, list_local_data
 from swarm_agent.core.objects.labels.options import options
@@ -22,6 +21,7 @@ from swarm_agent.core.objects.spec.specs import Mount, ServiceSpec, StackSpec
 from swarm_agent.core.objects.spec.stack_errors import name_errors
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volumes import classify_mount, list_mounts, needs_several_nodes
+from swarm_agent.data.backups.control import backups, stack_labels
 from swarm_agent.data.map import groups
 
 KEY = "x-swarm-standbys"

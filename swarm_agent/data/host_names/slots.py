@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.methods import servers
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.tasks import at_work, get_mounts
 from swarm_agent.core.dispatcher.hostnames import get_assigned
@@ -21,6 +20,7 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.core.objects.stored.host_name_records import HOST_NAME, SlotHostName
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
+from swarm_agent.data.backups.methods import servers
 from swarm_agent.data.map import claims
 
 MAX_FORMER: Final = 16

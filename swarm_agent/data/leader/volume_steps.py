@@ -10,9 +10,6 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backups, dump_loads, outside_data, verification
-from swarm_agent.backups.control import retention as backup_retention
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control.slot_volumes import sketch_task
 from swarm_agent.core.control.tasks import same_for_tasks
 from swarm_agent.core.dispatcher import assignments, claims
@@ -35,6 +32,9 @@ from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.objects.volumes import is_within
 from swarm_agent.core.rpc.messages import Up, VolumeReports, VolumeSteps
 from swarm_agent.core.store import ApplyResult, Change, Group, Put, Store, rehearsal
+from swarm_agent.data.backups.control import backups, dump_loads, outside_data, verification
+from swarm_agent.data.backups.control import retention as backup_retention
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners, returns, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_for_backup
 from swarm_agent.data.map import data_map, managed

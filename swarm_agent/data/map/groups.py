@@ -15,7 +15,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from swarm_agent.backups.control import backups
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.objects.labels.volume_options import PREFIX, VolumePolicy
@@ -27,6 +26,7 @@ from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
 from swarm_agent.core.store.volume_index import MOVING
+from swarm_agent.data.backups.control import backups
 
 
 class VolumeUser(NamedTuple):

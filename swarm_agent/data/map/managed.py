@@ -5,7 +5,6 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterable, Mapping, Sequence
 
-from swarm_agent.backups.control import backups
 from swarm_agent.core.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.core.control.tasks import at_work, get_mounts, lost_node, runs_under_lease, stopped
 from swarm_agent.core.objects import features
@@ -24,6 +23,7 @@ from swarm_agent.core.objects.volumes import (
 )
 from swarm_agent.core.store import View
 from swarm_agent.core.store.tables import remember
+from swarm_agent.data.backups.control import backups
 from swarm_agent.data.failover import owners
 from swarm_agent.data.map import claims, data_map, groups, sharing
 from swarm_agent.data.map.groups import VolumeUser

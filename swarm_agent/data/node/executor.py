@@ -8,8 +8,6 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
-from swarm_agent.backups.node import inspection
-from swarm_agent.backups.node.host_directories import HostDirectoryStorage
 from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.agent.engine.images import Images
@@ -18,6 +16,8 @@ from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.system.backoff import generate_backoff
 from swarm_agent.core.system.waiting import cancel_tasks
+from swarm_agent.data.backups.node import inspection
+from swarm_agent.data.backups.node.host_directories import HostDirectoryStorage
 from swarm_agent.data.node import files, snapshot_sets, transfers
 from swarm_agent.data.node.processes import VolumeError, require
 from swarm_agent.data.node.storage import VolumeStorage, check_plain
@@ -128,7 +128,7 @@ class VolumeExecutor:
 
     async def remove_scratch(self) -> None:
         """Remove what a killed agent has left of a verification's load."""
-        from swarm_agent.backups.node.dumps import scratch  # noqa: PLC0415
+        from swarm_agent.data.backups.node.dumps import scratch  # noqa: PLC0415
 
         await scratch.remove_remains(self._storage.engine, self._storage.folder)
 
@@ -217,6 +217,6 @@ class VolumeExecutor:
         return VolumeReport(id=step.id, done=True, sizes=sizes)
 
     async def _run_backup_step(self, step: VolumeStep, progress: Progress) -> VolumeReport | None:
-        from swarm_agent.backups.node import backup_steps  # noqa: PLC0415
+        from swarm_agent.data.backups.node import backup_steps  # noqa: PLC0415
 
         return await backup_steps.run(step, self._open(step), progress, self._socket_path)

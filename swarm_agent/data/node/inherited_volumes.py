@@ -19,7 +19,7 @@ from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount, TaskTemplate
 from swarm_agent.core.objects.stored.records import Task
-from swarm_agent.stacks.node.mount_folders import MountFolders
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
 

@@ -26,10 +26,10 @@ from swarm_agent.data.node.foreign_data.second_server import SecondServerGuard
 from swarm_agent.data.node.inherited_volumes import describe_unkept, inherit_volumes
 from swarm_agent.data.node.path_check import InspectPath, PathChecker
 from swarm_agent.data.node.pool_monitor import PoolMonitor, ReadPool
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
 from swarm_agent.data.node.standby_preparer import StandbyPreparer, prepares_standby
 from swarm_agent.data.node.volume_steps import StepExecutor, StepRunner
 from swarm_agent.data.node.volume_support import delete_abandoned, find_pool_shortage, thaw_abandoned
-from swarm_agent.stacks.node.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
 

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.backups.node.postgres.placement import place_database
 from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.agent.engine.images import Images
@@ -24,12 +23,13 @@ from swarm_agent.core.objects.volumes import STAGING_PREFIX
 from swarm_agent.core.system.durable_files import read_written, write_atomically
 from swarm_agent.core.system.state_writer import StateWriter
 from swarm_agent.core.system.waiting import defer_cancellation
+from swarm_agent.data.backups.node.postgres.placement import place_database
 from swarm_agent.data.node import btrfs, files, rsync
 from swarm_agent.data.node.btrfs import PoolVolume
 from swarm_agent.data.node.engine_volumes import EngineVolume, EngineVolumes, check_name, reject_users
 from swarm_agent.data.node.processes import VolumeError, lock, require
+from swarm_agent.data.node.project_files.seeded_folders import mark_restored
 from swarm_agent.data.node.volume_support import is_pool_mounted, locate_journal
-from swarm_agent.stacks.node.seeded_folders import mark_restored
 
 
 class _Installation(msgspec.Struct, frozen=True):

@@ -6,8 +6,6 @@ import re
 from collections.abc import Mapping
 
 from swarm_agent.access.policy.permissions import SHARED_VOLUMES
-from swarm_agent.backups.control import backups, state_backups
-from swarm_agent.backups.methods.server_data import ServerData, list_server_data
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.changes import AcceptedService, NodeRemoval
 from swarm_agent.core.control.scheduler.feasibility import options_of
@@ -25,6 +23,8 @@ from swarm_agent.core.objects.timetable import Timetable
 from swarm_agent.core.objects.volumes import classify_mount, is_within, list_binds, list_mounts
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import describe_outsider, find_policy
+from swarm_agent.data.backups.control import backups, state_backups
+from swarm_agent.data.backups.methods.server_data import ServerData, list_server_data
 from swarm_agent.data.map import data_map, groups, managed, sharing
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import other_stacks

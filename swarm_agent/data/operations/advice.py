@@ -18,7 +18,6 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.tasks import at_work, lost_node
 from swarm_agent.core.objects.causes import decoder
@@ -38,6 +37,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volumes import TEMPLATED, has_copy, list_volume_keys
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.tables import remember
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners, returns, rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, other_copies
 from swarm_agent.data.map.groups import VolumeUser

@@ -11,9 +11,6 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backups, outside_data, verification
-from swarm_agent.backups.control import retention as backup_retention
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.host_name_records import limit_host_names
@@ -28,6 +25,9 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import View
+from swarm_agent.data.backups.control import backups, outside_data, verification
+from swarm_agent.data.backups.control import retention as backup_retention
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import finality
 from swarm_agent.data.failover import owners, rules, standby_pools, writes
 from swarm_agent.data.host_names import slots

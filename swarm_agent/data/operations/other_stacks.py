@@ -19,7 +19,6 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from swarm_agent.access.policy.permissions import SHARED_VOLUMES
-from swarm_agent.backups.control import backups
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.objects.errors import PermissionDenied
 from swarm_agent.core.objects.labels.backup_scope import NO_BACKUP
@@ -30,6 +29,7 @@ from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import get_policy
+from swarm_agent.data.backups.control import backups
 from swarm_agent.data.map import data_map, managed, sharing
 from swarm_agent.data.map.groups import VolumeUser
 

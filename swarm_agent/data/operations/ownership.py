@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backups, verification
 from swarm_agent.core.control.controller import Controller, Wanted
 from swarm_agent.core.control.memory import Memory
 from swarm_agent.core.control.orchestrator.retry import retry_slot
@@ -24,6 +23,7 @@ from swarm_agent.core.objects.stored.records import Cluster, Node, Secret, Servi
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import has_copy, uses_volumes
 from swarm_agent.core.store import Change, Store
+from swarm_agent.data.backups.control import backups, verification
 from swarm_agent.data.failover import leasing, owners, replication, returns, standby_pools, writes
 from swarm_agent.data.host_names.restores import list_restored
 from swarm_agent.data.map import claims, data_map, groups, managed, other_copies, task_data

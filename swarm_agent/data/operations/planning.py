@@ -10,8 +10,6 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backups, dump_loads, state_backups, verification
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import state_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, takes_tasks
@@ -27,6 +25,8 @@ from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import find_details, has_copy
 from swarm_agent.core.store import View, rehearsal
+from swarm_agent.data.backups.control import backups, dump_loads, state_backups, verification
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import returns, rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, node_ranking, other_copies, sharing
 from swarm_agent.data.map.data_map import PlaceEvidence

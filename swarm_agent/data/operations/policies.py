@@ -6,9 +6,6 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backup_first, backups, first_backups, verification
-from swarm_agent.backups.control import schedule as backup_schedule
-from swarm_agent.backups.restore import lookups, new_volumes
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.tasks import live, lost_node
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
@@ -18,6 +15,9 @@ from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.objects.volumes import is_shared
 from swarm_agent.core.store import rehearsal
+from swarm_agent.data.backups.control import backup_first, backups, first_backups, verification
+from swarm_agent.data.backups.control import schedule as backup_schedule
+from swarm_agent.data.backups.restore import lookups, new_volumes
 from swarm_agent.data.failover import returns, rules
 from swarm_agent.data.failover.replication import ReplicationPass
 from swarm_agent.data.map import data_map, managed, sharing

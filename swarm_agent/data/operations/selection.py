@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backups
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import demand_of, options_of, preferences_of
 from swarm_agent.core.control.scheduler.rejections import reasons, refusal_of
@@ -18,6 +16,8 @@ from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import Store
+from swarm_agent.data.backups.control import backups
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners
 from swarm_agent.data.map import claims, data_map, managed, sharing, task_data
 from swarm_agent.data.operations import operations

@@ -5,7 +5,6 @@ Going back would not help, because the old revision needs the same volume, and i
 
 from __future__ import annotations
 
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.tasks import lost_node
@@ -15,6 +14,7 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.objects.volumes import list_mounts
 from swarm_agent.core.store import View
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.placement.host_paths import lacks_path
 

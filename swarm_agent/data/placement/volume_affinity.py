@@ -19,7 +19,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control import impairment, slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import (
     Preferences,
@@ -40,6 +39,7 @@ from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task,
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL, has_copy
 from swarm_agent.core.store import View
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners
 from swarm_agent.data.map import claims, data_map, groups, managed, task_data
 from swarm_agent.data.map.data_map import PlaceEvidence

@@ -6,8 +6,8 @@ import msgspec
 from msgspec import UNSET
 
 from swarm_agent.core.api.answers import ApiAnswer, Maybe, ReasonView
-from swarm_agent.diagnostics.api.log_tail import CrashLogView
 from swarm_agent.diagnostics.findings.incidents import Incident
+from swarm_agent.status.log_tail import CrashLogView
 
 
 class LeftTaskView(ApiAnswer, frozen=True, kw_only=True):

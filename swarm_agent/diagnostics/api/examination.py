@@ -12,13 +12,14 @@ from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import Examine, TraceRequest
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.data.findings import failovers
 from swarm_agent.data.operations.stack_data import list_spread_stacks
-from swarm_agent.diagnostics.findings import failovers, incidents, mutes
+from swarm_agent.diagnostics.findings import incidents, mutes
 from swarm_agent.diagnostics.findings import trace as tracing
-from swarm_agent.diagnostics.findings.findings import Finding
 from swarm_agent.diagnostics.findings.heartbeat_period import list_leftover_period
 from swarm_agent.diagnostics.leader.parts import Diagnostics
 from swarm_agent.stacks.planning.start_warnings import list_exited_workers
+from swarm_agent.status.findings import Finding
 
 MOST_PATHS = 10_000  # in one answer; if there are more, only bad ones are listed
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 
-from swarm_agent.access.api import scoped_parts
 from swarm_agent.core.api import views
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.resolve import resolve
@@ -12,6 +11,7 @@ from swarm_agent.core.http.server import HttpError, Request, Response, json_resp
 from swarm_agent.core.objects.commands import Examine, ExplainService, TraceRequest
 from swarm_agent.core.objects.stored.records import Node, Task
 from swarm_agent.data.map.managed import list_leaving, moves_with_data
+from swarm_agent.diagnostics.api import scoped_parts
 from swarm_agent.diagnostics.findings import mutes
 from swarm_agent.diagnostics.findings.explain import history
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-from swarm_agent.access.api import scoped_parts
 from swarm_agent.core.api import views
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.resolve import resolve
@@ -13,9 +12,10 @@ from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.commands import ExplainService
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.diagnostics.api.log_tail import describe_log, find_series_start
+from swarm_agent.diagnostics.api import scoped_parts
 from swarm_agent.diagnostics.findings import mutes
 from swarm_agent.diagnostics.findings.explain import drop_repeated, select_findings, standing
+from swarm_agent.status.log_tail import describe_log, find_series_start
 
 
 async def explain(backend: Reader, command: ExplainService) -> Response:

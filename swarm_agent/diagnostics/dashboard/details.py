@@ -39,7 +39,7 @@ from swarm_agent.diagnostics.findings.explain import (
     standing,
 )
 from swarm_agent.diagnostics.views.overview import ServiceFact, host_name, service_fact
-from swarm_agent.diagnostics.views.task_facts import Fact, TaskFact, node_name, reason_text, task_fact
+from swarm_agent.status.task_facts import Fact, TaskFact, node_name, reason_text, task_fact
 
 MAX_ATTEMPTS = 10  # on a service's page
 

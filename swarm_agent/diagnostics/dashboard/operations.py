@@ -22,7 +22,7 @@ from swarm_agent.diagnostics.dashboard.layout import (
 )
 from swarm_agent.diagnostics.views.overview import SwarmFacts
 from swarm_agent.diagnostics.views.past import PastView
-from swarm_agent.diagnostics.views.task_facts import TaskFact
+from swarm_agent.status.task_facts import TaskFact
 
 LISTED: Final = 50  # changes on the page Time
 MATRIX: Final = 30  # hosts whose paths are shown as a matrix

@@ -14,7 +14,7 @@ from swarm_agent.diagnostics.dashboard.layout import count, filter_rows, render
 from swarm_agent.diagnostics.dashboard.status import fold_findings, is_healthy
 from swarm_agent.diagnostics.views.overview import NodeFact, ServiceFact, SwarmFacts
 from swarm_agent.diagnostics.views.stats import ResourceStats
-from swarm_agent.diagnostics.views.task_facts import TaskFact
+from swarm_agent.status.task_facts import TaskFact
 
 OVERVIEW_ROWS = 7
 LogRow = tuple[str, str, str, str]  # time, task, node, text

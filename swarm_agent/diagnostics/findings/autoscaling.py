@@ -14,8 +14,8 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.findings import Finding, finding
-from swarm_agent.diagnostics.findings.slots import GRACE
+from swarm_agent.status.findings import Finding, finding
+from swarm_agent.status.slots import GRACE
 
 SHOWN_DECISIONS = 5
 # The scheduler's reasons that another host would remove.

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.findings import Finding, finding
 from swarm_agent.diagnostics.findings.services import ROLLBACK_REMEMBERED
+from swarm_agent.status.findings import Finding, finding
 
 
 def find_failures(view: View, now: int) -> Iterator[Finding]:

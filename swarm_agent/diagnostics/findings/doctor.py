@@ -10,7 +10,6 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 
-from swarm_agent.backups.control import migrations
 from swarm_agent.core.ca import ca
 from swarm_agent.core.control import allocator, subnets
 from swarm_agent.core.control.admission import ingress_holders
@@ -31,22 +30,13 @@ from swarm_agent.core.objects.units import format_bytes
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.core.store.uniqueness import all_subnets_of
-from swarm_agent.diagnostics.findings import (
-    autoscaling,
-    deployments,
-    down_nodes,
-    jobs,
-    labels,
-    managed_volumes,
-    names,
-    routes,
-    second_servers,
-    unsaved_data,
-    volume_data,
-    volumes,
-)
-from swarm_agent.diagnostics.findings.findings import Finding, finding
+from swarm_agent.data.backups.control import migrations
+from swarm_agent.data.findings import managed_volumes, unsaved_data, volume_data, volumes
+from swarm_agent.diagnostics.findings import autoscaling, deployments, down_nodes, jobs, names, second_servers
 from swarm_agent.https.certificates.bundles import format_time
+from swarm_agent.https.control import route_findings
+from swarm_agent.status import labels
+from swarm_agent.status.findings import Finding, finding
 
 CLOCK_OFF = 60 * defaults.SECOND  # the playbook refuses such hosts, too
 CLOCK_REFUSED = 10 * 60 * defaults.SECOND  # a node with such a clock cannot join
@@ -72,7 +62,7 @@ def findings(
     silent = {node.id for node in view.nodes.all()} - examined.keys() if examined is not None else ()
     yield from find_in_nodes(view, examined or {}, silent, now)
     yield from find_in_objects(view, usage)
-    yield from routes.find_in_certificates(view, now)
+    yield from route_findings.find_in_certificates(view, now)
     yield from deployments.find_failures(view, now)
     for service in sorted(view.services.all(), key=lambda s: s.spec.name or ""):
         yield from find_in_service(view, service, now)
@@ -107,7 +97,7 @@ def find_in_nodes(
     yield from _states(view, nodes, examined)
     yield from _paths(nodes, examined, silent, _carrying_port(view, nodes))
     yield from _listeners(view, examined)
-    yield from routes.find_in_reports(view, examined)
+    yield from route_findings.find_in_reports(view, examined)
 
 
 def find_in_objects(view: View, usage: ClusterUsage | None) -> Iterator[Finding | None]:
@@ -135,7 +125,7 @@ def find_in_service(
         find = jobs.find_problems if defaults.is_job(service.spec) else jobs.find_service_problems
         found = list(find(view, service, now))
         yield from found
-        yield from routes.find_unavailable(view, service, found, now)
+        yield from route_findings.find_unavailable(view, service, found, now)
         yield from autoscaling.find_problems(view, service, now)
     yield from volumes.find_moves(view, service)
     yield from managed_volumes.find_problems(view, service, now)

@@ -9,8 +9,8 @@ from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.store import View, rehearsal
-from swarm_agent.diagnostics.findings import managed_volumes
-from swarm_agent.diagnostics.findings.findings import CODES, Finding, finding
+from swarm_agent.data.findings import managed_volumes
+from swarm_agent.status.findings import CODES, Finding, finding
 
 
 def build_finding(view: View, node: Node, reference: str, now: int) -> Finding:

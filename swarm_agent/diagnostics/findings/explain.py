@@ -37,17 +37,19 @@ from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task
 from swarm_agent.core.objects.timetable import Timetable
 from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL
 from swarm_agent.core.store import View, rehearsal
+from swarm_agent.data.findings import managed_volumes, volumes
 from swarm_agent.data.map import claims, task_data
 from swarm_agent.data.placement.volume_affinity import choose_node
-from swarm_agent.diagnostics.findings import autoscaling, first_health, managed_volumes, volumes
-from swarm_agent.diagnostics.findings.service_state import (
+from swarm_agent.diagnostics.findings import autoscaling
+from swarm_agent.stacks.deployments.service_state import (
     ServiceState,
     classify_service,
     find_culprit,
     list_current_run,
 )
-from swarm_agent.diagnostics.findings.slots import StateReason, count_failures
-from swarm_agent.diagnostics.findings.update_forecast import describe_obstacle
+from swarm_agent.stacks.planning.update_forecast import describe_obstacle
+from swarm_agent.status import first_health
+from swarm_agent.status.slots import StateReason, count_failures
 
 
 class TaskReport(NamedTuple):

@@ -26,13 +26,14 @@ from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.data.departures.losses import format_time
 from swarm_agent.data.failover import owners
+from swarm_agent.data.findings import failovers, managed_volumes
+from swarm_agent.data.findings.failovers import DueFailover, format_period
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import advice
-from swarm_agent.diagnostics.findings import down_nodes, failovers, managed_volumes
-from swarm_agent.diagnostics.findings.failovers import DueFailover, format_period
-from swarm_agent.diagnostics.findings.redaction import redact
-from swarm_agent.diagnostics.findings.service_state import ServiceState, classify_service
-from swarm_agent.diagnostics.findings.slots import StateReason
+from swarm_agent.diagnostics.findings import down_nodes
+from swarm_agent.stacks.deployments.service_state import ServiceState, classify_service
+from swarm_agent.status.redaction import redact
+from swarm_agent.status.slots import StateReason
 
 MAX_ROWS = 4  # under one label
 _UNAVAILABLE, _DIVERGED = "VOLUME_UNAVAILABLE", "VOLUME_COPY_DIVERGED"

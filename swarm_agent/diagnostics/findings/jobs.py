@@ -21,10 +21,11 @@ from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.records import JobStatus, Service, Task
 from swarm_agent.core.objects.timetable import Timetable
 from swarm_agent.core.store import View, rehearsal
-from swarm_agent.diagnostics.findings import services, slots
-from swarm_agent.diagnostics.findings.findings import Finding
+from swarm_agent.diagnostics.findings import services
 from swarm_agent.diagnostics.findings.services import list_due, summarize
-from swarm_agent.diagnostics.findings.slots import GRACE, SlotFault, StateReason
+from swarm_agent.status import slots
+from swarm_agent.status.findings import Finding
+from swarm_agent.status.slots import GRACE, SlotFault, StateReason
 
 _SERVICE_FAULTS = ("SERVICE_FAILED", "SERVICE_SHORT", "UPDATE_STUCK", "UPDATE_PAUSED")
 

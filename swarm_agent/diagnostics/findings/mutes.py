@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from swarm_agent.core.objects.stored.mute_records import Mute
 from swarm_agent.core.objects.stored.records import Cluster
-from swarm_agent.diagnostics.findings.findings import Finding
+from swarm_agent.status.findings import Finding
 
 _OF_SWARM = frozenset(
     ("RELEASES_DIFFER",)

@@ -14,7 +14,7 @@ from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import hides_names
-from swarm_agent.diagnostics.findings.findings import Finding, finding
+from swarm_agent.status.findings import Finding, finding
 
 _MAX_LISTED: Final = 4
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.findings import SEVERITIES, Finding
-from swarm_agent.diagnostics.findings.findings import CODES
+from swarm_agent.status.findings import CODES
 
 HOST_FAULTS = (
     "NODE_DOWN",

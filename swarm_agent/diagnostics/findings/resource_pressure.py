@@ -13,7 +13,7 @@ from swarm_agent.core.objects.spec.specs import Limits
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.objects.units import format_bytes
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.findings import Finding, finding
+from swarm_agent.status.findings import Finding, finding
 
 HEAVY_THROTTLING = 50  # percent
 

@@ -21,16 +21,16 @@ from swarm_agent.core.objects.spec.defaults import MINUTE
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings import slots
-from swarm_agent.diagnostics.findings.findings import Finding, finding
-from swarm_agent.diagnostics.findings.service_state import (
+from swarm_agent.stacks.deployments.history import find_deployed
+from swarm_agent.stacks.deployments.service_state import (
     ServiceState,
     classify_service,
     has_rolled_itself_back,
 )
-from swarm_agent.diagnostics.findings.slots import GRACE, SlotFault, SlotState, StateReason
-from swarm_agent.stacks.deployments.history import find_deployed
 from swarm_agent.stacks.deployments.update_outage import find_outage
+from swarm_agent.status import slots
+from swarm_agent.status.findings import Finding, finding
+from swarm_agent.status.slots import GRACE, SlotFault, SlotState, StateReason
 
 ROLLBACK_REMEMBERED = 60 * MINUTE
 _RESUME = "to resume the update, run docker service update {0}"

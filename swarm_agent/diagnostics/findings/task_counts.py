@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import Change, View
-from swarm_agent.diagnostics.findings.service_state import classify_service
+from swarm_agent.stacks.deployments.service_state import classify_service
 
 
 class TaskCount(NamedTuple):

@@ -15,8 +15,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from swarm_agent.backups.control import verification
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.extensions import ControlExtensions
 from swarm_agent.core.control.model import ClusterModel
@@ -31,6 +29,8 @@ from swarm_agent.core.objects.stored.records import Node, Service, Task, VolumeC
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeStandby
 from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.store import Store
+from swarm_agent.data.backups.control import verification
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import project_files
 from swarm_agent.data.failover import standby_ranking
 from swarm_agent.data.map import data_map, managed

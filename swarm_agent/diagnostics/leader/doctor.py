@@ -16,8 +16,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import coverage
-from swarm_agent.backups.methods.server_data import needs_image
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node, same_for_tasks
 from swarm_agent.core.dispatcher.dispatcher import Dispatcher
@@ -39,13 +37,15 @@ from swarm_agent.core.rpc.messages import COMPARE_ONLY, UsageQuery
 from swarm_agent.core.store import Change, Store
 from swarm_agent.core.system import ticks
 from swarm_agent.core.system.supervision import Supervisor
+from swarm_agent.data.backups.control import coverage
+from swarm_agent.data.backups.methods.server_data import needs_image
 from swarm_agent.data.leader.data_survey import DataSurveyor
 from swarm_agent.diagnostics.findings import doctor, mutes, ranking, resource_pressure
 from swarm_agent.diagnostics.findings.disk_consumers import add_consumers
-from swarm_agent.diagnostics.findings.findings import CODES, Finding, finding
 from swarm_agent.diagnostics.findings.node_reports import NodeReports
 from swarm_agent.diagnostics.findings.task_counts import TaskCount, TaskCounter
 from swarm_agent.diagnostics.leader.examiner import Examiner
+from swarm_agent.status.findings import CODES, Finding, finding
 
 DOCTOR = "findings"  # the name of this feature
 IMAGES_S = 300.0  # between the queries for the services' images

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping
 
 from prometheus_client import Metric as Family
 
-from swarm_agent.backups.control import verification
 from swarm_agent.core.ca import ca
 from swarm_agent.core.manager.manager import Manager
 from swarm_agent.core.objects.enums import NodeState
@@ -16,6 +15,7 @@ from swarm_agent.core.objects.labels.http_routes import ANY_HOST
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.raft.latency import BOUNDS_S, LatencyHistogram
 from swarm_agent.core.store import Store
+from swarm_agent.data.backups.control import verification
 from swarm_agent.data.map import managed
 from swarm_agent.diagnostics.findings.task_counts import TaskCount
 from swarm_agent.diagnostics.leader.doctor import Doctor

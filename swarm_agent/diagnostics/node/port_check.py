@@ -12,12 +12,12 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from swarm_agent.core.agent.tasks.runner import Runner
+from swarm_agent.core.network.host.port_report import Connect
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket, ReadSockets
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.examination import Trouble
 from swarm_agent.core.objects.ports import PortKey
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.diagnostics.node.port_report import Connect
 from swarm_agent.https.node.route_port import MAX_NAMED, describe_sockets
 
 START_S = 25

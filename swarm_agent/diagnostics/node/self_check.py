@@ -18,6 +18,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.core.network.host.paths import PathCheck
+from swarm_agent.core.network.host.port_report import Connect, port_report
 from swarm_agent.core.node.extensions import NodePart
 from swarm_agent.core.node.member import LocalMember
 from swarm_agent.core.objects.errors import SwarmError
@@ -31,7 +32,6 @@ from swarm_agent.data.node.part import NodeData, NodeVolumes
 from swarm_agent.diagnostics.node.disk_usage import SurveyDisks
 from swarm_agent.diagnostics.node.live_restore import check_live_restore
 from swarm_agent.diagnostics.node.port_check import PortCheck
-from swarm_agent.diagnostics.node.port_report import Connect, port_report
 from swarm_agent.https.node.part import NodeRoutes
 
 log = logging.getLogger(__name__)

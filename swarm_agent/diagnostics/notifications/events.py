@@ -23,7 +23,7 @@ from swarm_agent.core.store import Store
 from swarm_agent.data.departures.losses import format_time
 from swarm_agent.data.failover import returns
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.diagnostics.findings import service_state
+from swarm_agent.stacks.deployments import service_state
 
 MEMORY = 24 * HOUR
 

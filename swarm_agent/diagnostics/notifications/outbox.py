@@ -13,7 +13,7 @@ from swarm_agent.core.objects.stored.notification_records import (
     NotificationJournal,
     OutgoingMessage,
 )
-from swarm_agent.diagnostics.findings.findings import finding
+from swarm_agent.status.findings import finding
 
 MAX_MESSAGES = 50
 _RETRY_DELAYS_S = (10.0, 20.0, 40.0, *[60.0] * 12, 300.0)

@@ -28,10 +28,10 @@ from swarm_agent.core.objects.stored.notification_records import (
     ReportedProblem,
     Silence,
 )
-from swarm_agent.diagnostics.findings.findings import CODES
 from swarm_agent.diagnostics.findings.ranking import HOST_FAULTS
 from swarm_agent.diagnostics.notifications import outbox, texts
 from swarm_agent.diagnostics.notifications.events import MEMORY, SwarmEvent
+from swarm_agent.status.findings import CODES
 
 LASTING = 30 * SECOND
 CONSEQUENCES_DELAY = 15 * SECOND  # findings about services appear only after a grace period

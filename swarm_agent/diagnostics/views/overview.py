@@ -19,22 +19,15 @@ from swarm_agent.core.store import Change, Store
 from swarm_agent.core.system.supervision import guard_request
 from swarm_agent.diagnostics.findings import mutes
 from swarm_agent.diagnostics.findings.incidents import Incident, list_incidents
-from swarm_agent.diagnostics.findings.service_state import (
+from swarm_agent.stacks.deployments.service_state import (
     ServiceState,
     ServiceSummary,
     classify_service,
     find_culprit,
     summarize_service,
 )
-from swarm_agent.diagnostics.findings.slots import StateReason
-from swarm_agent.diagnostics.views.task_facts import (
-    Fact,
-    TaskFact,
-    get_task_warning,
-    node_name,
-    reason_text,
-    task_fact,
-)
+from swarm_agent.status.slots import StateReason
+from swarm_agent.status.task_facts import Fact, TaskFact, get_task_warning, node_name, reason_text, task_fact
 
 _SLICE: Final = 100  # tasks between two pauses
 _UPDATE_WORDS: Final[dict[StateReason | None, str]] = {

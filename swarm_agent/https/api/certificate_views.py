@@ -14,9 +14,9 @@ from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.certificate_records import SiteCertificate
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import Store
-from swarm_agent.diagnostics.findings.routes import list_problems
 from swarm_agent.https.certificates import rules
 from swarm_agent.https.certificates.sources import get_kind, select_source
+from swarm_agent.https.control.route_findings import list_problems
 
 CertificateState = Literal["pending", "valid", "expiring", "expired", "failed"]
 

@@ -19,8 +19,8 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import NoLeader
 from swarm_agent.core.objects.labels.http_routes import UNROUTED, is_proxy, list_claims
 from swarm_agent.core.objects.stored.records import Service
-from swarm_agent.diagnostics.api.log_tail import describe_gap
 from swarm_agent.https.access_log.records import AccessRecord, format_record
+from swarm_agent.status.log_tail import describe_gap
 
 
 class AccessLogLineView(msgspec.Struct, frozen=True, rename="pascal"):

@@ -36,11 +36,11 @@ from swarm_agent.core.objects.stored.records import Cluster, Node, Secret, Servi
 from swarm_agent.core.store import ApplyResult, Change, Delete, Group, Put, Store, rehearsal
 from swarm_agent.core.system import supervision
 from swarm_agent.core.system.waiting import wait_for_event
-from swarm_agent.diagnostics.findings import routes
 from swarm_agent.https.certificates import bundles, jobs, outcomes, private_ca, rules
 from swarm_agent.https.certificates.jobs import JobResult, NameCheck
 from swarm_agent.https.certificates.rules import CertificateAction, NameState
 from swarm_agent.https.certificates.sources import CertificateSource, get_kind, select_source
+from swarm_agent.https.control import route_findings
 
 log = logging.getLogger(__name__)
 
@@ -99,7 +99,7 @@ class CertificateKeeper:
             unwatch()
 
     def find_problems(self) -> Iterable[Finding]:
-        return routes.find_in_certificates(self._store, self._now())
+        return route_findings.find_in_certificates(self._store, self._now())
 
     # --- what is due ----------------------------------------------------------------------------------------
     def _on_commit(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature

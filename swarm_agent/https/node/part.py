@@ -5,11 +5,11 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
+from swarm_agent.core.network.host.port_report import Connect
 from swarm_agent.core.node.extensions import NodePart
 from swarm_agent.core.node.member import LocalMember
 from swarm_agent.core.objects.stored.records import Revision, Task
 from swarm_agent.core.system.supervision import LoopFunction
-from swarm_agent.diagnostics.node.port_report import Connect
 from swarm_agent.https.access_log.stream import send_access_log
 from swarm_agent.https.node.route_port import PortAccess, RoutePort
 from swarm_agent.https.node.route_response import SendRequest

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from swarm_agent.core.agent.tasks.health_verdict import has_health_check
 from swarm_agent.core.network.dns.resolvconf import ENGINE_RESOLVER
+from swarm_agent.core.network.host.port_report import Connect, connect
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket, ReadSockets, read_sockets
 from swarm_agent.core.network.kernel.port_forward import ForwardPort, forward_port
 from swarm_agent.core.objects.causes.codes import Cause
@@ -29,7 +30,6 @@ from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.system import slowness
 from swarm_agent.core.system.backoff import generate_backoff
 from swarm_agent.core.system.waiting import wait_for_event
-from swarm_agent.diagnostics.node.port_report import Connect, connect
 from swarm_agent.https.node.route_response import ResponseGate, SendRequest, send_request
 
 MAX_NAMED = 8

@@ -10,7 +10,6 @@ from typing import TypeVar
 import msgspec
 
 from swarm_agent.access.api.scoped_backend import ScopedBackend, open_for_image
-from swarm_agent.access.api.scoped_images import open_images
 from swarm_agent.access.identities.authentication import AccessRefused
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.leader.execute import at_leader
@@ -25,6 +24,7 @@ from swarm_agent.core.system import slowness
 from swarm_agent.images import catalog
 from swarm_agent.images.api import image_views
 from swarm_agent.images.api.image_views import BlobProgressView, BlobView, FetchedLayersView, MissingBlobsView
+from swarm_agent.images.api.scoped_images import open_images
 from swarm_agent.images.blobs import PIECE, BlobInventory
 from swarm_agent.images.service import BlobsMissing
 from swarm_agent.images.upstream.base_layers import LayerFetch

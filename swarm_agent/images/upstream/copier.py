@@ -24,11 +24,11 @@ from swarm_agent.core.store import Change, Store
 from swarm_agent.core.system import slowness, supervision
 from swarm_agent.core.system.backoff import compute_backoff
 from swarm_agent.core.system.waiting import cancel_tasks, wait_for_event_until
-from swarm_agent.diagnostics.findings.findings import Finding, finding
 from swarm_agent.images import catalog
 from swarm_agent.images.service import ImageService
 from swarm_agent.images.upstream import selection, skopeo
 from swarm_agent.images.upstream.download import SCRATCH, ImageDownload
+from swarm_agent.status.findings import Finding, finding
 
 log = logging.getLogger(__name__)
 

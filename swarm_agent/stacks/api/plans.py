@@ -20,10 +20,10 @@ from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import name_servers
 from swarm_agent.core.objects.spec.diff import service_diff
 from swarm_agent.core.store import Group, Put
-from swarm_agent.diagnostics.findings import volumes
-from swarm_agent.diagnostics.findings.update_forecast import list_update_warnings
+from swarm_agent.data.findings import volumes
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.planning.succession import SuccessionPlanner
+from swarm_agent.stacks.planning.update_forecast import list_update_warnings
 
 MAX_TASKS = 5000  # a dry run blocks the leader until it is done
 

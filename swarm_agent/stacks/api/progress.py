@@ -25,19 +25,8 @@ from swarm_agent.core.objects.spec.specs import IMAGE_LABEL
 from swarm_agent.core.objects.stored.deployment_records import Deployment
 from swarm_agent.core.objects.stored.records import Service, Stack, Task
 from swarm_agent.core.store import Store
-from swarm_agent.data.placement import rollback_hold
-from swarm_agent.diagnostics.api.log_tail import describe_log
-from swarm_agent.diagnostics.findings import volume_data, volumes
-from swarm_agent.diagnostics.findings.service_state import (
-    classify_service,
-    find_culprit,
-    is_serving,
-    is_slot_settled,
-    summarize_service,
-)
-from swarm_agent.diagnostics.findings.slots import GRACE, SlotState, StateReason
-from swarm_agent.diagnostics.views.task_facts import task_fact
-from swarm_agent.stacks.deployments import certificates, results, update_outage
+from swarm_agent.data.findings import volume_data, volumes
+from swarm_agent.stacks.deployments import certificates, results, rollback_hold, update_outage
 from swarm_agent.stacks.deployments.outcome import (
     ChangeOutcome,
     get_revision_number,
@@ -47,8 +36,18 @@ from swarm_agent.stacks.deployments.outcome import (
     judge_run,
 )
 from swarm_agent.stacks.deployments.retries import await_retried
+from swarm_agent.stacks.deployments.service_state import (
+    classify_service,
+    find_culprit,
+    is_serving,
+    is_slot_settled,
+    summarize_service,
+)
 from swarm_agent.stacks.deployments.verdict import judge
 from swarm_agent.stacks.planning import start_warnings
+from swarm_agent.status.log_tail import describe_log
+from swarm_agent.status.slots import GRACE, SlotState, StateReason
+from swarm_agent.status.task_facts import task_fact
 
 MOST_TASKS: Final = 20  # of a service, in an answer: a terminal shows no more
 _DELAYS: Final = (Cause.NOT_LISTENING, Cause.PULL_STALLED)

@@ -26,8 +26,8 @@ from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.volumes import list_volume_keys
 from swarm_agent.core.store import View
+from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.images import catalog
-from swarm_agent.stacks.api.service_images.facts import read_image_facts
 from swarm_agent.stacks.compose.sources import Sources
 from swarm_agent.stacks.deployments import restoration
 from swarm_agent.stacks.recommended import choice, defaulted, table

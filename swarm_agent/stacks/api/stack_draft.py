@@ -9,7 +9,6 @@ from typing import Any
 import msgspec
 
 from swarm_agent.access.policy.quota import list_members
-from swarm_agent.backups.control import migrations
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.core.api.leader.secret_writes import version_of
@@ -62,18 +61,20 @@ from swarm_agent.core.objects.stored.records import (
 )
 from swarm_agent.core.store import PendingView, Put, View
 from swarm_agent.data.api.volume_views import describe_stores
+from swarm_agent.data.backups.control import migrations
+from swarm_agent.data.findings import unsaved_data, volumes
 from swarm_agent.data.operations.stack_data import describe_data
 from swarm_agent.data.placement import update_volumes
 from swarm_agent.data.placement.predecessors import record_predecessors
-from swarm_agent.diagnostics.findings import labels, unsaved_data, volumes
-from swarm_agent.diagnostics.findings.service_state import has_rolled_itself_back
 from swarm_agent.stacks.api import recovery_writes
 from swarm_agent.stacks.deployments import history, outcome, recording, restoration, retries, texts
 from swarm_agent.stacks.deployments.restoration import RestoredService, StackRestoration
+from swarm_agent.stacks.deployments.service_state import has_rolled_itself_back
 from swarm_agent.stacks.planning import change_details, databases, selection, stack_warnings, standbys
 from swarm_agent.stacks.planning.second_writers import check_second_writers
 from swarm_agent.stacks.recommended.defaulted import list_defaults
 from swarm_agent.stacks.recommended.successors import check_successors
+from swarm_agent.status import labels
 
 MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network
 MAX_UNSTAGED_BYTES = (4 << 20) - (16 << 10)  # one log entry, less its header and the rows that guard it

@@ -14,14 +14,14 @@ from swarm_agent.core.objects.spec.specs import (
     StackSpec,
 )
 from swarm_agent.data.api.volume_views import BackupResultView
-from swarm_agent.diagnostics.api.log_tail import CrashLogView
-from swarm_agent.diagnostics.findings.failovers import FailoverView
-from swarm_agent.diagnostics.findings.service_state import ServiceSummary
-from swarm_agent.diagnostics.views.task_facts import TaskFact
+from swarm_agent.data.findings.failovers import FailoverView
 from swarm_agent.stacks.compose.builds import ServiceBuild
 from swarm_agent.stacks.compose.relative.paths import NeededMounts
+from swarm_agent.stacks.deployments.service_state import ServiceSummary
 from swarm_agent.stacks.planning.entry_changes import EntryChange
 from swarm_agent.stacks.planning.standbys import StandbyReport
+from swarm_agent.status.log_tail import CrashLogView
+from swarm_agent.status.task_facts import TaskFact
 
 
 class StackRequest(msgspec.Struct, rename="pascal"):

@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 import msgspec
 
 from swarm_agent.access.policy.quota import list_members
-from swarm_agent.backups.control import coverage, stack_labels
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import network_writes, retry_writes
 from swarm_agent.core.api.leader.attachment_writes import release_networks
@@ -29,13 +28,14 @@ from swarm_agent.core.objects.spec.stack_errors import locate_errors
 from swarm_agent.core.objects.stored.records import Config, Network, Secret, Service
 from swarm_agent.core.store import Delete, Group, PendingView, Put
 from swarm_agent.data.api import scoped_surveys
+from swarm_agent.data.api.image_facts import read_image_facts
+from swarm_agent.data.backups.control import coverage, stack_labels
 from swarm_agent.data.failover import stack_standbys, standby_needs
 from swarm_agent.images import catalog
 from swarm_agent.stacks.api.plans import MAX_TASKS, shown_step
 from swarm_agent.stacks.api.recommended_defaults import fill_stack
 from swarm_agent.stacks.api.service_images import hidden_files
 from swarm_agent.stacks.api.service_images.discards import list_discards
-from swarm_agent.stacks.api.service_images.facts import read_image_facts
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.api.stack_draft import StackDraft, find_named, list_of_stack
 from swarm_agent.stacks.planning import selection

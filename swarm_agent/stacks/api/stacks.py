@@ -31,8 +31,8 @@ from swarm_agent.core.objects.stored.deployment_records import Deployment
 from swarm_agent.core.objects.stored.records import Config, Network, Secret, Service, Stack
 from swarm_agent.core.store import Store
 from swarm_agent.data.api.volume_views import describe_stores
+from swarm_agent.data.findings.failovers import show_failovers
 from swarm_agent.data.operations.stack_data import describe_data
-from swarm_agent.diagnostics.findings.failovers import show_failovers
 from swarm_agent.stacks.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.stacks.api.preparation.steps import StackPreparation
 from swarm_agent.stacks.api.progress import describe_change, describe_results, describe_services

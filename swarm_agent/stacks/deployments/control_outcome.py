@@ -14,9 +14,9 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.slots import StateReason, get_host
 from swarm_agent.stacks.deployments.outcome import ChangeOutcome, judge_change
 from swarm_agent.stacks.deployments.restoration import list_awaited
+from swarm_agent.status.slots import StateReason, get_host
 
 
 def judge_control(

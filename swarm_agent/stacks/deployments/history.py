@@ -25,9 +25,9 @@ from swarm_agent.core.objects.stored.deployment_records import (
 )
 from swarm_agent.core.objects.stored.records import Config, Secret, Service, Stack
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.service_state import classify_update
-from swarm_agent.diagnostics.findings.slots import StateReason
+from swarm_agent.stacks.deployments.service_state import classify_update
 from swarm_agent.stacks.deployments.texts import list_changed, list_service_changes
+from swarm_agent.status.slots import StateReason
 
 KEPT_DEPLOYMENTS = 20
 RESTORABLE = 6  # the current deployment and five earlier ones, besides the last good one

@@ -24,10 +24,9 @@ from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.stored.deployment_records import FAILED, SUCCEEDED, Deployment, ServiceResult
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.service_state import classify_update
-from swarm_agent.diagnostics.findings.slots import StateReason
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import list_awaited
+from swarm_agent.stacks.deployments.service_state import classify_update
 from swarm_agent.stacks.deployments.texts import format_failure, list_changed
 from swarm_agent.stacks.deployments.verdict import (
     MIN_MONITOR,
@@ -37,6 +36,7 @@ from swarm_agent.stacks.deployments.verdict import (
     get_cause,
     judge_services,
 )
+from swarm_agent.status.slots import StateReason
 
 _UNJUDGED = ("", "rollback", "running")
 

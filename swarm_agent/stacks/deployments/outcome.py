@@ -32,13 +32,9 @@ from swarm_agent.core.objects.stored.deployment_records import (
 )
 from swarm_agent.core.objects.stored.records import Service, Stack, Task
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.service_state import (
-    classify_update,
-    has_rolled_itself_back,
-)
-from swarm_agent.diagnostics.findings.slots import StateReason
 from swarm_agent.stacks.deployments import certificates, history, inference, results
 from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once, specs_differ
+from swarm_agent.stacks.deployments.service_state import classify_update, has_rolled_itself_back
 from swarm_agent.stacks.deployments.texts import has_change, list_changed
 from swarm_agent.stacks.deployments.verdict import (
     MIN_MONITOR,
@@ -51,6 +47,7 @@ from swarm_agent.stacks.deployments.verdict import (
     recall,
     was_undone,
 )
+from swarm_agent.status.slots import StateReason
 
 
 class ChangeOutcome(NamedTuple):

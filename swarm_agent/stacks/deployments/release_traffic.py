@@ -44,7 +44,7 @@ from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.deployment_records import Deployment, RouteErrors
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
-from swarm_agent.data.placement import rollback_hold
+from swarm_agent.stacks.deployments import rollback_hold
 from swarm_agent.stacks.deployments.failed_releases import find_previous_failure
 from swarm_agent.stacks.deployments.verdict import MIN_MONITOR
 

@@ -42,10 +42,9 @@ from swarm_agent.core.objects.stored.deployment_records import DeployedService, 
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.objects.volumes import list_binds, list_mounts
 from swarm_agent.core.store import View
-from swarm_agent.data.placement import rollback_hold
-from swarm_agent.diagnostics.findings.service_state import has_rolled_itself_back
 from swarm_agent.https.control.route_secrets import find_secret
-from swarm_agent.stacks.deployments import history
+from swarm_agent.stacks.deployments import history, rollback_hold
+from swarm_agent.stacks.deployments.service_state import has_rolled_itself_back
 from swarm_agent.stacks.deployments.texts import has_change, list_changed
 
 _STANDBY_LABELS = (volume_options.GROUP_LABEL, volume_options.NO_STANDBY)

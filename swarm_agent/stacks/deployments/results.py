@@ -45,7 +45,6 @@ from swarm_agent.core.objects.stored.deployment_records import (
 )
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings.slots import StateReason
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import has_replaced_worker, list_awaited
 from swarm_agent.stacks.deployments.texts import list_changed
@@ -60,6 +59,7 @@ from swarm_agent.stacks.deployments.verdict import (
     judge_each,
     was_undone,
 )
+from swarm_agent.status.slots import StateReason
 
 PROBATION = STABLE
 PATIENCE = 10 * MINUTE  # for which successes wait to be stored together with those that are still pending

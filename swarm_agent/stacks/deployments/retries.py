@@ -26,9 +26,9 @@ from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.records import Service, UpdateStatus
 from swarm_agent.core.store import PendingView, View
-from swarm_agent.diagnostics.findings.service_state import classify_service
-from swarm_agent.diagnostics.findings.slots import StateReason
 from swarm_agent.stacks.deployments.outcome import ChangeOutcome, get_revision_number, judge_revision
+from swarm_agent.stacks.deployments.service_state import classify_service
+from swarm_agent.status.slots import StateReason
 
 
 def mark_retried(view: View, service: Service, now: int) -> Service | None:

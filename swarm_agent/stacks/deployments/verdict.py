@@ -46,15 +46,6 @@ from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.stored.deployment_records import DeployedService, ServiceResult
 from swarm_agent.core.objects.stored.records import Service, Stack, Task, UpdateStatus
 from swarm_agent.core.store import View, slot_index_key
-from swarm_agent.diagnostics.findings.service_state import (
-    ServiceState,
-    classify_service,
-    classify_update,
-    find_culprit,
-    has_rolled_itself_back,
-    is_slot_settled,
-)
-from swarm_agent.diagnostics.findings.slots import SlotState, StateReason, classify_slot, describe_exit
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.restoration import (
     has_replaced_worker,
@@ -64,7 +55,16 @@ from swarm_agent.stacks.deployments.restoration import (
     runs_once,
     was_changed_since,
 )
+from swarm_agent.stacks.deployments.service_state import (
+    ServiceState,
+    classify_service,
+    classify_update,
+    find_culprit,
+    has_rolled_itself_back,
+    is_slot_settled,
+)
 from swarm_agent.stacks.deployments.texts import format_failure
+from swarm_agent.status.slots import SlotState, StateReason, classify_slot, describe_exit
 
 MAX_FAILURES = 3  # unless the restart policy has a limit
 MIN_MONITOR = history.MIN_STEADY

@@ -19,8 +19,9 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
-from swarm_agent.diagnostics.findings import labels, volumes
+from swarm_agent.data.findings import volumes
 from swarm_agent.stacks.planning import networks, traefik_labels
+from swarm_agent.status import labels
 
 _MAX_NAMES = 3
 _MAX_SUGGESTIONS = 10

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from swarm_agent.backups.control import backups
 from swarm_agent.core.control.changes import AcceptedService
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.stack_members import list_services
@@ -28,12 +27,13 @@ from swarm_agent.core.objects.volumes import list_binds
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.core.store.volume_index import make_group_key
+from swarm_agent.data.backups.control import backups
 from swarm_agent.data.failover import stack_standbys, standby_needs
 from swarm_agent.data.failover.standby_needs import ProtectedGroup, join_hosts
+from swarm_agent.data.findings import failovers
+from swarm_agent.data.findings.managed_volumes import is_broken, list_group_gaps
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import advice
-from swarm_agent.diagnostics.findings import failovers
-from swarm_agent.diagnostics.findings.managed_volumes import is_broken, list_group_gaps
 
 _MAX_GROUPS = 100  # in a report; each replica may have its own
 

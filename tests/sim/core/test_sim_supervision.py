@@ -5,14 +5,14 @@ import inspect
 
 import pytest
 
-from swarm_agent.backups.control import state_changes
 from swarm_agent.core.manager import leadership
 from swarm_agent.core.system.supervision import Supervisor
+from swarm_agent.data.backups.control import state_changes
 from swarm_agent.diagnostics.leader import parts
 from swarm_agent.wiring import manager as wiring
 from tests.lib.sim_receivers import SimReceivers
-from tests.sim.backups.test_sim_state_backups import Target
 from tests.sim.core.test_sim_usage import read_throttled
+from tests.sim.data.backups.test_sim_state_backups import Target
 from tests.sim.data.test_sim_volumes import simulate
 from tests.sim.diagnostics.test_sim_findings import await_codes, get_doctor, play
 

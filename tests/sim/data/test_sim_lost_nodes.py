@@ -7,7 +7,7 @@ import pytest
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.https.proxy.controller import ReverseProxy
 from tests.lib.sim_host import ApiError
-from tests.sim.backups.test_sim_stack_backups import EXPORTS, FILES, play, service  # noqa: F401
+from tests.sim.data.backups.test_sim_stack_backups import EXPORTS, FILES, play, service  # noqa: F401
 from tests.sim.data.test_sim_volumes import (
     AUTOMATIC,
     BACKED_UP,

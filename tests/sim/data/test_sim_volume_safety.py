@@ -8,8 +8,8 @@ import contextlib
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups.restore import lookups, restores
 from swarm_agent.core.objects.spec.specs import RecoverOptions
+from swarm_agent.data.backups.restore import lookups, restores
 from swarm_agent.data.map import managed
 from swarm_agent.data.operations import operations, ownership, planning
 from swarm_agent.data.operations.steps import RULES

@@ -8,7 +8,7 @@ import pytest
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.data.placement import update_volumes
 from tests.lib.sim_cluster import service_spec
-from tests.sim.backups.test_sim_volume_lookup import STOP, start
+from tests.sim.data.backups.test_sim_volume_lookup import STOP, start
 from tests.sim.data.test_sim_volumes import simulate
 
 slow = pytest.mark.slow

@@ -8,7 +8,7 @@ import pytest
 
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.diagnostics.findings.service_state import classify_service, summarize_service
+from swarm_agent.stacks.deployments.service_state import classify_service, summarize_service
 from tests.lib.fake_engine import Program
 from tests.lib.sim_cluster import simulation
 from tests.sim.core.test_sim_shutdown import power_off

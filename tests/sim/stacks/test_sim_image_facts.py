@@ -2,7 +2,7 @@
 
 from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import ServiceSpec
-from swarm_agent.stacks.api.service_images.facts import read_image_facts
+from swarm_agent.data.api.image_facts import read_image_facts
 from tests.lib.fake_engine import Program
 from tests.lib.sim_images import MadeImage, make_layer, push
 from tests.sim.stacks.test_sim_defaults import WEB, play

@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.diagnostics.findings.what_if import Paper, Supposition, answer, model_of, present
 from swarm_agent.wiring.control import CONTROL
-from tests.sim.backups.test_sim_stack_backups import FILES, play, service, slow  # noqa: F401
+from tests.sim.data.backups.test_sim_stack_backups import FILES, play, service, slow  # noqa: F401
 from tests.sim.stacks.test_sim_large_stack import without_threads  # noqa: F401
 
 # ruff: noqa: F811

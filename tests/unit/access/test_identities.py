@@ -16,11 +16,11 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 
 from swarm_agent import cli
-from swarm_agent.access.api import guard
 from swarm_agent.access.api.listeners import ClientAuthority, SshSockets
 from swarm_agent.access.identities import keys
 from swarm_agent.access.identities.authentication import get_trust
 from swarm_agent.access.policy.admission import describe_violations
+from swarm_agent.authorization import guard
 from swarm_agent.core.api.access import TcpAccess
 from swarm_agent.core.api.leader.execute import serve
 from swarm_agent.core.api.router import Api

@@ -9,8 +9,8 @@ import re
 
 import pytest
 
-from swarm_agent.access.api.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.access.api.route_classes import is_allowed
+from swarm_agent.authorization.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.core.api.routing import RouteClass, Where, route
 from swarm_agent.core.objects.spec.specs import ContainerSpec, TaskTemplate
 from swarm_agent.core.objects.stored.identity_records import Identity

@@ -6,9 +6,9 @@ import pkgutil
 
 import pytest
 
-from swarm_agent.access.api.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.access.api.scoped_backend import ScopedBackend
 from swarm_agent.access.identities.authentication import AccessRefused
+from swarm_agent.authorization.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.core.api.backend import Backend, Reader
 from swarm_agent.core.api.routing import HandlerName, RouteClass
 from swarm_agent.core.objects.stored.identity_records import Identity

@@ -7,12 +7,12 @@ from unittest import mock
 
 import pytest
 
-from swarm_agent.backups.repository import state_archive
 from swarm_agent.cli import backups
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.stacks import backups as stack_backups
 from swarm_agent.cli.volumes import backups as volume_backups
 from swarm_agent.cli.volumes.commands import _list_rows
+from swarm_agent.data.backups.repository import state_archive
 
 
 def unpack(directory, backup, key):

@@ -9,10 +9,10 @@ import pytest
 from swarm_agent import cli
 from swarm_agent.core.objects import backup_credentials
 from tests.unit.access.test_identities import make_ssh_key
-from tests.unit.backups.api.test_state_backup_commands import fail
 from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_logins import registry
 from tests.unit.core.api.test_swarmctl_calls import SPEC, swarmctl
+from tests.unit.data.backups.api.test_state_backup_commands import fail
 
 URL = "json://example.com/hush"
 IDENTITY = ("identity", "set", "ann", "--role=viewer", "--stack=shop", "--expires=9d", "--ssh-key")

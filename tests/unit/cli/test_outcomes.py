@@ -7,10 +7,10 @@ import io
 import pytest
 
 from swarm_agent.cli.client import OUTCOME_UNKNOWN, UNKNOWN_ROUTE
-from tests.unit.backups.api.test_state_backup_commands import fail
 from tests.unit.core.api.backend_double import play
 from tests.unit.core.api.test_logins import registry
 from tests.unit.core.api.test_swarmctl_calls import swarmctl
+from tests.unit.data.backups.api.test_state_backup_commands import fail
 from tests.unit.https.api.test_certificates import HOST, deploy
 
 TRUNCATED = b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{"

@@ -15,10 +15,10 @@ from swarm_agent.core.objects.stored.volume_records import (
 )
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.operations import operations
-from tests.unit.backups.api.test_state_backup_commands import fail
-from tests.unit.backups.api.test_volume_backups import add_node, build_service, deploy
 from tests.unit.core.api.backend_double import play, replace
 from tests.unit.core.api.test_swarmctl_calls import swarmctl
+from tests.unit.data.backups.api.test_state_backup_commands import fail
+from tests.unit.data.backups.api.test_volume_backups import add_node, build_service, deploy
 
 
 async def prepare(home, *names, **fields):

@@ -5,13 +5,13 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler import feasibility
 from swarm_agent.core.control.transaction import Key, KeyKind
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.stored.records import NodeStatus
 from swarm_agent.core.objects.stored.volume_records import BackupLookup, ManagedVolume
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.map import claims, data_map, managed, sharing, task_data
 from swarm_agent.data.operations import controllers, selection
 from swarm_agent.data.placement import volume_affinity

@@ -10,8 +10,9 @@ from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.departure_records import LOST, Departure
 from swarm_agent.data.departures.plan import plan_departures
+from swarm_agent.data.findings import failovers, managed_volumes
 from swarm_agent.data.operations import stack_data
-from swarm_agent.diagnostics.findings import doctor, failovers, managed_volumes
+from swarm_agent.diagnostics.findings import doctor
 from swarm_agent.stacks.planning import standbys
 from tests.unit.data.test_managed_volumes import REPLICATED, ManagedSwarm
 

@@ -4,12 +4,12 @@ import contextlib
 
 import pytest
 
-from swarm_agent.backups.control import backups, dump_loads, outside_data, state_backups, verification
-from swarm_agent.backups.control import retention as backup_retention
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.stored.volume_records import BackupHealth, VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.data.backups.control import backups, dump_loads, outside_data, state_backups, verification
+from swarm_agent.data.backups.control import retention as backup_retention
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import standby_needs
 from swarm_agent.data.map import claims, managed
 from swarm_agent.data.operations import operations

@@ -14,9 +14,10 @@ from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.data.findings import managed_volumes
 from swarm_agent.data.operations import admission, operations
 from swarm_agent.data.operations.planning import VolumePlanner
-from swarm_agent.diagnostics.findings import managed_volumes, what_if
+from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.metrics.manager_metrics import collect_volumes
 from tests.unit.data.test_volume_claims import REQUIRE, Swarm, mount, with_options
 

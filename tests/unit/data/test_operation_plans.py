@@ -3,13 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import outside_data
-from swarm_agent.backups.restore import kept_copies, restores
 from swarm_agent.core.objects.labels.backup_scope import name_path_volume
 from swarm_agent.core.objects.spec.defaults import HOUR
 from swarm_agent.core.objects.stored.records import VolumeDetails
 from swarm_agent.core.objects.stored.volume_records import BackupLookup, OutsideData
 from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.data.backups.control import outside_data
+from swarm_agent.data.backups.restore import kept_copies, restores
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.placement import fit
 from tests.lib.data_world import (

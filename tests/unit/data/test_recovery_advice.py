@@ -9,8 +9,8 @@ from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.data.findings import volumes
 from swarm_agent.data.operations import advice, selection, surveys
-from swarm_agent.diagnostics.findings import volumes
 from tests.lib.data_world import (
     BACKUP,
     GROUP,

@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.data.failover import standby_needs, switchover
+from swarm_agent.data.findings.managed_volumes import list_group_gaps
 from swarm_agent.data.map import data_map
 from swarm_agent.data.operations import stack_data
-from swarm_agent.diagnostics.findings.managed_volumes import list_group_gaps
 from tests.lib.data_world import GLOBAL, GROUP, HOME, NOW, SHOP, STANDBYS, DataWorld, label, refused
 
 

@@ -8,8 +8,8 @@ from swarm_agent.core.control.scheduler import capacity
 from swarm_agent.core.objects.stored.one_off_records import OneOff
 from swarm_agent.core.objects.stored.records import Reason
 from swarm_agent.data.api import volume_views
+from swarm_agent.data.findings import volumes
 from swarm_agent.data.map import other_copies, task_data
-from swarm_agent.diagnostics.findings import volumes
 from tests.lib.data_world import JOB, MOVES, STANDBYS, keep
 
 

@@ -13,10 +13,11 @@ from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.volumes import classify
 from swarm_agent.core.store import Delete, Group
+from swarm_agent.data.findings import volumes
 from swarm_agent.data.leader.recovery import mark_restored_claims
 from swarm_agent.data.operations.controllers import MAX_REMOVED_SERVICES
 from swarm_agent.data.operations.selection import accept_copies, select_claims, use_copy
-from swarm_agent.diagnostics.findings import volumes, what_if
+from swarm_agent.diagnostics.findings import what_if
 from tests.lib.model_cluster import GiB, ModelCluster
 
 NFS = {"type": "nfs", "o": "addr=192.0.2.9,password=hush", "device": ":/export"}

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import backups
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.labels.volume_options import TARGET_PREFIX, BackupPolicy
 from swarm_agent.core.objects.spec.specs import SecretSpec
 from swarm_agent.core.objects.stored.records import Content, Secret
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
+from swarm_agent.data.backups.control import backups
 from swarm_agent.data.operations import planning
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
 

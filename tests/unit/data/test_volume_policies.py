@@ -3,14 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import first_backups
-from swarm_agent.backups.restore import lookups
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.backup_scope import name_path_volume
 from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.core.objects.stored.volume_records import BackupLookup, VolumeBackup
 from swarm_agent.core.objects.volume_steps import VolumeReport
+from swarm_agent.data.backups.control import first_backups
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.map import data_map
 from swarm_agent.data.operations import policies, selection
 from tests.lib.data_world import (

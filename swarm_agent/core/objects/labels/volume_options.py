@@ -203,7 +203,7 @@ def build_policy(given: dict[str, Any], backup: dict[str, Any]) -> VolumePolicy:
             "failover",
             "must be auto if you set max-loss or grace-period, unless the stack has x-swarm-standbys",
         )
-    if not backup or "target" in backup:  # ``backups.control.backups`` adds the target's settings
+    if not backup or "target" in backup:  # ``data.backups.control.backups`` adds the target's settings
         return policy
     return policy._replace(backup=_build_backup(backup, policy))
 

@@ -82,7 +82,7 @@ class DumpLoad(_Part, frozen=True, kw_only=True):
 
 
 class BackupHealth(_Part, frozen=True, kw_only=True):
-    """What reading a repository has shown (feature level 10). See ``backups.control.health``."""
+    """What reading a repository has shown (feature level 10). See ``data.backups.control.health``."""
 
     verified: VolumeBackup | None = None  # the newest backup that was read completely
     verified_at: int = 0
@@ -111,7 +111,7 @@ class BackupLookup(_Part, frozen=True, kw_only=True):
     """Whether the repository of a new volume already has backups (feature level 10)."""
 
     location: str  # as in ``BackupPolicy``
-    state: str = "due"  # see ``backups.restore.lookups``
+    state: str = "due"  # see ``data.backups.restore.lookups``
     error: str = ""
     retry_at: int = 0  # Level 12. When to repeat the last lookup, if it finds the directory unmounted.
     backup_of: str = ""  # Level 13. The folder's other name, if that has the newest backup.

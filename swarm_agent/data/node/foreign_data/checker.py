@@ -38,8 +38,8 @@ from swarm_agent.data.node.foreign_data.relations import (
     parse_container,
     relate,
 )
-from swarm_agent.stacks.node.mount_folders import MountFolders
-from swarm_agent.stacks.node.project_mounts import preview_seeds
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
+from swarm_agent.data.node.project_files.project_mounts import preview_seeds
 
 EXAMINE_S = 2.0  # less than the doctor waits for a node
 DATABASE_S = 20.0  # for a second attempt, so that a database also starts on an overloaded host

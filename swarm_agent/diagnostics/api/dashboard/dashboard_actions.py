@@ -48,8 +48,8 @@ from swarm_agent.diagnostics.api.dashboard.serving import (
 )
 from swarm_agent.diagnostics.dashboard.layout import PATH, build_url, count, render, slot
 from swarm_agent.diagnostics.views.overview import SwarmFacts
-from swarm_agent.diagnostics.views.task_facts import node_name
 from swarm_agent.stacks.api import stacks
+from swarm_agent.status.task_facts import node_name
 
 Form = Mapping[str, str]
 _FORM = 4096  # bytes

@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.access.api import scoped_parts
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.resolve import resolve
@@ -18,7 +17,7 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import strip_rpc_prefix
 from swarm_agent.core.objects.samples import ALL_TASKS
 from swarm_agent.core.objects.stored.records import Node, Service, Task
-from swarm_agent.diagnostics.api import what_if
+from swarm_agent.diagnostics.api import scoped_parts, what_if
 from swarm_agent.diagnostics.api.dashboard.log_pages import fetch_first_failure, fetch_recent_logs
 from swarm_agent.diagnostics.api.dashboard.manual_page import show_topic
 from swarm_agent.diagnostics.api.dashboard.serving import (
@@ -33,8 +32,8 @@ from swarm_agent.diagnostics.dashboard.events import summarize_events
 from swarm_agent.diagnostics.dashboard.layout import get_access, render
 from swarm_agent.diagnostics.dashboard.status import list_explained
 from swarm_agent.diagnostics.findings.explain import history
-from swarm_agent.diagnostics.findings.service_state import classify_service, find_culprit
 from swarm_agent.diagnostics.views.overview import SwarmFacts
+from swarm_agent.stacks.deployments.service_state import classify_service, find_culprit
 
 RECENT_CHANGES = 1000  # summarized as the overview's events
 

@@ -22,18 +22,18 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import Store
 from swarm_agent.diagnostics.api.dashboard.serving import answered_with_a_page, headed, kept_alive, stream
-from swarm_agent.diagnostics.api.log_tail import (
+from swarm_agent.diagnostics.dashboard.layout import render, slot
+from swarm_agent.diagnostics.dashboard.log_search import MAX_QUERY_LENGTH, LogSearch, parse_search
+from swarm_agent.diagnostics.dashboard.pages import FirstFailure, LogRow
+from swarm_agent.diagnostics.views.overview import SwarmFacts, host_name
+from swarm_agent.https.api import route_logs
+from swarm_agent.status.log_tail import (
     build_engine_query,
     describe_gap,
     find_series_start,
     read_tail,
     shorten_line,
 )
-from swarm_agent.diagnostics.dashboard.layout import render, slot
-from swarm_agent.diagnostics.dashboard.log_search import MAX_QUERY_LENGTH, LogSearch, parse_search
-from swarm_agent.diagnostics.dashboard.pages import FirstFailure, LogRow
-from swarm_agent.diagnostics.views.overview import SwarmFacts, host_name
-from swarm_agent.https.api import route_logs
 
 LINES = 200  # on the page at first, and matches that are shown
 SEARCHED_LINES = 100_000  # shared among the tasks

@@ -18,7 +18,6 @@ from weakref import WeakKeyDictionary
 
 from msgspec.structs import astuple, replace
 
-from swarm_agent.access.api import scoped_parts
 from swarm_agent.access.api.route_classes import is_allowed
 from swarm_agent.core.api.backend import Reader, get_unscoped
 from swarm_agent.core.api.readiness import current, must_be_manager, without_leader
@@ -31,6 +30,7 @@ from swarm_agent.core.objects.limits import DASHBOARD_VIEWERS, USAGE_HISTORIES
 from swarm_agent.core.rpc.messages import UsageQuery, UsageResponse
 from swarm_agent.core.store import Store
 from swarm_agent.core.system.waiting import await_shielded, wait_for_event
+from swarm_agent.diagnostics.api import scoped_parts
 from swarm_agent.diagnostics.api.stats import run_in_slices
 from swarm_agent.diagnostics.dashboard.layout import CallerFacts, PageAccess, render
 from swarm_agent.diagnostics.dashboard.pages import PageUsage, add_histories

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
-from swarm_agent.backups.control import coverage
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.http.server import Request, Response
 from swarm_agent.core.objects import features
 from swarm_agent.core.store import Store
+from swarm_agent.data.backups.control import coverage
 from swarm_agent.data.map import homes
 from swarm_agent.diagnostics.api.dashboard.serving import answered_with_a_page, headed, is_read_only
 from swarm_agent.diagnostics.api.dashboard.volume_page import load_rows

@@ -9,13 +9,13 @@ from datetime import datetime
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
-from swarm_agent.backups.api.state_backup_views import show_state_backup
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import Request, Response
 from swarm_agent.core.objects.findings import Finding
 from swarm_agent.core.store import Store
 from swarm_agent.data.api.volume_views import SwarmVolumeView, VolumeBackupView, VolumeCopyView
 from swarm_agent.data.api.volumes import load_volumes
+from swarm_agent.data.backups.api.state_backup_views import show_state_backup
 from swarm_agent.diagnostics.api.dashboard.serving import answered_with_a_page, headed
 from swarm_agent.diagnostics.dashboard.layout import age, filter_rows, render
 from swarm_agent.diagnostics.dashboard.status import get_volume

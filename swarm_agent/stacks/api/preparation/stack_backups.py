@@ -6,13 +6,13 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.backups.control import stack_labels
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.volume_options import describe_unknown_target, list_targets
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import StackBackup
 from swarm_agent.core.store import Store
 from swarm_agent.core.store.policies import get_policy
+from swarm_agent.data.backups.control import stack_labels
 from swarm_agent.data.failover import stack_standbys
 from swarm_agent.stacks.compose.backups import KEY
 from swarm_agent.stacks.compose.relative.paths import MountedPath

@@ -13,13 +13,13 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.access.identities.request_limits import check_spec
-from swarm_agent.backups.control import stack_labels
 from swarm_agent.core.api import readiness
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec import stack_checks
 from swarm_agent.core.objects.spec.specs import StackSpec
+from swarm_agent.data.backups.control import stack_labels
 from swarm_agent.data.failover import stack_standbys
 from swarm_agent.stacks.api.preparation import image_digests
 from swarm_agent.stacks.api.preparation.build_platforms import assign_platforms

@@ -32,8 +32,6 @@ from swarm_agent.core.objects.spec.service_control import ControlServices
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import PendingView, View
-from swarm_agent.diagnostics.findings.service_state import ServiceState, classify_service
-from swarm_agent.diagnostics.findings.slots import StateReason
 from swarm_agent.stacks.api.service_control.requests import (
     ControlEffect,
     ControlledServiceView,
@@ -42,7 +40,9 @@ from swarm_agent.stacks.api.service_control.requests import (
 )
 from swarm_agent.stacks.api.service_images.discards import list_discards
 from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once
+from swarm_agent.stacks.deployments.service_state import ServiceState, classify_service
 from swarm_agent.stacks.planning.stack_warnings import list_full_networks
+from swarm_agent.status.slots import StateReason
 
 
 async def control(backend: Leader, command: ControlServices) -> Response:

@@ -10,7 +10,7 @@ from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.stored.records import Revision, Service
-from swarm_agent.stacks.api.service_images.facts import read_image_facts
+from swarm_agent.data.api.image_facts import read_image_facts
 
 
 async def list_discards(

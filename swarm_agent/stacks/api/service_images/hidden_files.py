@@ -15,7 +15,6 @@ import hashlib
 import re
 from collections.abc import AsyncIterator, Collection, Iterable
 
-from swarm_agent.access.api.scoped_images import open_images
 from swarm_agent.core.api.backend import Reader, get_unscoped
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import SwarmError
@@ -25,6 +24,7 @@ from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.system import slowness
 from swarm_agent.images import catalog, manifests
+from swarm_agent.images.api.scoped_images import open_images
 
 READ_S = 3.0  # for a whole deployment
 _BLOCK = 512

@@ -13,8 +13,8 @@ from swarm_agent.core.api.openapi import document, resolve_body
 from swarm_agent.core.ca.ca import make_request
 from swarm_agent.core.objects.stored.image_records import StoredImage
 from swarm_agent.core.objects.stored.records import Login, VolumeClaim, VolumeCopy
-from swarm_agent.diagnostics.findings.findings import finding
 from swarm_agent.diagnostics.leader.doctor import Diagnosis
+from swarm_agent.status.findings import finding
 from swarm_agent.wiring.api import API, ROUTES
 from tests.unit.core.api.backend_double import NODE_ID, House, play
 from tests.unit.core.api.test_fuzz import BODIES, COMPOSE, ENGINE, JOB, answering, shape

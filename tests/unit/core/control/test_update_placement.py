@@ -26,7 +26,7 @@ from swarm_agent.core.objects.spec.specs import (
     TaskTemplate,
     UpdateConfig,
 )
-from swarm_agent.diagnostics.findings.update_forecast import list_update_warnings
+from swarm_agent.stacks.planning.update_forecast import list_update_warnings
 from tests.lib.model_cluster import GiB, ModelCluster
 from tests.lib.optional import unwrap
 from tests.lib.specs import a_spec

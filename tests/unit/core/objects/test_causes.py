@@ -13,7 +13,7 @@ from swarm_agent.core.objects.errors import NoLeader, OutOfSequence
 from swarm_agent.core.objects.stored.records import NodeStatus, Reason, TaskStatus, UpdateStatus
 from swarm_agent.core.raft.errors import NotLeader
 from swarm_agent.core.rpc.grpc import Redirect
-from swarm_agent.diagnostics.findings.redaction import redact
+from swarm_agent.status.redaction import redact
 
 
 def test_codes_never_change():

@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from swarm_agent.backups.repository import state_archive
 from swarm_agent.core.netd import lease_watchdog
 from swarm_agent.core.system import syscalls
+from swarm_agent.data.backups.repository import state_archive
 
 
 @pytest.fixture(autouse=True)

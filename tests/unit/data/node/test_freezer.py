@@ -15,9 +15,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarm_agent.backups.node import backup_steps
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.volume_steps import VolumeStep
+from swarm_agent.data.backups.node import backup_steps
 from swarm_agent.data.node import freezer
 from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.data.node.volume_support import FREEZER_STATES, FROZEN_FOLDER, thaw_abandoned

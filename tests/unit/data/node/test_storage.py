@@ -21,8 +21,8 @@ from swarm_agent.core.objects.volumes import STAGING_PREFIX
 from swarm_agent.data.node import btrfs, executor, files, rsync, storage, volume_support
 from swarm_agent.data.node.engine_volumes import EngineVolumes, MountingContainer
 from swarm_agent.data.node.processes import VolumeError
+from swarm_agent.data.node.project_files.seeded_folders import VolumeSeed, seed_folder
 from swarm_agent.data.node.volume_steps import StepRunner
-from swarm_agent.stacks.node.seeded_folders import VolumeSeed, seed_folder
 
 KEPT = "data.kept-op"
 RESTORE = VolumeStep(

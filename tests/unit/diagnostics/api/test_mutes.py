@@ -9,8 +9,8 @@ import pytest
 
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.stored.records import NodeStatus
-from swarm_agent.diagnostics.findings.findings import finding
 from swarm_agent.diagnostics.leader.doctor import Diagnosis
+from swarm_agent.status.findings import finding
 from tests.lib.optional import unwrap
 from tests.unit.core.api.backend_double import House, a_node, play
 from tests.unit.core.api.test_swarmctl_calls import swarmctl

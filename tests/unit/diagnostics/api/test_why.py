@@ -10,7 +10,7 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.findings import Finding, FindingSet
 from swarm_agent.core.objects.stored.records import ContainerStatus
-from swarm_agent.diagnostics.findings.findings import finding as build_finding
+from swarm_agent.status.findings import finding as build_finding
 from tests.unit.core.api.backend_double import play, replace
 from tests.unit.core.api.test_swarmctl_calls import SPEC, create, swarmctl
 from tests.unit.diagnostics.dashboard.test_dashboard_content import read
@@ -54,7 +54,7 @@ def test_last_lines_of_a_crash_are_shown_as_text_until_the_slot_is_stable(tmp_pa
 
 @pytest.mark.parametrize(("hangs", "cause"), [(True, "did not respond within 0.05 s"), (False, "no session")])
 def test_unreadable_log_is_reported_with_the_rest(tmp_path, capsys, monkeypatch, hangs, cause):
-    monkeypatch.setattr("swarm_agent.diagnostics.api.log_tail.LOG_TIMEOUT_S", 0.05)
+    monkeypatch.setattr("swarm_agent.status.log_tail.LOG_TIMEOUT_S", 0.05)
 
     async def logs(query):
         yield []

@@ -6,7 +6,6 @@ from html import unescape
 
 import pytest
 
-from swarm_agent.backups.restore import lookups
 from swarm_agent.cli.dashboard import PAGES
 from swarm_agent.core.manager.log_reading import LogLine
 from swarm_agent.core.objects.enums import TaskState
@@ -14,10 +13,11 @@ from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.labels.handover import DOCKER_NODE_ID
 from swarm_agent.core.objects.samples import UsagePoint, UsageSample
 from swarm_agent.core.objects.stored.records import Reason
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.diagnostics.dashboard.charts import build_chart
-from tests.unit.backups.api.test_volume_backups import build_service, deploy
 from tests.unit.core.api.backend_double import play, replace
 from tests.unit.core.api.test_swarmctl_calls import SPEC, create
+from tests.unit.data.backups.api.test_volume_backups import build_service, deploy
 from tests.unit.diagnostics.api.test_stats import RESOURCES, report
 from tests.unit.diagnostics.dashboard.test_dashboard import door_to, enter, get, raw
 

@@ -19,8 +19,8 @@ from swarm_agent.core.objects.stored.volume_records import (
 )
 from swarm_agent.stacks.deployments import history
 from tests.unit.access.identity_bed import Clients
-from tests.unit.backups.api import test_volume_backups as volumes
 from tests.unit.core.api.test_swarmctl_calls import SPEC, create
+from tests.unit.data.backups.api import test_volume_backups as volumes
 from tests.unit.diagnostics.dashboard.test_dashboard import HOSTILE
 from tests.unit.diagnostics.dashboard.test_dashboard_actions import done, planned, send
 from tests.unit.diagnostics.dashboard.test_dashboard_content import crash

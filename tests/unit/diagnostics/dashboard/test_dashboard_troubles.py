@@ -14,8 +14,8 @@ from swarm_agent.cli.dashboard import PAGES
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import HeldPort, Task, UpdateStatus
-from swarm_agent.diagnostics.findings.findings import finding
 from swarm_agent.diagnostics.leader.doctor import Diagnosis
+from swarm_agent.status.findings import finding
 from tests.unit.core.api.backend_double import House, play, replace
 from tests.unit.core.api.test_swarmctl_calls import SPEC, create, image, update, with_nodes
 from tests.unit.diagnostics.dashboard.test_dashboard import raw

@@ -48,7 +48,7 @@ from swarm_agent.core.objects.stored.records import (
 )
 from swarm_agent.core.store import Group, Put, Store, StoreEntry, encode_entry
 from swarm_agent.diagnostics.findings.doctor import _managers, find_in_nodes, findings
-from swarm_agent.diagnostics.findings.findings import CODES, Finding, finding
+from swarm_agent.status.findings import CODES, Finding, finding
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.subnets import a_subnet
 

@@ -11,8 +11,8 @@ from swarm_agent.core.objects.examination import Examination
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.spec.specs import Replicated, ServiceMode
 from swarm_agent.core.objects.stored.records import AnyRecord, NodeStatus
-from swarm_agent.diagnostics.findings.findings import Finding, finding
 from swarm_agent.diagnostics.findings.mutes import Chosen, apart, mutes_for
+from swarm_agent.status.findings import Finding, finding
 from tests.unit.diagnostics.findings.test_doctor import (
     CHANGING_ROOT,
     CROWD,

@@ -22,7 +22,7 @@ from swarm_agent.core.objects.spec.specs import (
 from swarm_agent.core.objects.stored.conditions import SHUTTING_DOWN, NodeCondition
 from swarm_agent.core.objects.stored.records import Reason
 from swarm_agent.diagnostics.findings import doctor, ranking
-from swarm_agent.diagnostics.findings.redaction import redact
+from swarm_agent.status.redaction import redact
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 

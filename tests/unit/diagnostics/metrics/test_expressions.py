@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from swarm_agent.core.objects.stored import conditions
-from swarm_agent.diagnostics.findings.findings import CODES
 from swarm_agent.diagnostics.metrics.metrics import METRICS
+from swarm_agent.status.findings import CODES
 
 DOCS = Path(__file__).resolve().parents[4] / "docs"
 RULES = DOCS / "alerts.yml"

@@ -28,7 +28,6 @@ from swarm_agent.core.raft import Member, RaftStatus
 from swarm_agent.core.raft.latency import LatencyHistogram
 from swarm_agent.core.store import ApplyResult, Group
 from swarm_agent.core.system.stalls import LagWatcher
-from swarm_agent.diagnostics.findings.findings import finding
 from swarm_agent.diagnostics.findings.task_counts import TaskCount
 from swarm_agent.diagnostics.leader.doctor import Doctor
 from swarm_agent.diagnostics.metrics.losses import LossCount
@@ -36,6 +35,7 @@ from swarm_agent.diagnostics.metrics.manager_metrics import ManagerMetrics
 from swarm_agent.diagnostics.metrics.metrics import METRICS, Metric, render
 from swarm_agent.diagnostics.metrics.server import ObserveServer
 from swarm_agent.https.node.part import NodeRoutes
+from swarm_agent.status.findings import finding
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.prometheus import Family, parse
 from tests.lib.scheduler_fixture import SchedulerFixture

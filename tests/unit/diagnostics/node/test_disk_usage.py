@@ -8,8 +8,8 @@ import threading
 from swarm_agent.core.objects.examination import Examination
 from swarm_agent.diagnostics.findings.disk_consumers import add_consumers
 from swarm_agent.diagnostics.findings.doctor import name
-from swarm_agent.diagnostics.findings.findings import finding
 from swarm_agent.diagnostics.node import disk_usage
+from swarm_agent.status.findings import finding
 from tests.lib.update_helpers import make_cluster
 
 

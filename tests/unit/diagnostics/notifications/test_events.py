@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.core.objects.stored.notification_records import NOTIFICATIONS_ID, Notifications
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
-from swarm_agent.diagnostics.findings.findings import finding
 from swarm_agent.diagnostics.notifications import events
+from swarm_agent.status.findings import finding
 from tests.unit.data.test_managed_volumes import MOVES, ManagedSwarm
 from tests.unit.diagnostics.notifications.test_rules import DOWN, Timeline
 

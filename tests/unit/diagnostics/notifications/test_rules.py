@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.findings import FindingSet
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.notification_records import NotificationJournal, OutgoingMessage, Silence
-from swarm_agent.diagnostics.findings.findings import CODES, finding
 from swarm_agent.diagnostics.notifications import outbox, rules, texts
+from swarm_agent.status.findings import CODES, finding
 
 DOWN = finding("NODE_DOWN", "w1", "node", "the node is down")
 ENGINE = finding("ENGINE_AWAY", "w1", "engine", "the engine does not respond")

@@ -11,11 +11,11 @@ from swarm_agent.core.objects.samples import NodeSample, TrafficSample, UsageSam
 from swarm_agent.core.objects.stored.certificate_records import SiteCertificate
 from swarm_agent.core.rpc.messages import UsageResponse
 from swarm_agent.core.store import Change
-from swarm_agent.diagnostics.findings import routes
 from swarm_agent.diagnostics.metrics.manager_metrics import collect_certificates
 from swarm_agent.https.certificates import outcomes
 from swarm_agent.https.certificates.bundles import read_bundle
 from swarm_agent.https.certificates.sources import select_source
+from swarm_agent.https.control import route_findings
 from swarm_agent.https.control.proxy_part import ProxyPart
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import play
@@ -138,7 +138,7 @@ def test_service_has_one_finding_for_all_its_names(tmp_path):
         await deploy(home, hosts="a.example.com,b.example.com,c.example.com")
         for host, days in (("a", 3), ("b", -1), ("c", 16), ("unrouted", -1)):
             store_certificate(home, f"{host}.example.com", days)
-        (found,) = routes.find_in_certificates(home.backend.store, home.backend.now())
+        (found,) = route_findings.find_in_certificates(home.backend.store, home.backend.now())
         assert (found.code, found.severity) == ("ROUTE_CERTIFICATE_EXPIRING", "critical")
         assert (
             found.what

@@ -12,8 +12,8 @@ from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.core.objects.stored.records import Revision, Service
 from swarm_agent.core.store import uniqueness
-from swarm_agent.diagnostics.findings.routes import find_unavailable
 from swarm_agent.https.control.proxy_part import select_listener
+from swarm_agent.https.control.route_findings import find_unavailable
 from swarm_agent.https.proxy.password_hashes import verify_password
 from tests.unit.core.api.backend_double import NODE_ID, play, replace
 from tests.unit.https.api.test_http_routes import label_node, labels, routed, update

@@ -2,9 +2,9 @@
 
 import pytest
 
-from swarm_agent.diagnostics.findings.labels import find_in_other_objects, find_in_service
-from tests.unit.backups.api.test_volume_backups import build_service
+from swarm_agent.status.labels import find_in_other_objects, find_in_service
 from tests.unit.core.api.backend_double import play
+from tests.unit.data.backups.api.test_volume_backups import build_service
 
 STANDBYS = "swarm-agent.volume.standbys"
 IN_DEPLOY = "on the service (deploy.labels"

@@ -8,8 +8,8 @@ import pytest
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.data_surveys import DataReport
 from swarm_agent.core.objects.spec.project_files import DATA_LABEL
-from swarm_agent.stacks.node.mount_folders import MountFolders
-from swarm_agent.stacks.node.project_mounts import preview_seeds
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
+from swarm_agent.data.node.project_files.project_mounts import preview_seeds
 from tests.ansible.test_credentials import Modules
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api import test_relative_mounts

@@ -18,8 +18,8 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.host_paths import REQUIRE, add_paths
 from swarm_agent.core.objects.spec.contents import content_ids
 from swarm_agent.core.objects.stored.path_records import PathSurvey
-from swarm_agent.stacks.node.mount_folders import MountFolders
-from swarm_agent.stacks.node.part import NodeProjectFiles
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
+from swarm_agent.data.node.project_files.part import NodeProjectFiles
 from tests.unit.core.api.backend_double import play
 from tests.unit.stacks.api.test_stacks import Shop, with_nodes
 

@@ -8,8 +8,8 @@ import pytest
 
 from swarm_agent import cli
 from swarm_agent.core.objects.labels.http_routes import PROXY_LABEL
-from swarm_agent.diagnostics.findings import update_forecast
 from swarm_agent.stacks.api import stack_draft
+from swarm_agent.stacks.planning import update_forecast
 from tests.unit.access.policy.test_writes import run
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api.test_stack_refusals import refuse

@@ -3,8 +3,8 @@
 import pytest
 import yaml
 
-from swarm_agent.backups.control import stack_labels
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL, NO_STANDBY, PREFIX, STANDBYS_LABEL
+from swarm_agent.data.backups.control import stack_labels
 from swarm_agent.data.failover import stack_standbys
 from swarm_agent.stacks.compose.sources import Sources
 from swarm_agent.stacks.compose.stack import BadProject, read_stack

@@ -9,7 +9,7 @@ from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import ServiceSpec
-from swarm_agent.stacks.node.mount_folders import MountFolders
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
 from swarm_agent.stacks.recommended.table import ServiceFacts, fill
 
 UNREAD, EPHEMERAL = "swarm-agent.unread-image", "swarm-agent.ephemeral-volumes"

@@ -1,0 +1,1 @@
+"""The released entry points of ``swarm_agent.backups``."""

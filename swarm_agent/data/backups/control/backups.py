@@ -1,0 +1,524 @@
+"""Resolves a service's backup labels, and keeps the state of a volume's backups. Pure."""
+
+from __future__ import annotations
+
+import contextlib
+import posixpath
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.core.control.extensions import RetentionRule
+from swarm_agent.core.control.names import meant
+from swarm_agent.core.control.scheduler.feasibility import options_of
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.backup_choice import ORIGINAL, BackupOwner
+from swarm_agent.core.objects.errors import Conflict, InvalidSpec, Unimplemented
+from swarm_agent.core.objects.image_facts import ImageFacts
+from swarm_agent.core.objects.kept_volumes import is_kept
+from swarm_agent.core.objects.labels.backup_scope import (
+    EVERYTHING,
+    PER_VOLUME,
+    is_path_volume,
+    name_path_volume,
+)
+from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.labels.shell_pipes import has_unchecked_pipe
+from swarm_agent.core.objects.labels.volume_options import (
+    PREFIX,
+    STATE_REPOSITORY,
+    STATE_SECRET,
+    TARGET_LABEL,
+    BackupPolicy,
+    describe_unknown_target,
+    list_targets,
+)
+from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.defaults import HOUR, MINUTE
+from swarm_agent.core.objects.spec.project_files import list_writable_archives
+from swarm_agent.core.objects.spec.specs import ClusterSpec, Mount
+from swarm_agent.core.objects.stored.records import Config, Content, Secret, Service
+from swarm_agent.core.objects.stored.volume_records import (
+    BackupHealth,
+    BackupRepository,
+    ManagedVolume,
+    VolumeBackup,
+    VolumeOperation,
+)
+from swarm_agent.core.objects.timetable import Timetable
+from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.core.objects.volumes import classify_mount, list_mounts
+from swarm_agent.core.store import View
+from swarm_agent.data.backups.methods import methods
+from swarm_agent.data.backups.methods.methods import BackupMethod
+
+CHECK_INTERVAL = 7 * 24 * HOUR - HOUR  # a weekly backup does not start on the second
+REKEY_RETRY = 10 * MINUTE
+FORMER_PASSWORDS = 20
+_METHOD = ("consistency", "database", "command", "restore-command")
+_SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
+
+
+def build_policy(
+    view: View,
+    service: Service,
+    swarm_labels: Mapping[str, str] | None = None,
+    settings: Mapping[str, str] | None = None,
+) -> BackupPolicy | None:
+    """Combine a service's labels with the settings of its target, which they override. Raises InvalidSpec.
+
+    Secrets get their full names. A label prefers one of the service's own stack; a target does not.
+    ``settings``: those of one volume, which override the labels.
+    """
+    own = labels = _override(service.spec.labels, settings) if settings else service.spec.labels
+    if name := own.get(TARGET_LABEL):
+        if swarm_labels is None and view.cluster is not None:
+            swarm_labels = view.cluster.spec.labels
+        targets = list_targets(swarm_labels)
+        if name not in targets:
+            error = InvalidSpec(describe_unknown_target(name, targets), "Labels")
+            raise error.with_conflicts(Conflict("missing", "backup target", name))
+        targets[name].pop(STATE_SECRET, None)
+        labels = {f"{PREFIX}backup.{key}": value for key, value in targets[name].items()} | dict(own)
+        del labels[TARGET_LABEL]
+    policy = options(labels).volume if f"{PREFIX}backup.secret" in labels else None
+    if policy is None or policy.backup is None:
+        return None
+
+    def resolve(key: str, name: str) -> str:
+        names = meant(service, name) if f"{PREFIX}backup.{key}" in own else (name,)
+        found = (secret for full in names for secret in view.secrets.by("name", full.lower()))
+        return next((secret.spec.name or name for secret in found), name)
+
+    backup = policy.backup
+    return replace(
+        backup, secret=resolve("secret", backup.secret), env_secret=resolve("env-secret", backup.env_secret)
+    )
+
+
+def _override(labels: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
+    """The settings of a method belong together, so a volume's method replaces all of the service's."""
+    replaced = [f"{PREFIX}backup.{key}" for key in _METHOD if not settings.keys().isdisjoint(_METHOD)]
+    kept = {label: value for label, value in labels.items() if label not in replaced}
+    return kept | {f"{PREFIX}backup.{key}": value for key, value in settings.items()}
+
+
+def find_settings(service: Service, name: str, mount: Mount) -> Mapping[str, str]:
+    """Return what overrides the service's labels for one of its volumes."""
+    given = options_of(service).backups_per_volume or {}
+    found = next((own for key, own in given.items() if is_selected(service, (key,), name, mount)), {})
+    has_dump = f"{PREFIX}backup.command" in service.spec.labels
+    if (
+        has_dump
+        and (is_path_volume(name) or _is_incidental(service, mount))
+        and found.keys().isdisjoint(_METHOD)
+    ):
+        return {**found, "consistency": "auto"}  # the service's dump belongs to one of its volumes
+    return found
+
+
+def _is_incidental(service: Service, mount: Mount) -> bool:
+    """Whether a service's dump is rather meant for another of its volumes.
+
+    A volume that the service names comes before one with project files, and that before one of the image.
+    """
+    spec = service.spec
+    if f"{PREFIX}backup.volumes" in spec.labels:
+        return False
+    filled = list_writable_archives(spec.task_template).values()
+
+    def rank(one: Mount) -> tuple[bool, bool]:
+        return is_kept(spec.name or "", one), one.source in filled
+
+    written = (one for one in list_mounts(spec.task_template) if not one.read_only)
+    return any(rank(one) < rank(mount) for one in written)
+
+
+def is_excluded(service: Service, name: str, mount: Mount) -> bool:
+    """Whether the service declares that a volume or path needs no backup, by its name or its target."""
+    wanted = options_of(service)
+    if wanted.volume_affinity == "ignore" and mount.type == "volume":
+        return True
+    return is_opted_out(service, wanted.no_backup, name, mount)
+
+
+def has_no_standby(service: Service, name: str, mount: Mount) -> bool:
+    """Whether the service declares that a volume needs no standby, by its name or its target."""
+    return is_opted_out(service, options_of(service).no_standby, name, mount)
+
+
+def is_opted_out(service: Service, entries: tuple[str, ...], name: str, mount: Mount) -> bool:
+    """``entries``: the value of the label ``no-backup`` or ``no-standby``."""
+    is_listed = EVERYTHING in entries or posixpath.normpath(mount.target or "/") in entries
+    return is_listed or (bool(entries) and is_selected(service, entries, name, mount))
+
+
+def is_covered(service: Service, name: str, mount: Mount) -> bool:
+    """Whether a service's backup labels apply to a volume that it writes."""
+    labels = service.spec.labels
+    if not (TARGET_LABEL in labels or f"{PREFIX}backup.secret" in labels) or is_excluded(
+        service, name, mount
+    ):
+        return False
+    if is_path_volume(name):
+        return True
+    selection = [one.strip() for one in labels.get(f"{PREFIX}backup.volumes", "").split(",") if one.strip()]
+    is_chosen = is_selected(service, tuple(selection), name, mount) or find_settings(service, name, mount)
+    return bool(is_chosen) and not classify_mount(mount).digest
+
+
+def resolve_volume_policy(view: View, service: Service, name: str, mount: Mount) -> BackupPolicy | None:
+    """Return how a service's labels back up a volume that it writes; None if they do not."""
+    if not is_covered(service, name, mount):
+        return None
+    try:
+        return build_policy(view, service, settings=find_settings(service, name, mount))
+    except InvalidSpec:
+        return None
+
+
+def choose_method(
+    service: Service, mount: Mount, policy: BackupPolicy, image: ImageFacts | None = None
+) -> BackupMethod:
+    """Predict the method that the node will choose. Without ``image``, the image's name stands for it."""
+    config = image.build_config() if image else None
+    container = defaults.container(service.spec.task_template)
+    source = next((one.source for one in container.mounts or () if one.target == mount.target), "")
+    return methods.choose_method(policy, source or "", container, config)
+
+
+def is_database(service: Service, mount: Mount, policy: BackupPolicy) -> bool:
+    """Whether the service's settings show a database in the volume, whatever its consistency."""
+    method = choose_method(service, mount, replace(policy, consistency="auto"))
+    return method.kind != "live" or policy.consistency == "dump" or policy.database == "sqlite"
+
+
+def rank_method(service: Service, mount: Mount, policy: BackupPolicy) -> tuple[int, bool, bool, bool]:
+    """Order the policies that several writers give one volume. The lowest applies."""
+    kind = choose_method(service, mount, policy).kind
+    order = ("snapshot", "stop", "dump", "recipe", "unsafe", "instant", "live")
+    is_default = policy.consistency == "auto" and not policy.database
+    is_server = (mount.target or "").startswith("/var/lib/")  # the best guess for an image of another name
+    return (
+        order.index(policy.consistency if kind == "labels" else kind),
+        is_default,
+        not policy.exclude,
+        not is_server,
+    )
+
+
+def resolve_policy(view: View, service: Service) -> BackupPolicy | None:
+    """Like ``build_policy``, but None for a service that has lost its target, which the doctor reports."""
+    try:
+        return build_policy(view, service)
+    except InvalidSpec:
+        return None
+
+
+def check_swarm(view: View, spec: ClusterSpec) -> None:
+    check_targets(view, spec.labels or {})
+
+
+def check_targets(view: View, swarm_labels: Mapping[str, str]) -> None:
+    """Raise UserError unless the swarm's new labels can serve every service that names a target."""
+    targets = list_targets(swarm_labels)
+    if targets == list_targets(view.cluster.spec.labels if view.cluster else None):
+        return
+    if not has_level_6(view):
+        raise Unimplemented("backup targets need feature level 6: upgrade every manager")
+    level = view.cluster.feature_level if view.cluster else 0
+    for settings in targets.values():
+        if "verify" in settings and level < features.LEVEL_10:
+            raise Unimplemented(
+                "the setting verify of a backup target needs feature level 10: upgrade every manager"
+            )
+        Timetable.parse(settings.get("schedule", "@daily").strip(), settings.get("timezone", "UTC").strip())
+    for service in view.services.all():
+        if name := service.spec.labels.get(TARGET_LABEL):
+            try:
+                backup = build_policy(view, service, swarm_labels)
+                problem = _find_missing_secret(view, backup) if backup else ""
+            except InvalidSpec as error:
+                problem = str(error) if name in targets else "it cannot be removed"
+            if problem:
+                raise InvalidSpec(f"backup target {name} is in use by service {service.spec.name}: {problem}")
+
+
+def _find_missing_secret(view: View, backup: BackupPolicy) -> str:
+    for secret in filter(None, (backup.secret, backup.env_secret)):
+        if not any(view.secrets.by("name", secret.lower())):
+            return f"secret not found: {secret}"
+    return ""
+
+
+def list_secrets(view: View, service: Service) -> list[str]:
+    backup = resolve_policy(view, service)
+    return list(filter(None, (backup.secret, backup.env_secret))) if backup else []
+
+
+def uses_secret(view: View, service: Service, owner: Secret | Config) -> bool:
+    return isinstance(owner, Secret) and owner.spec.name in list_secrets(view, service)
+
+
+class PasswordRetention(RetentionRule):
+    """Keeps former passwords, because the repository of a removed service gets no new keys."""
+
+    def count_versions(self, view: View, owner_id: str) -> int:
+        return FORMER_PASSWORDS + 1 if is_password(view, owner_id) else 0
+
+
+def is_password(view: View, secret_id: str) -> bool:
+    """Whether a backup target or a service uses the secret as the password of repositories."""
+    secret = view.secrets.get(secret_id)
+    if secret is None or view.cluster is None:
+        return False
+    targets = list_targets(view.cluster.spec.labels).values()
+    names = [target.get(key, "") for target in targets for key in ("secret", STATE_SECRET)]
+    names += [backup.secret for service in view.services.all() if (backup := resolve_policy(view, service))]
+    return (secret.spec.name or "").lower() in {name.strip().lower() for name in names}
+
+
+def is_selected(service: Service, selection: tuple[str, ...], name: str, mount: Mount) -> bool:
+    """``selection``: volumes, with or without the stack's prefix, and host paths."""
+    names = [full for one in selection for full in meant(service, one)]
+    names += [name_path_volume(one) for one in selection if one.startswith("/")]
+    return not selection or name in names or mount.source in names
+
+
+def find_problem(view: View, service: Service, backup: BackupPolicy, written: Mapping[str, Mount]) -> str:
+    """Why the labels could never produce a backup; "" if they can."""
+    if problem := _find_missing_secret(view, backup):
+        return problem
+    for wanted in backup.volumes:
+        if not any(is_selected(service, (wanted,), *item) for item in written.items()):
+            return f"backup.volumes names {wanted}, but the service writes to {', '.join(written)}"
+    covered = [item for item in written.items() if is_covered(service, *item)]
+    for wanted in options_of(service).backups_per_volume or ():
+        if not any(is_selected(service, (wanted,), *item) for item in covered):
+            return f"backup.per-volume names {wanted}, which is not among the service's backed-up volumes"
+    settings = {name: find_settings(service, name, mount) for name, mount in covered}
+    for name, own in settings.items():
+        try:
+            build_policy(view, service, settings=own)
+        except InvalidSpec as error:
+            return f"{PER_VOLUME.removeprefix(PREFIX)} of {name}: {error}"
+    if backup.command and sum(own.keys().isdisjoint(_METHOD) for own in settings.values()) > 1:
+        return f"a dump can back up only one volume: set backup.volumes to one of {', '.join(written)}"
+    return ""
+
+
+def list_warnings(view: View, service: Service) -> list[str]:
+    """Describe the backup commands that will not work as written."""
+    backup = resolve_policy(view, service)
+    if backup is None:
+        return []
+    warnings = _check_commands(backup, "")
+    for name, settings in (options_of(service).backups_per_volume or {}).items():
+        with contextlib.suppress(InvalidSpec):
+            if not settings.keys().isdisjoint(_METHOD) and (
+                own := build_policy(view, service, settings=settings)
+            ):
+                warnings += _check_commands(own, f" of volume {name}")
+    return warnings
+
+
+def _check_commands(backup: BackupPolicy, owner: str) -> list[str]:
+    warnings = []
+    for key, command in (("command", backup.command), ("restore-command", backup.restore_command)):
+        if operator := next((word for word in command if word in _SHELL_OPERATORS), ""):
+            warnings.append(
+                f"{PREFIX}backup.{key}{owner} runs without a shell, so {operator} is passed as a plain "
+                "argument: write bash -o pipefail -c '...'"
+            )
+        elif has_unchecked_pipe(command):
+            warnings.append(
+                f"{PREFIX}backup.{key}{owner} has a pipe without pipefail, so it succeeds even if a program "
+                "before the last one fails: write bash -o pipefail -c '...', or leave out the pipe"
+            )
+    if backup.command and not backup.restore_command:
+        warnings.append(
+            f"swarmctl volume restore cannot load these dumps{owner} without {PREFIX}backup.restore-command"
+        )
+    return warnings
+
+
+def has_level_6(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_6
+
+
+def has_level_10(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_10
+
+
+def has_level_11(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_11
+
+
+def can_verify(view: View, node_id: str) -> bool:
+    """Whether a node has the steps ``verify`` and ``repair``. Otherwise ``forget`` checks the repository."""
+    node = view.nodes.get(node_id)
+    return bool(
+        node and view.cluster and min(node.feature_level, view.cluster.feature_level) >= features.LEVEL_10
+    )
+
+
+def may_freeze(view: View, node_id: str) -> bool:
+    """Whether a node makes point-in-time copies. For an unknown node, the swarm's level decides."""
+    levels = [one.feature_level for one in (view.cluster, view.nodes.get(node_id)) if one is not None]
+    return min(levels, default=0) >= features.LEVEL_12
+
+
+def assign_history(view: View, volume: ManagedVolume, operation_id: str) -> ManagedVolume:
+    """Begin a history with the first backup of a volume's present data."""
+    return replace(volume, history=volume.history or operation_id[:8]) if has_level_6(view) else volume
+
+
+def end_history(volume: ManagedVolume) -> ManagedVolume:
+    """End the present history. The last backup keeps its name, by which a restore finds it."""
+    last = volume.last_backup
+    last = last and replace(last, history=last.history or volume.history)
+    return replace(volume, history="", last_backup=last)
+
+
+def build_owner(view: View, name: str) -> BackupOwner:
+    """Return what identifies the swarm's own backups of a volume, or of its state."""
+    if (cluster := view.cluster) is None:
+        return BackupOwner()
+    owner = BackupOwner(swarm=cluster.id, lineage=cluster.lineage or (ORIGINAL if has_level_11(view) else ""))
+    record = cluster.state_backup if name == STATE_REPOSITORY else view.volumes.get(name)
+    return replace(owner, history=record.history, last=record.last_backup) if record else owner
+
+
+def summarize(backup: VolumeBackup) -> VolumeBackup:
+    """Return the part of a listed backup that a record keeps from feature level 11 on."""
+    return VolumeBackup(
+        id=backup.id,
+        at=backup.at,
+        size=backup.size,
+        history=backup.history,
+        host=backup.host,
+        fallback=backup.fallback,
+    )
+
+
+def complete_step(
+    view: View, volume: ManagedVolume, operation: VolumeOperation, step: VolumeStep
+) -> VolumeStep:
+    """Add what protects the repository's earlier backups."""
+    node, backup = view.nodes.get(volume.owner), step.backup
+    if operation.kind == "rekey" and operation.forced:
+        step = replace(_drop_later_passwords(view, step, operation.started_at), remove_keys=True)
+    is_renamed = backup is not None and operation.kind != "restore" and has_other_secret(volume, backup)
+    if is_renamed and not _is_state_secret(view, volume.backup_secret):
+        step = add_former_secret(view, step, volume.backup_secret)
+    if operation.kind != "backup" or backup is None or not has_level_6(view):
+        return step
+    if node is None or node.feature_level < features.LEVEL_6 or not volume.history:
+        step = replace(step, backup=replace(backup, keep=()))  # retention would apply to all histories
+    known = volume.repository
+    # An earlier release did not record the location.
+    exists = known.location == backup.repository if known else volume.last_backup is not None
+    known = known or BackupRepository(location="")
+    checks = operation.started_at >= known.checked_at + CHECK_INTERVAL and not can_verify(view, volume.owner)
+    return replace(
+        step,
+        check_number=known.checks + 1 if checks else 0,
+        history=volume.history,
+        repository_exists=exists and not operation.forced,
+        started_at=operation.started_at,
+        may_freeze=may_freeze(view, volume.owner),
+    )
+
+
+def _drop_later_passwords(view: View, step: VolumeStep, at: int) -> VolumeStep:
+    """Keep the key that was the newest at the request: the state in the target may lack a later password."""
+    versions = list_versions(view, step.backup.secret) if step.backup else []
+    known = tuple(dict.fromkeys(content.data for content in versions if content.created_at <= at))
+    if not known or not has_level_10(view):
+        return step
+    return replace(step, password=known[0], former_passwords=known[1 : FORMER_PASSWORDS + 1])
+
+
+def _is_state_secret(view: View, name: str) -> bool:
+    targets = list_targets(view.cluster.spec.labels if view.cluster else None).values()
+    return any(target.get(STATE_SECRET, "").strip().lower() == name.lower() for target in targets)
+
+
+def has_other_secret(volume: ManagedVolume, backup: BackupPolicy) -> bool:
+    """Whether the settings name another secret than the one that last opened the volume's repository."""
+    is_same = volume.repository is not None and volume.repository.location == backup.repository
+    return is_same and volume.backup_secret not in ("", backup.secret)
+
+
+def apply_report(
+    view: View, volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport
+) -> ManagedVolume:
+    """Record what a successful step has stored."""
+    known = volume.repository
+    if operation.steps[0] == "forget":
+        return record_check(volume, report, operation.started_at)
+    if operation.backup is not None and operation.kind == "rekey" and volume.backup_secret:
+        is_known = known is not None and known.location == operation.backup.repository
+        return replace(volume, backup_secret=operation.backup.secret) if is_known else volume
+    if operation.backup is None or operation.steps[0] != "backup" or not report.backups:
+        return volume
+    if not operation.backup_id:  # otherwise it has yet to be verified
+        volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
+    location = operation.backup.repository
+    if has_level_6(view) and (known is None or known.location != location or operation.forced):
+        # after --new-repository, it may still be the damaged one
+        health = known.health if known and known.location == location else BackupHealth()
+        health = replace(health, verified=None, attempted_at=0, error="", failures=0)
+        new = BackupRepository(location=location, health=health)
+        volume = replace(volume, repository=new, backup_secret="")
+    if has_level_11(view) and volume.repository:
+        volume = replace(volume, repository=replace(volume.repository, other_writer=report.other_writer))
+    if has_level_10(view):
+        secret = volume.backup_secret or operation.backup.secret
+        volume = replace(volume, backup_secret=secret, awaits_first_backup=False)
+    return volume
+
+
+def record_check(volume: ManagedVolume, report: VolumeReport, at: int) -> ManagedVolume:
+    known = volume.repository
+    if known is None or not report.check_number:
+        return volume
+    return replace(volume, repository=replace(known, checks=known.checks + 1, checked_at=at))
+
+
+def list_versions(view: View, name: str) -> list[Content]:
+    """Return the versions of a secret, newest first."""
+    secret = next(view.secrets.by("name", name.lower()), None)
+    return sorted(view.contents.by("owner", secret.id), key=lambda c: -c.number) if secret else []
+
+
+def list_former_passwords(view: View, backup: BackupPolicy) -> tuple[bytes, ...]:
+    distinct = tuple(dict.fromkeys(content.data for content in list_versions(view, backup.secret)))
+    return distinct[1 : FORMER_PASSWORDS + 1] if has_level_6(view) else ()
+
+
+def add_former_secret(view: View, step: VolumeStep, name: str) -> VolumeStep:
+    """Let a step open a repository with the versions of a secret that its settings no longer name."""
+    earlier = (content.data for content in list_versions(view, name)) if name else ()
+    former = (data for data in dict.fromkeys((*step.former_passwords, *earlier)) if data != step.password)
+    return replace(step, former_passwords=tuple(former))
+
+
+def find_rekey_time(view: View, volume: ManagedVolume, backup: BackupPolicy) -> int:
+    """Return when to add the password's newest version to the repository; 0: it needs no key."""
+    versions, known, last = list_versions(view, backup.secret), volume.repository, volume.results.get("rekey")
+    if versions and has_other_secret(volume, backup):
+        return last.finished_at + REKEY_RETRY if last and last.error else versions[0].created_at
+    if len(versions) < 2 or not has_level_6(view) or volume.last_backup is None:
+        return 0
+    if known is not None and known.location != backup.repository:
+        return 0
+    if last is None or last.started_at < versions[0].created_at:
+        return versions[0].created_at
+    return last.finished_at + REKEY_RETRY if last.error else 0
+
+
+def get_error(volume: ManagedVolume) -> str:
+    """The error of the last attempt."""
+    result = volume.results.get("backup")
+    return result.error if result else ""

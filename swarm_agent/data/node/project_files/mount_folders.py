@@ -1,0 +1,99 @@
+"""Reads and changes the folders that tasks mount, in threads and with a deadline."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+from swarm_agent.core.agent.tasks.tmpfs_files import FilesError
+from swarm_agent.core.objects.data_surveys import FileFate, SeedTarget
+from swarm_agent.core.system.waiting import await_shielded
+from swarm_agent.data.node.project_files.seeded_folders import (
+    SeedComparison,
+    VolumeSeed,
+    compare_with_record,
+    ensure_file,
+    preview_changes,
+    seed_folder,
+)
+
+_DISK_TIMEOUT_S = 30.0
+T = TypeVar("T")
+
+
+class MountFolders:
+    """Raises FilesError. Every call can be repeated."""
+
+    def __init__(self) -> None:
+        self._accesses: dict[Path, asyncio.Future[Any]] = {}
+
+    async def ensure_file(self, folder: Path) -> None:
+        """Make sure that the volume of a single file has a regular file to bind."""
+        await self._access(folder, lambda: ensure_file(folder))
+
+    async def seed(self, folder: Path, seed: VolumeSeed) -> None:
+        """Bring a project's files in a volume up to date (``seeded_folders``)."""
+        await self._access(folder, lambda: seed_folder(folder, seed))
+
+    async def preview_seed(self, folder: Path, target: SeedTarget) -> dict[str, FileFate]:
+        """Return what ``seed`` would do to the service's files, by path."""
+        return await self._access(folder, lambda: preview_changes(folder, target))
+
+    async def compare_seed(self, folder: Path, earlier: SeedComparison | None) -> SeedComparison:
+        """Return whether the volume still equals what ``seed`` has written."""
+        return await self._access(folder, lambda: compare_with_record(folder, earlier))
+
+    async def is_folder(self, path: Path) -> bool:
+        """Return whether the source of a bind mount is a directory, or is yet to be created as one."""
+        return await self._access(path, lambda: path.is_dir() or not path.exists())
+
+    async def make_writable(self, folder: Path, owner: tuple[int, int] | None) -> None:
+        """Let a container write to a volume that root still owns. ``owner``: its user, if numeric."""
+        await self._access(folder, lambda: _make_writable(folder, owner))
+
+    async def move_folder(self, source: Path, target: Path) -> bool:
+        """Replace an empty folder with another one. Return False if both have files."""
+        return await self._access(source, lambda: _move_folder(source, target))
+
+    async def _access(self, path: Path, call: Callable[[], T]) -> T:
+        """Run one call for a path at a time, or the retries on a hung mount would take all threads."""
+        try:
+            async with asyncio.timeout(_DISK_TIMEOUT_S):
+                while earlier := self._accesses.get(path):
+                    await asyncio.wait([earlier])
+                access = self._accesses[path] = asyncio.ensure_future(asyncio.to_thread(call))
+                access.add_done_callback(lambda _: self._accesses.pop(path))
+                return await await_shielded(access)
+        except OSError as err:
+            raise FilesError(f"cannot prepare the mount of {path}: {err.strerror or 'timeout'}") from err
+
+
+def _move_folder(source: Path, target: Path) -> bool:
+    try:
+        if source.name in (
+            one.name for one in source.parent.iterdir()
+        ):  # raises if the parent is missing too
+            source.rename(target)
+    except OSError as err:
+        if err.errno in (errno.ENOTEMPTY, errno.EEXIST):
+            return not any(source.iterdir())
+        raise
+    folder = os.open(target.parent, os.O_RDONLY)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)
+    return True
+
+
+def _make_writable(folder: Path, owner: tuple[int, int] | None) -> None:
+    if folder.stat().st_uid:
+        return
+    if not any(folder.iterdir()):
+        folder.chmod(0o777)  # for users with only a name, programs that change theirs, and other services
+    if owner is not None and owner[0]:
+        os.chown(folder, *owner)

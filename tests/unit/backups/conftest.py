@@ -1,8 +1,0 @@
-import pytest
-
-from tests.lib.data_world import DataWorld
-
-
-@pytest.fixture
-def world():
-    return DataWorld()

@@ -1,0 +1,55 @@
+"""How the dashboard and ``swarmctl`` show the load of a dump."""
+
+import pytest
+
+from swarm_agent.cli.client import Failed
+from swarm_agent.cli.volumes import backups
+from swarm_agent.core.objects.stored.volume_records import (
+    BackupHealth,
+    BackupRepository,
+    DumpLoad,
+    ManagedVolume,
+    VolumeBackup,
+)
+from tests.unit.core.api.backend_double import play, replace
+from tests.unit.data.backups.api.test_volume_backups import MIDNIGHT, add_node, build_service, deploy
+from tests.unit.diagnostics.dashboard.test_dashboard_content import read
+
+
+@pytest.mark.parametrize(
+    ("state", "text"),
+    [
+        ("loaded", "dump loaded: the server read 1 key"),
+        ("skipped", "load skipped: read 1 key"),
+        ("failed", "dump does not load: retention is suspended"),
+    ],
+)
+def test_dashboard_shows_the_last_load(tmp_path, state, text):
+    async def scenario(home):
+        await deploy(home, build_service())
+        load = DumpLoad(state=state, detail="read 1 key", backup_id="5cbcea09", at=MIDNIGHT)
+        health = BackupHealth(load=load, failed_load=load if state == "failed" else None)
+        volume = ManagedVolume(
+            id="shop_data",
+            owner=add_node(home, "host2", "shop_data"),
+            last_backup=VolumeBackup(id="5cbcea09", at=MIDNIGHT),
+            repository=BackupRepository(location="/backups", health=health),
+        )
+        home.backend.put(volume)
+        assert text in await read(home, "volumes")
+
+    play(tmp_path, scenario)
+
+
+def test_load_is_refused_below_level_12(tmp_path):
+    async def scenario(home):
+        home.backend.put(replace(home.backend.store.cluster, feature_level=11))
+        _, answer = await home.ask("POST", "/swarm-agent/volumes/shop_data/verify", {"Load": True})
+        assert "needs feature level 12" in answer["message"]
+
+    play(tmp_path, scenario)
+
+
+def test_agent_that_ignores_the_request_fails_the_command():
+    with pytest.raises(Failed, match="was not loaded"):
+        backups._print_load(None)

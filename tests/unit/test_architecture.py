@@ -20,6 +20,14 @@ def test_contract_between_core_and_features_has_no_exception():
     assert contract["exhaustive"]
     assert not {"ignore_imports", "exhaustive_ignores"} & contract.keys()
     assert not LINTER["exclude_type_checking_imports"]
+    assert [row for row in contract["layers"] if ":" in row] == []  # its members could import each other
+
+
+def test_table_of_the_packages_has_the_order_of_the_contract():
+    (contract,) = (one for one in LINTER["contracts"] if one.get("containers") == ["swarm_agent"])
+    table = PAGE.split("## The core and the features")[1].split("###")[0]
+    packages = [name for row in contract["layers"] for name in row.split(" | ") if name != "version"]
+    assert re.findall(r"^\| `(\w+)", table, re.MULTILINE) == packages
 
 
 def test_other_contracts_ignore_only_imports_for_annotations():

@@ -2,8 +2,8 @@
 
 A new slot gets the first of these numbers that is free:
 
-1. If the service has no slots at all, those whose data was in use last (``SlotRule``).
-2. Those of idle slots, whose tasks had ended when a client started the service.
+1. Those of idle slots, whose tasks had ended when a client started the service.
+2. Those whose data was still in use when the service was removed or scaled to 0 (``SlotRule``).
 3. The lowest number, or the next one above all others if a ``SlotRule`` keeps the slots in order.
 
 ``surplus`` chooses the slots to remove.
@@ -28,7 +28,10 @@ from swarm_agent.core.objects.stored.records import Service
 
 
 def scale(tx: Transaction, service: Service, index: SlotIndex) -> Steps:
-    """Create the missing slots, or remove the surplus ones."""
+    """Create the missing slots, or remove the surplus ones.
+
+    A pass may end at any ``yield``. A later pass then calls this function again, from its beginning.
+    """
     slots = _SlotNumbers(service, index)
     missing = defaults.replicas(service.spec) - slots.count
     if missing > 0:
@@ -84,8 +87,8 @@ def _add_slots(tx: Transaction, service: Service, index: SlotIndex, slots: _Slot
 
 def _list_free_numbers(tx: Transaction, service: Service, slots: _SlotNumbers) -> Iterator[int]:
     rules = tx.extensions.slot_rules
-    with_data = [] if slots.count else [slot for rule in rules for slot in rule.list_used(tx.view, service)]
-    reused = dict.fromkeys([*with_data, *slots.idle])
+    with_data = (slot for rule in rules for slot in rule.list_used(tx.view, service))
+    reused = dict.fromkeys([*slots.idle, *with_data])
     first = slots.find_highest() + 1 if any(rule.keeps_order(service) for rule in rules) else 1
     others = itertools.filterfalse(reused.__contains__, itertools.count(first))
     return filter(slots.is_free, itertools.chain(reused, others))

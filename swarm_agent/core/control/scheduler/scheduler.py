@@ -130,7 +130,8 @@ def _place_bound(tx: Transaction, task: Task, needs: _Needs, avoid: str) -> bool
     if not (needs.binders or task.preset):
         return False
     request = _build_request(tx, task, needs, avoid)
-    node, reasons = next(filter(any, (rule.bind(tx, request) for rule in needs.binders)), TaskBinding())
+    bindings = (rule.bind(tx, request) for rule in needs.binders)
+    node, reasons = next((one for one in bindings if one.node or one.wait), TaskBinding())
     if reasons:
         tx.memory.awaited_services.update(() if task.preset else request.preferences.with_hard)
         pending.mark(tx, task, reasons)

@@ -4,16 +4,16 @@ from collections import Counter
 
 import pytest
 
-from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, Placement, Preference, SpreadOver
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 
 
-def build_cluster(*places):
+def build_cluster(*places, level=features.FIRST):
     """Each place is a node's zone and, optionally, its rack."""
-    cluster = ModelCluster()
+    cluster = ModelCluster(level=level)
     for number, place in enumerate(places):
         cluster.add_node(f"n{number}", labels={"zone": place[0], "rack": place[1:]})
     return cluster
@@ -89,3 +89,24 @@ def test_slots_with_kept_volumes_go_from_the_top_whatever_the_zones():
         cluster.update(service_id, spread(replicas, container_spec=container))
         cluster.settle()
     assert sorted((task.slot, task.node_id) for task in cluster.running(service_id)) == [(1, "n0"), (2, "n0")]
+
+
+@pytest.mark.parametrize("max_writes", [1, 200])
+def test_slots_return_to_their_data_however_many_passes_that_takes(max_writes):
+    mount = Mount(type="volume", source="data-{{.Task.Slot}}", target="/data")
+    container = ContainerSpec(image="web:1", mounts=(mount,))
+    cluster = build_cluster("a", level=features.LEVEL_14)
+    cluster.keeps_volumes, cluster.controllers.most = True, max_writes
+    service_id = cluster.create(a_spec(4, container_spec=container))
+    cluster.settle()
+    cluster.add_node("late")
+
+    def scale_to(replicas):
+        cluster.update(service_id, a_spec(replicas, container_spec=container))
+        cluster.settle()
+        return sorted(task.slot for task in cluster.running(service_id))
+
+    scale_to(8)
+    assert scale_to(4) == [1, 2, 5, 6]
+    scale_to(0)
+    assert scale_to(4) == [1, 2, 5, 6]

@@ -568,7 +568,7 @@ class FakeEngine:
             self._emit(container, "die")
             return Answer(204, (), b"")
         run = container.run
-        stop_s = self.images[_tagged(container.body["Image"])].stop_s
+        stop_s = self.images.get(_tagged(container.body["Image"]), Program()).stop_s  # it may be untagged
         number = int(parse_signal(container.body.get("StopSignal") or ""))
         self._tell("container", "kill", container.id, container.labels | {"signal": str(number)})
         container.engine_signals += 1

@@ -248,7 +248,7 @@ def test_change_of_a_service_starts_a_rebalance_only_with_a_new_policy(cluster):
     controller = RebalancePolicyController(cluster.store, cluster.controllers.memory)
 
     def is_queued_by(policy, delay):
-        old = cluster.service(web)
+        old, policy = cluster.service(web), policy.encode().decode()  # a new object, as from a request
         cluster.update(
             web, a_spec(1, labels={"swarm-agent.rebalance": policy, "swarm-agent.restart.max-delay": delay})
         )

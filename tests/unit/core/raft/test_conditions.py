@@ -434,7 +434,14 @@ def test_entries_after_the_stable_index_stay_unstable_when_later_ones_are_replac
 
 @pytest.mark.parametrize(
     ("asked", "hint"),
-    [((9, 9), (7, 4)), ((7, 2), (6, 2)), ((7, 1), (4, 1)), ((4, 3), (4, 1)), ((3, 3), (3, 3))],
+    [
+        ((9, 9), (7, 4)),
+        ((7, 2), (6, 2)),
+        ((7, 1), (4, 1)),
+        ((7, 0), (4, 1)),
+        ((4, 3), (4, 1)),
+        ((3, 3), (3, 3)),
+    ],
 )
 def test_hint_is_the_last_entry_that_may_match(asked, hint):
     assert EntryLog(4, 1, make_entries(5, 2, 2, 4)).agreement_hint(*asked) == hint

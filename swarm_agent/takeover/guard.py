@@ -49,8 +49,8 @@ def check_journal_unused(view: View, removal: SecretRemoval) -> None:
     ):
         raise FailedPrecondition(
             f"config {handover.MIGRATION} records a migration from Docker Swarm: swarmctl migrate finish "
-            "removes it. To abandon the migration, run swarmctl migrate back --all, and remove the imported "
-            "services first"
+            "removes it. To abandon the migration, run swarmctl migrate back --all, and then remove the "
+            "imported services and this config"
         )
 
 

@@ -131,7 +131,7 @@ class AddressTracker:
         return not losses
 
     async def _follow(self, loss: AddressLoss, devices: Mapping[str, str]) -> None:
-        log.warning("the address of this host has changed from %s to %s: following it", loss.old, loss.new)
+        log.warning("this host's address has changed from %s to %s; using the new one", loss.old, loss.new)
         membership = self._node_files.membership
         fields = ("advertise_host", "data_addr", "listen_host")
         changes: dict[str, object] = {

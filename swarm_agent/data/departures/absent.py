@@ -212,7 +212,7 @@ class _AbsentNode(LeavingDraft):
             return False
         if invalid_node(self._node):
             self._waiting.append(
-                f"the project's files in {volume.name} have not been copied to a node that stays yet"
+                f"the project's files in {volume.name} have not yet been copied to a remaining node"
             )
         return True
 

@@ -300,7 +300,7 @@ def _describe(view: View, record: HostPath) -> str:
     if errors:
         return errors
     if not record.seen:
-        return f"{subject} exists on no available node: attach its disk, restore it or create it on a node"
+        return f"no available node has {subject}: attach its disk, restore it or create it on a node"
     vanished = [name for id_, name in record.seen.items() if id_ in record.absent]
     if vanished:
         where = ", ".join(sorted(vanished)[:MAX_NAMED])

@@ -1,10 +1,12 @@
 """``swarmctl help`` prints sections of the installed manual."""
 
 import re
+import sys
 
 import pytest
 
 from swarm_agent.cli import main
+from swarm_agent.cli.manual import print_topic
 from swarm_agent.core.objects.causes.manual_sections import SECTIONS
 from swarm_agent.diagnostics import manual
 
@@ -71,6 +73,24 @@ def test_every_code_has_a_text_without_markup():
         spans = [s for one in blocks if one.kind != "code" for row in one.rows for cell in row for s in cell]
         assert len(blocks) > 1, code
         assert [s.text for s in spans if s.kind != "code" and re.search(r"\]\(|\*\*|`", s.text)] == [], code
+
+
+@pytest.mark.parametrize("width", [20, 80])
+def test_commands_stay_whole_at_any_width(capsys, monkeypatch, width):
+    monkeypatch.setenv("COLUMNS", str(width))
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    for code in {section: code for code, section in SECTIONS.items()}.values():
+        print_topic([code])
+        text = capsys.readouterr().out
+        lines = text.splitlines()
+        prose = (line for line in lines[1:] if re.fullmatch(r"[A-Z][a-z ,.]+", line))
+        assert all(len(line) <= width for line in prose), code
+        for block in manual.read_topic(code):
+            for span in (span for row in block.rows for cell in row for span in cell):
+                if block.kind == "code":
+                    assert {f"    {line}" for line in span.text.splitlines() if line} <= set(lines)
+                elif span.kind == "code":
+                    assert f"`{span.text}`" in text
 
 
 def test_code_needs_no_swarm_and_its_links_can_be_followed(capsys):

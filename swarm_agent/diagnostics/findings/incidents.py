@@ -3,6 +3,7 @@
 1. A host's finding takes those that it has caused.
 2. Otherwise, the findings of one code about the volumes of a group become one.
 3. The missing tasks and routes of a service belong to the incident of its unavailable volume.
+4. An outage takes the failures of the services that need what is down (``dependents``).
 
 An incident is described when it is read, so its periods are current. Scripts, metrics, mutes and
 notifications keep the single findings.
@@ -15,8 +16,9 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects.findings import Finding, Severity
+from swarm_agent.core.objects.findings import CRITICAL, SEVERITIES, Finding, Severity
 from swarm_agent.core.objects.labels.http_routes import list_urls
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
@@ -30,7 +32,7 @@ from swarm_agent.data.findings import failovers, managed_volumes
 from swarm_agent.data.findings.failovers import DueFailover, format_period
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.operations import advice
-from swarm_agent.diagnostics.findings import down_nodes
+from swarm_agent.diagnostics.findings import dependents, down_nodes
 from swarm_agent.stacks.deployments.service_state import ServiceState, classify_service
 from swarm_agent.status.redaction import redact
 from swarm_agent.status.slots import StateReason
@@ -40,7 +42,7 @@ _UNAVAILABLE, _DIVERGED = "VOLUME_UNAVAILABLE", "VOLUME_COPY_DIVERGED"
 _GROUP_CODES = (_UNAVAILABLE, _DIVERGED, "VOLUME_DRAIN_BLOCKED")
 _BACKUP_CODES = ("VOLUME_BACKUP_FAILED", "VOLUME_BACKUP_OVERDUE", "VOLUME_BACKUP_MISSING")
 _OUTAGE_CODES = ("SERVICE_SHORT", "ROUTE_UNAVAILABLE")
-_STARTS = (StateReason.STARTING, StateReason.NOT_LISTENING, StateReason.DEPENDENCY, StateReason.NODE_LOST)
+_STARTS = (StateReason.STARTING, StateReason.NOT_LISTENING, StateReason.NODE_LOST)
 
 Lines = dict[str, list[str]]
 
@@ -67,7 +69,8 @@ def list_incidents(view: View, findings: Sequence[Finding], now: int) -> Iterato
     members: defaultdict[str, list[Finding]] = defaultdict(list)
     for one in findings:
         members[causes.get(one.key, one.key)].append(one)
-    narrator = _Narrator(view, now)
+    alone = [one for one in findings if one.code in dependents.CODES and one.key not in causes]
+    narrator = _Narrator(view, now, alone)
     for key, found in members.items():
         if incident := narrator.describe(by_key[key], found):
             yield incident
@@ -108,16 +111,28 @@ def _join(names: Sequence[str]) -> str:
     return " and ".join(names) if len(names) == 2 else join_names(names)
 
 
-def _format_down(services: Sequence[Service]) -> list[str]:
-    """Return a row for each stack, with its services that are down and their URLs."""
-    stacks: defaultdict[str, list[Service]] = defaultdict(list)
-    for service in services:
-        stacks[service.spec.labels.get(STACK_LABEL, "")].append(service)
+def _format_down(view: View, services: Sequence[Service], indirect: Sequence[Finding]) -> list[str]:
+    """Return a row for each stack, with its services that are down and the URLs that clients cannot use."""
+    down = {one.id: one for one in services}
+    urls: defaultdict[str, list[str]] = defaultdict(list)
+    for one in indirect:
+        if (service := dependents.find_service(view, one)) is None:
+            continue
+        if one.code == dependents.FAILING:  # its other routes may work
+            failing = (url for url in list_urls(service.spec.labels) if url in one.what.split())
+            urls[service.spec.labels.get(STACK_LABEL, "")] += failing
+        elif one.severity == CRITICAL:
+            down[service.id] = service
+    names: defaultdict[str, list[str]] = defaultdict(list)
+    for service in sorted(down.values(), key=lambda one: one.spec.name or ""):
+        stack = service.spec.labels.get(STACK_LABEL, "")
+        names[stack].append((service.spec.name or "").removeprefix(f"{stack}_"))
+        urls[stack] += list_urls(service.spec.labels)
     rows = []
-    for stack, own in sorted(stacks.items()):
-        names = join_names((one.spec.name or "").removeprefix(f"{stack}_") for one in own)
-        urls = join_names(dict.fromkeys(url for one in own for url in list_urls(one.spec.labels)), 2)
-        rows.append(f"{stack and f'{stack}: '}{names}{urls and f' ({urls})'}")
+    for stack, own in sorted(urls.items()):
+        listed, sites = join_names(names[stack]), join_names(dict.fromkeys(own), 2)
+        text = f"{listed} ({sites})" if listed and sites else listed or sites
+        rows.append(f"{stack and f'{stack}: '}{text}")
     return rows or ["no service because of this"]
 
 
@@ -135,13 +150,15 @@ def _format_others(found: Sequence[Finding]) -> list[str]:
 class _Narrator:
     """Describes incidents. It classifies each service once, however many hosts are down."""
 
-    def __init__(self, view: View, now: int) -> None:
-        self._view, self._now = view, now
+    def __init__(self, view: View, now: int, alone: list[Finding]) -> None:
+        """``alone``: findings without a cause. The first outage that explains one takes it."""
+        self._view, self._now, self._alone = view, now, alone
         self._states: dict[str, ServiceState] = {}
 
     def describe(self, cause: Finding, found: list[Finding]) -> Incident | None:
         volumes = [volume for one in found if one.code == cause.code and (volume := self._get(one))]
         down: Sequence[Service] = ()
+        indirect: list[Finding] = []
         if cause.code == _DIVERGED and volumes:
             title, lines = self._describe_copies(cause, volumes)
         elif len(found) == 1 and cause.code not in ("NODE_DOWN", _UNAVAILABLE):
@@ -153,10 +170,20 @@ class _Narrator:
             lost = [volume for one in found if one.code == _UNAVAILABLE and (volume := self._get(one))]
             lost = [one for one in lost if one.lost_at or one.broken_at]  # not if its tasks fail to start
             down = self._list_down(cause, found, lost)
-            title, lines = self._format_title(cause, lost), self._describe_outage(cause, found, lost, down)
+            indirect = self._take_consequences(cause, down)
+            title = self._format_title(cause, lost)
+            lines = self._describe_outage(cause, found, lost, down, indirect)
+        found = [*found, *indirect]
+        severity = min((one.severity for one in found), key=SEVERITIES.index)
         shown = {label: _limit(rows) for label, rows in lines.items() if rows}
         keys, names = tuple(one.key for one in found), tuple(one.spec.name or "" for one in down)
-        return Incident(cause.key, cause.code, found[0].severity, title, shown, keys, names)
+        return Incident(cause.key, cause.code, severity, title, shown, keys, names)
+
+    def _take_consequences(self, cause: Finding, down: Sequence[Service]) -> list[Finding]:
+        taken = dependents.select_consequences(self._view, self._alone, down, cause.since, self._now)
+        keys = {one.key for one in taken}
+        self._alone = [one for one in self._alone if one.key not in keys]
+        return taken
 
     def _get(self, one: Finding) -> ManagedVolume | None:
         return _get_volume(self._view, one)
@@ -191,7 +218,12 @@ class _Narrator:
         return f"{cause.node}: {cause.what}"
 
     def _describe_outage(
-        self, cause: Finding, found: list[Finding], lost: list[ManagedVolume], down: Sequence[Service]
+        self,
+        cause: Finding,
+        found: list[Finding],
+        lost: list[ManagedVolume],
+        down: Sequence[Service],
+        indirect: list[Finding],
     ) -> Lines:
         view, now = self._view, self._now
         groups: defaultdict[str, list[ManagedVolume]] = defaultdict(list)
@@ -215,18 +247,27 @@ class _Narrator:
         steps += [f"the tasks of {_join(bound)} wait for their data, and do not fail over"] if bound else []
         steps += [f"no other node can run {_join(unfit)}"] if unfit else []
         steps += [f"new tasks of {join_names(starting)} are starting"] if starting else []
+        steps += self._format_waits([one for one in down if one.id not in users])
         names = {one.spec.name for one in down}
-        others = (one for one in found if one is not cause and not (lost and one.code == _UNAVAILABLE))
+        others = [one for one in found if one is not cause and not (lost and one.code == _UNAVAILABLE)]
+        others = [one for one in others if one.code not in _OUTAGE_CODES or one.service not in names]
+        others += (one for one in indirect if one.code != dependents.UNAVAILABLE)
         remedies = self._list_remedies(cause, list(stuck.values()), is_due=bool(due) and not pending)
         return {
             "Cause": [self._locate(lost[0])] if cause.code == _UNAVAILABLE and lost else [],
-            "Down": _format_down(down),
+            "Down": _format_down(view, down, indirect),
             "Next": steps,
-            "Also": _format_others(
-                [o for o in others if o.code not in _OUTAGE_CODES or o.service not in names]
-            ),
+            "Also": _format_others(others),
             "To do": remedies + [f"to see why it waits: swarmctl why {name}" for name in unfit[:1]],
         }
+
+    def _format_waits(self, services: Sequence[Service]) -> list[str]:
+        """Return what the services wait for whose new tasks are held back by a dependency."""
+        return [
+            f"{one.spec.name} {dependencies.unmet(self._view, one)}"
+            for one in services
+            if any(slot.reason == StateReason.DEPENDENCY for slot in self._classify(one).slots)
+        ]
 
     def _locate(self, volume: ManagedVolume) -> str:
         if volume.lost_at:

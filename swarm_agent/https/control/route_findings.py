@@ -137,8 +137,7 @@ def _report_failing(url: str, name: str, reports: list[tuple[str, str]]) -> Find
         f"nearly all requests to {url} through {hosts} fail: {PROXY_ERRORS if by_proxy else TASK_ERRORS}",
         severity=CRITICAL if by_proxy else WARNING,
         service=name,
-        fix=f"docker service logs {name} shows the program's errors"
-        + (f"; {PROTOCOL_FIX}" if by_proxy else ""),
+        fix=f"swarmctl logs {name} shows the program's errors" + (f"; {PROTOCOL_FIX}" if by_proxy else ""),
     )
 
 

@@ -7,14 +7,18 @@ import re
 
 import pytest
 
+from swarm_agent.core.objects.examination import TASK_ERRORS, Trouble
 from swarm_agent.core.objects.labels.http_routes import PROXY_LABEL
 from swarm_agent.core.objects.labels.volume_options import PREFIX
+from swarm_agent.https.node.part import NodeRoutes
+from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 from tests.lib.sim_site import describe
 
 SHOP = ["shop_data", "shop_uploads"]
 SOON = {f"{PREFIX}failover.grace-period": "15s"}
 ROUTE = {"hosts": "shop.example.com", "port": "80", "certificate": "private"}
+WITH_DATA = {"x-swarm-defaults": "recommended", "x-swarm-standbys": 1, "volumes": {"data": {}}}
 
 
 def deploy(project, stack, labels=SOON, standbys=1):
@@ -125,6 +129,99 @@ def test_power_cut_under_two_stacks_reads_as_one_story(tmp_path):
         for command in ("ps", "stack history"):
             piped = project.succeed(command)
             assert ("failed over" in piped.out, "failed over" in piped.err) == (False, True)
+
+
+def choose_front(project, owner):
+    """Return a host that survives, on which the services of ``describe_front`` run."""
+    front = next(host for name, host in project.cluster.hosts.items() if name != owner)
+    project.swarm.sim.run(project.cluster.set_node(front.name, Labels={PROXY_LABEL: "true", "front": "1"}))
+    return front
+
+
+def describe_front(host, **more):
+    labels = {f"swarm-agent.http.{key}": value for key, value in (ROUTE | {"hosts": host}).items()}
+    return describe(deploy={"labels": labels, "placement": {"constraints": ["node.labels.front==1"]}}, **more)
+
+
+def fail_routes(project, host, *names):
+    ids = (project.call("GET", f"/services/{name}")["ID"] for name in names)
+    failing = host.process.daemon.member.parts.get(NodeRoutes).proxy.failing
+    failing.troubles = tuple(Trouble(code="ROUTE_FAILING", entry=one, what=TASK_ERRORS) for one in ids)
+
+
+def list_folded(project):
+    """Return the codes and services of the findings under NODE_DOWN, and of those outside it."""
+    report = json.loads(project.run("doctor --json").out)
+    keys = {key for one in report["Incidents"] if one["Code"] == "NODE_DOWN" for key in one["Findings"]}
+    found = [one for one in report["Findings"] if one["Code"].startswith(("ROUTE_", "SERVICE_"))]
+    return [
+        {(one["Code"], one["Service"]) for one in found if (one["Key"] in keys) == is_folded}
+        for is_folded in (True, False)
+    ]
+
+
+def test_failures_of_dependents_fold_under_the_outage_while_it_lasts(tmp_path):
+    with open_site(tmp_path, stacks=()) as (project, owner):
+        front = choose_front(project, owner)
+        shop = {
+            "db": describe("data:/d"),
+            "web": describe_front("shop.test"),
+            "old": describe_front("old.test"),
+        }
+        project.up(shop | {"api": describe_front("api.test", image="web:2")}, **WITH_DATA)
+        project.up({"web": describe_front("blog.test")}, name="blog")
+        project.sleep(10)
+        project.succeed(f"volume move shop_data {owner}")
+        fail_routes(project, front, "shop_old")
+        project.sleep(70)
+
+        cut_power(project, owner, 1)
+        front.engine.images["web:2"] = front.engine.registry["web:2"] = Program(runs_s=0.5, exit_code=3)
+        (api,) = (one for one in front.engine.running() if one.name.startswith("shop_api"))
+        project.act(front.engine.fail, api)
+        project.sleep(20)
+        fail_routes(project, front, "shop_old", "shop_web", "blog_web")
+        project.sleep(40)
+        folded, alone = list_folded(project)
+        assert alone == {("ROUTE_FAILING", "shop_old"), ("ROUTE_FAILING", "blog_web")}
+        assert folded >= {("ROUTE_FAILING", "shop_web"), ("SERVICE_SHORT", "shop_api")}
+
+        fail_routes(project, front, "shop_web")
+        project.sleep(15)
+        lines, text = read_screen(project, "doctor")
+        assert len(lines) <= 25
+        assert "Down: shop: api, db (https://shop.test, https://api.test) Next:" in text
+        for visible in ("(ROUTE_FAILING)", "(SERVICE_SHORT)", "1 problem,"):
+            assert visible in text
+        assert read_page(project)[1] == ["critical"]
+
+        project.sleep(100)
+        assert list_folded(project)[1] >= {("ROUTE_FAILING", "shop_web"), ("SERVICE_SHORT", "shop_api")}
+
+
+def test_declared_dependents_wait_for_the_database_and_fold_across_stacks(tmp_path):
+    with open_site(tmp_path, stacks=()) as (project, owner):
+        front = choose_front(project, owner)
+        db = describe("data:/d", healthcheck={"test": ["CMD", "true"]})
+        api = describe(depends_on={"db": {"condition": "service_healthy"}})
+        api["deploy"] = {"placement": {"constraints": ["node.labels.front!=1"]}}
+        (third,) = set(project.cluster.hosts) - {owner, front.name}
+        project.swarm.sim.run(project.cluster.set_node(third, Availability="pause"))
+        project.up({"db": db, "api": api}, **WITH_DATA)
+        project.swarm.sim.run(project.cluster.set_node(third, Availability="active"))
+        web = describe_front("blog.test")
+        web["deploy"]["labels"]["swarm-agent.depends-on"] = "shop_api"
+        project.up({"web": web}, name="blog")
+        project.succeed(f"volume move shop_data {owner}")
+        project.sleep(60)
+
+        cut_power(project, owner, 20)
+        fail_routes(project, front, "blog_web")
+        project.sleep(25)
+        text = read_screen(project, "doctor")[1]
+        assert "Down: blog: https://blog.test shop: api, db Next:" in text
+        assert "shop_api waits for service shop_db to be healthy" in text
+        assert "starting" not in text
 
 
 def test_advice_discards_the_kept_copy_of_the_whole_group(tmp_path):

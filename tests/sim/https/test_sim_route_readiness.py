@@ -188,7 +188,7 @@ def test_failing_route_names_the_source_of_its_errors(source, severity):
         (found,) = await find(c, "ROUTE_FAILING")
         assert (found.severity, found.service) == (severity, "web")
         assert found.what == f"nearly all requests to https://shop.internal through m1 fail: {source}"
-        assert found.do.startswith("docker service logs web")
+        assert found.do.startswith("swarmctl logs web")
         assert ("swarm-agent.http.protocol" in found.do) == (source == PROXY_ERRORS)
 
     play(story)

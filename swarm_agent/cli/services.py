@@ -21,11 +21,13 @@ from swarm_agent.cli.progress import (
     wait_until_empty,
 )
 from swarm_agent.cli.tasks import find_tasks
-from swarm_agent.cli.terminal import escape_controls, print_table, wrap
+from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
 from swarm_agent.cli.watching import add_wait, patience
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import hidden_values
 from swarm_agent.core.objects.spec.compose_words import format_variables
+
+_LONG_REASON = 80  # characters
 
 
 # --- plan ----------------------------------------------------------------------------------------------------------------
@@ -131,7 +133,18 @@ def why(path: str, arguments: argparse.Namespace) -> None:
     if arguments.json:
         print(json.dumps(answer, indent=2))
         return
-    print(wrap("\n".join(explained(answer)), "  "))
+    text = "\n".join(explained(answer))
+    print(wrap(_shorten_repeats(text, answer) if is_terminal() else text, "  "))
+
+
+def _shorten_repeats(text: str, answer: Json) -> str:
+    """Keep the explanation of each reason once. Its repetitions end after the fact that it explains."""
+    reasons = (reason["Text"] for task in answer["Tasks"] for reason in task.get("Reasons") or ())
+    for reason in dict.fromkeys(reasons):
+        before, first, rest = text.partition(reason)
+        if len(reason) > _LONG_REASON:
+            text = before + first + rest.replace(reason, reason.partition(": ")[0])
+    return text
 
 
 def explained(answer: Json) -> list[str]:

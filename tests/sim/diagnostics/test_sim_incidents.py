@@ -104,6 +104,10 @@ def test_power_cut_under_two_stacks_reads_as_one_story(tmp_path):
         assert page.count("fails over to") == len(promises)
         assert read_screen(project, "ps")[1].count("fails over") == 1
 
+        why = read_screen(project, "why shop_db")[1]
+        assert why.count("it fails over automatically") == why.count("swarmctl volume failover") == 1
+        assert f'volume: volume "shop_data" is on node {owner}, which is down' in why
+
         # Scripts still get a finding for each volume, and three lines for each finding.
         found = json.loads(project.run("doctor --json").out)["Findings"]
         lost = sorted(one["Entry"] for one in found if one["Code"] == "VOLUME_UNAVAILABLE")

@@ -92,6 +92,8 @@ def _try_tasks(path: str, service: str, port: int, request: Callable[[str], _T])
             return request(f"/swarm-agent/tasks/{task['ID']}/forward?port={port}")
         except Failed as err:
             failures.append(err)
+    if failures and running[0]["DesiredState"] != "running":  # as on a node that is down
+        failures[0].args = (f"{service} is down: see swarmctl why {service} ({failures[0]})",)
     raise failures[0] if failures else Failed(f"no task of {service} is running: see swarmctl why {service}")
 
 

@@ -104,7 +104,7 @@ class Manager:
         self.keys = KeyManager(self.store, keys, renew, environment.certificates.entropy)
         self.leader = LeaderClient(replica, identity, environment.rpc, issuer, execute)
         self.logs = LogBroker(settings.rpc_addr, new_id, self.leader.ask_node)
-        self.tunnels = NodeTunnels(settings.rpc_addr, new_id, self.leader.ask_node)
+        self.tunnels = NodeTunnels(settings.rpc_addr, new_id, self.leader.ask_node, self._get_node_name)
         self._handlers = RpcHandlers(replica, issuer, self.logs, self.tunnels, execute)
         self.parts: Parts[object] = Parts()
         for create in extensions.parts:
@@ -172,6 +172,10 @@ class Manager:
         except BaseException:
             await self.stop()
             raise
+
+    def _get_node_name(self, node_id: str) -> str:
+        node = self.store.nodes.get(node_id)
+        return (node and node.description.hostname) or node_id
 
     async def _begin_work(
         self,

@@ -37,9 +37,12 @@ class _Request:
 
 
 class NodeTunnels:
-    """``addr``: the RPC address of this manager."""
+    """``addr``: the RPC address of this manager. ``get_name``: returns a node's name for its id."""
 
-    def __init__(self, addr: str, new_id: Callable[[], str], ask: Ask) -> None:
+    def __init__(
+        self, addr: str, new_id: Callable[[], str], ask: Ask, get_name: Callable[[str], str] = str
+    ) -> None:
+        self._get_name = get_name
         self._addr = addr
         self._new_id = new_id
         self._ask = ask
@@ -64,10 +67,10 @@ class NodeTunnels:
         return theirs
 
     async def _connected(self, request: _Request, wanted: TunnelWanted) -> None:
-        node = f"node {request.node_id}"
+        node = f"node {self._get_name(request.node_id)}"
         if not await self._ask(request.node_id, wanted):
             raise Unavailable(
-                f"{node} has no session with the leader: docker node ls shows its state"
+                f"{node} is unreachable, because it has no session with the leader. See swarmctl doctor"
             ).with_cause(Cause.NO_LEADER)
         try:
             async with slowness.timeout(OPEN_S):

@@ -133,6 +133,19 @@ def test_refusals_name_their_cause(tmp_path):
     play(tmp_path, story)
 
 
+@pytest.mark.parametrize(("desired", "is_down"), [("shutdown", True), ("running", False)])
+def test_service_whose_last_task_is_on_a_lost_node_is_called_down(monkeypatch, desired, is_down):
+    task = {"ID": "t1", "Status": {"State": "running"}, "DesiredState": desired}
+    monkeypatch.setattr(port_forward, "find_tasks", lambda *_: [task])
+
+    def refuse(target):
+        raise port_forward.Failed("node host2 is unreachable")
+
+    with pytest.raises(port_forward.Failed, match="node host2 is unreachable") as raised:
+        port_forward._try_tasks("", "db", 5432, refuse)
+    assert str(raised.value).startswith("db is down: see swarmctl why db") == is_down
+
+
 def test_older_manager_is_named(tmp_path, monkeypatch, capsys):
     """It passes the unknown route to its engine."""
     task = {"ID": "t1/unknown", "Status": {"State": "running"}, "DesiredState": "running"}

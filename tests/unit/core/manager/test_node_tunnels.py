@@ -152,8 +152,11 @@ def test_why_there_is_no_connection(tmp_path: Path) -> None:
         ):
             await home.tunnels.open("n2")
         home.reached = False
-        with pytest.raises(Unavailable, match="node n2 has no session with the leader"):
-            await home.tunnels.open("n2")
+        named = NodeTunnels("10.0.0.1:2378", lambda: "r1", home._ask, {"n2": "host2"}.get)
+        with pytest.raises(
+            Unavailable, match="node host2 is unreachable, because it has no session with the"
+        ):
+            await named.open("n2")
 
     play(tmp_path, echo, story)
 

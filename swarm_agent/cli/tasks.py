@@ -81,7 +81,12 @@ def find_tasks(path: str, wanted: str) -> list[Json]:
         found = [t for t in found if only in ("", str(t.get("Slot", "")), t.get("NodeID"), t["ID"])]
         if found:
             return sorted(found, key=lambda task: str(task["CreatedAt"]), reverse=True)
-    return [call(path, "GET", f"/tasks/{quote(wanted, safe='')}")]
+    try:
+        return [call(path, "GET", f"/tasks/{quote(wanted, safe='')}")]
+    except Failed as err:
+        if not service and str(err) == f"task {wanted} not found":
+            err.args = (f"service or {err}",)
+        raise
 
 
 # --- exec ------------------------------------------------------------------------------------------------------------------
@@ -320,6 +325,7 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
     is_stamped = arguments.timestamps or resumes or notes_start
     notes = _LogNotes(notes_start)
     options |= {"timestamps": 1} if is_stamped else {}
+    on_terminal = {1: sys.stdout.isatty(), 2: sys.stderr.isatty()}
 
     def read(response: http.client.HTTPResponse, cursor: LogCursor) -> Output:
         framed = response.getheader("Content-Type") == MULTIPLEXED
@@ -332,11 +338,14 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
             if is_logged := not text.startswith(_GAP_WARNING):
                 notes.show(stamp)
             is_tracked = resumes and is_logged
-            if not is_tracked or cursor.accept((details, stream), stamp.decode("latin-1"), time.monotonic()):
+            if not is_logged and on_terminal.get(stream):  # in a pipe, every line keeps its columns
+                yield stream, text.replace(b": lines are ", b": lines of %s are " % origins.name(details), 1)
+            elif not is_tracked or cursor.accept(
+                (details, stream), stamp.decode("latin-1"), time.monotonic()
+            ):
                 prefix = stamp + b" " if arguments.timestamps else b""
                 yield stream, prefix + origins.name(details) + b" | " + text
 
-    on_terminal = {1: sys.stdout.isatty(), 2: sys.stderr.isatty()}
     for stream, line in read_log(path, f"/{subject}/logs", options, read):
         _put(stream, _escape_line(line) if on_terminal.get(stream) else line)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
+from difflib import get_close_matches
 from http import HTTPStatus
 from pathlib import Path
 
@@ -79,7 +80,9 @@ def _offer_services(message: str, arguments: argparse.Namespace, path: str) -> l
     known = _list_services(path, stack)
     if all(name in known or name.rpartition(".")[0] in known for name in given):
         return []
-    names = ", ".join(one.removeprefix(f"{stack}_") for one in known)
+    short = [one.removeprefix(f"{stack}_") for one in known]
+    similar = get_close_matches(given[0].removeprefix(f"{stack}_"), short, 1)
+    names = ", ".join(short) + "".join(f" (did you mean {one}?)" for one in similar)
     notes = [f"the services of stack {stack} are {names}" if known else f"stack {stack} is not deployed"]
     if arguments.command in ("run", "cp"):
         notes.insert(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 import sys
 from collections.abc import Sequence
@@ -52,11 +53,15 @@ def list_project(path: str, arguments: argparse.Namespace) -> None:
     list_services(path, arguments, [] if names == [arguments.stack] else names, with_progress=False)
 
 
-def _select(services: list[Json], stack: str, names: Sequence[str]) -> list[Json]:
+def _select(path: str, services: list[Json], stack: str, names: Sequence[str]) -> list[Json]:
     known = {one["Name"].removeprefix(f"{stack}_"): one for one in services}
     wanted = [name if name in known else name.removeprefix(f"{stack}_") for name in names]
     if unknown := [name for name in wanted if name not in known]:
-        raise Failed(f"service {unknown[0]} not found: stack {stack} has {', '.join(known) or 'none'}")
+        text = f"service {unknown[0]} not found: stack {stack} has {', '.join(known) or 'none'}"
+        with contextlib.suppress(Failed):  # a second failure must not hide the first
+            if any(one["Name"] == unknown[0] for one in call(path, "GET", "/swarm-agent/stacks")):
+                text += f". For the stack {unknown[0]}, run swarmctl stack ps {unknown[0]}"
+        raise Failed(text)
     return [one for name, one in known.items() if name in wanted] if names else services
 
 
@@ -75,7 +80,7 @@ def list_services(
             "URLs": stack.get("URLs", {}).get(one["Name"], []),
             "Ports": ports.get(one["Name"], []),
         }
-        for one in _select(stack["Services"], arguments.stack, names)
+        for one in _select(path, stack["Services"], arguments.stack, names)
     ]
     if arguments.json:
         print(json.dumps(services, indent=2))

@@ -53,12 +53,28 @@ def test_commands_need_no_name(run):  # noqa: F811
         assert swarmctl("revisions", "web") == swarmctl("revisions", "shop_web")
         assert swarmctl("logs", "web.9") == "swarmctl: task shop_web.9 not found\nexit 2"
         for words in ("logs wbe", "exec wbe ls", "run wbe", "why wbe"):
-            assert "note: the services of stack shop are db, web\nswarmctl:" in swarmctl(*words.split())
+            assert "note: the services of stack shop are db, web (did you mean web?)\nswarmctl:" in swarmctl(
+                *words.split()
+            )
+        assert "swarmctl: service or task wbe not found" in swarmctl("logs", "wbe")
+        assert "did you mean" not in swarmctl("logs", "other")
         assert "service shop_web is not a job" in swarmctl("run", "web")
         assert "required: STACK" in swarmctl("stack", "rm")
         assert "stack blog not found" in swarmctl("stack", "logs", "blog")
         Path("swarmctl.toml").unlink()
         assert "name the stack" in swarmctl("stack", "ps")
+
+    run(story)
+
+
+def test_ps_points_to_another_stack(run):  # noqa: F811
+    def story(swarmctl, store):
+        Path("compose.yaml").write_text(COMPOSE)
+        swarmctl("stack", "deploy", "-d", "--resolve-image=never")
+        Path("blog.yaml").write_text("services: {web: {image: web}}")
+        swarmctl("stack", "deploy", "-d", "--resolve-image=never", "-c", "blog.yaml", "blog")
+        assert "has db, web. For the stack blog, run swarmctl stack ps blog\n" in swarmctl("ps", "blog")
+        assert "stack shop has db, web\n" in swarmctl("ps", "other")
 
     run(story)
 

@@ -1,0 +1,35 @@
+"""The manager's warning about missing lines is not shown as a task's output."""
+
+import argparse
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from swarm_agent.cli import tasks
+
+GAP = "warning: incomplete log stream: lines"
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "sent", "shown"),
+    [
+        (True, f"{GAP} of 6 tasks are delayed", f"{GAP} of 6 tasks are delayed"),
+        (True, f"{GAP} are missing", f"{GAP} of web.1@host1 are missing"),
+        (True, "warning: its own", "web.1@host1 | warning: its own"),
+        (False, f"{GAP} are missing", f"web.1@host1 | {GAP} are missing"),
+    ],
+)
+def test_warning_has_no_task_prefix_on_a_terminal(monkeypatch, capsys, is_terminal, sent, shown):
+    line = f"details {sent}\n".encode()
+    chunks = iter([tasks.HEAD.pack(2, len(line)) + line, b""])
+    headers = {"Content-Type": tasks.MULTIPLEXED}
+    response = SimpleNamespace(getheader=headers.get, read1=lambda _: next(chunks))
+    monkeypatch.setattr(tasks, "read_log", lambda path, target, options, read: read(response, None))
+    monkeypatch.setattr(tasks._Origins, "find_subject", lambda *_: "services/web")
+    monkeypatch.setattr(tasks._Origins, "name", lambda *_: b"web.1@host1")
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
+    parser = argparse.ArgumentParser()
+    tasks.add_log_options(parser)
+    tasks.logs("/nowhere", parser.parse_args(["--tail", "5"], argparse.Namespace(task=["web"])))
+    assert capsys.readouterr().err == f"{shown}\n"

@@ -84,8 +84,8 @@ def find_tasks(path: str, wanted: str) -> list[Json]:
     try:
         return [call(path, "GET", f"/tasks/{quote(wanted, safe='')}")]
     except Failed as err:
-        if not service and str(err) == f"task {wanted} not found":
-            err.args = (f"service or {err}",)
+        if not service and err.status == http.client.NOT_FOUND:
+            err.args = (f"service or task {wanted} not found",)
         raise
 
 

@@ -222,6 +222,10 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         raise Failed(groups.TOO_OLD)
     split = plan.get("Split")
     replacement.print_replacements(plan["Volumes"], is_copy=arguments.copy is not None)
+    others = ", ".join(one["Name"] for one in plan["Volumes"] if one["Name"] != arguments.volume)
+    if others and arguments.copy is not None and not arguments.group:
+        cause = f"a task uses {arguments.volume} together with {others}, so they are restored together"
+        print(f"note: {cause}", file=sys.stderr)
     replacement.print_warnings([*plan["Warnings"], *filter(None, [split])])
     has_asked = replacement.ask(arguments, plan["Volumes"], is_split=bool(split))
     if has_asked and (backup := plan["Volumes"][0].get("Backup")):

@@ -273,6 +273,20 @@ def test_command_that_splits_a_group_names_the_one_that_does_not(tmp_path):
 
 
 @pytest.mark.slow
+def test_restore_explains_why_it_replaces_a_second_volume(tmp_path):
+    with open_site(tmp_path, stacks=()) as (project, owner):
+        db = describe("data:/d", "uploads:/u", deploy={"labels": SOON})
+        project.up({"db": db}, **WITH_DATA | {"volumes": {"data": {}, "uploads": {}}})
+        project.sleep(10)
+        project.succeed(f"stack move shop {owner}")
+        project.sleep(20)
+        fail_over_and_return(project, owner)
+        line = f"volume restore shop_data --copy shop_data --node {owner} --dry-run"
+        assert "a task uses shop_data together with shop_uploads" in project.succeed(line).err
+        assert "a task uses" not in project.succeed(f"{line} --group").err
+
+
+@pytest.mark.slow
 def test_script_still_restores_one_volume_and_is_warned(tmp_path):
     with open_site(tmp_path, level=13) as (project, owner):
         fail_over_and_return(project, owner)

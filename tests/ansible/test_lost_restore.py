@@ -133,7 +133,7 @@ def test_giving_up_a_lost_cache_does_not_empty_the_restored_volume(swarm, deploy
     swarm.sleep(10)
     lost = lose_cache(swarm, site)
     code, output = swarmctl("restore", "--lost", "--force")
-    assert (code, f"{CACHE} was on {lost} and has no backup" in output) == (0, True)
+    assert (code, f"{CACHE} was on {lost} and is declared to need no backup" in output) == (0, True)
     swarm.sleep(5)
     owner = site.record().hostname
     (blank,) = {"w1", "w2", "w3"} - {lost, owner}

@@ -341,7 +341,7 @@ def test_a_node_that_may_run_one_is_not_removed() -> None:
         old = await running(c)
         node_id = old.node_id
         for state in ("ready", "down"):
-            with pytest.raises(ApiError, match=r"may still run the strict singleton db: .* 16 s") as caught:
+            with pytest.raises(ApiError, match=r"may still run the strict singleton db\. .* 16 s") as caught:
                 await c.api("DELETE", f"/nodes/{node_id}", query="force=1")
             assert caught.value.status == 400
             if state == "ready":

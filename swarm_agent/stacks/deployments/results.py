@@ -14,6 +14,9 @@ still watched when the next deployment has begun. For each service, the first ru
 
 A failure also applies to the earlier deployments in which the same release was not final. A success does not,
 because a later change of another service may have brought it about.
+
+A deployment also records the releases that it only *finds*, such as a change by hand to a service that it
+holds back. No client waits for these, so an undecided one notes whether it was running without a failure.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import route_errors
 from swarm_agent.core.control.names import meant
-from swarm_agent.core.control.orchestrator.restart import STABLE, ended_at, ran_long
+from swarm_agent.core.control.orchestrator.restart import STABLE, ended_at, has_failed, ran_long
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
@@ -81,6 +84,11 @@ def is_open(result: ServiceResult, now: int) -> bool:
 def may_recover(result: ServiceResult) -> bool:
     """Return whether later evidence would make the release a success."""
     return result.state == FAILED or result.lacks_evidence
+
+
+def was_found_running(result: ServiceResult) -> bool:
+    """Return whether a release that no deployment made was running when it was left undecided."""
+    return result.state == UNPROVEN and result.reason == StateReason.RUNNING
 
 
 def has_no_replicas(spec: ServiceSpec) -> bool:
@@ -139,9 +147,11 @@ def hand_over(view: View, stack: Stack, new: Deployment) -> tuple[Stack, Deploym
         is_kept = is_running and name in opened and name not in changed
         if is_kept:
             opened[name] = _inherit(result, deployed, new.services[name])
+        if service is not None and is_running and _is_undecided_find(stack, name, result):
+            closed[name] = _note_running(view, result, service, deployed)
         if result.state != PENDING:
             continue
-        closed[name] = replace(result, state=UNPROVEN, judged_at=new.at)
+        closed[name] = replace(closed.get(name, result), state=UNPROVEN, judged_at=new.at)
         if service is not None and not is_kept:
             awaited = list_awaited(stack.id, (one.spec for one in present.values()))
             if (verdict := explain_unfinished(view, service, awaited, result.since, new.at)).failure:
@@ -161,7 +171,26 @@ def _open(
         result = replace(result, replaces_worker=is_worker)
     if new.state == "running" and (verdict := explain_stranded(view, service, new.services[name])):
         return _fail(result, verdict, new.at)
-    return result
+    return result if name in list_changed(new) else _note_running(view, result, service, new.services[name])
+
+
+def _is_undecided_find(stack: Stack, name: str, result: ServiceResult) -> bool:
+    origin = (one for one in stack.deployments if one.number == result.deployment)
+    is_undecided = result.state == PENDING or result.lacks_evidence
+    return is_undecided and any(name not in list_changed(one) for one in origin)
+
+
+def _note_running(
+    view: View, result: ServiceResult, service: Service, deployed: DeployedService
+) -> ServiceResult:
+    """Note whether a found release has had a ready task, and neither an exit nor failing requests."""
+    revisions = history.list_revisions(view, service, deployed)
+    tasks = [task for task in view.tasks.by("service", service.id) if task.revision_id in revisions]
+    has_run = result.reason == StateReason.RUNNING or any(task.ready for task in tasks)
+    has_exited = any(has_failed(task) or task.status.state == TaskState.COMPLETE for task in tasks)
+    has_errors = service.route_errors is not None and service.route_errors.revision_id in revisions
+    is_running = has_run and not (has_exited or has_errors)
+    return replace(result, reason=StateReason.RUNNING.value if is_running else "")
 
 
 def _keeps_running(view: View, service: Service, deployed: DeployedService | None, now: int) -> bool:
@@ -231,6 +260,8 @@ def _judge_replaced(view: View, stack: Stack, name: str, service: Service | None
         return _fail(result, verdict, now)
     if not is_pending:
         return result
+    if service is not None and result.reason == StateReason.RUNNING:
+        result = _note_running(view, result, service, deployed)
     return replace(result, state=SUCCEEDED if has_no_replicas(deployed.spec) else UNPROVEN, judged_at=now)
 
 

@@ -2,7 +2,8 @@
 
 A deployment is *good* if all its services have succeeded. A one-time job of an earlier deployment does not
 count, because no rollback changes it. An unproven release counts only if a rollback could replace it by an
-earlier one that has worked, and if it is not still the present one. The default target is:
+earlier one that has worked, and if it is not still the present one. A change by hand that the deployment
+found running counts only once it has exited or failed. The default target is:
 
 1. the last good one, unless that would undo more than ``MAX_UNDONE`` deployments that have succeeded:
    a service that has been broken for long must not take all the others back with it;
@@ -33,7 +34,14 @@ from swarm_agent.core.objects.stored.records import Stack
 from swarm_agent.core.store import View
 from swarm_agent.stacks.deployments import history, inference
 from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once
-from swarm_agent.stacks.deployments.results import get_results, has_no_replicas, is_open, review
+from swarm_agent.stacks.deployments.results import (
+    get_results,
+    has_no_replicas,
+    is_open,
+    review,
+    was_found_running,
+)
+from swarm_agent.stacks.deployments.texts import list_changed
 
 MAX_UNDONE = 5
 
@@ -136,7 +144,10 @@ def list_protected(stack: Stack) -> list[Deployment]:
 def _is_proven(stack: Stack, deployment: Deployment) -> bool:
     """A success that was still watched when the latest deployment began may yet be taken back."""
     latest = stack.deployments[-1]
-    is_watched = any(is_open(result, latest.at) for result in get_results(deployment).values())
+    results = get_results(deployment).values()
+    if any(map(was_found_running, results)):
+        return False
+    is_watched = any(is_open(result, latest.at) for result in results)
     return not any(_list_doubtful(stack, deployment)) and (deployment is latest or not is_watched)
 
 
@@ -185,7 +196,8 @@ def _never_started(state: DeployedService) -> bool:
 def _list_doubtful(stack: Stack, deployment: Deployment) -> Iterator[tuple[str, DeployedService]]:
     """Yield the services that a rollback could restore, and whose stored result is no success."""
     states = deployment.services
-    doubtful = sorted(name for name, result in get_results(deployment).items() if result.state != SUCCEEDED)
+    results = get_results(deployment).items()
+    doubtful = sorted(name for name, one in results if one.state != SUCCEEDED and not was_found_running(one))
     awaited = list_awaited(stack.id, (one.spec for one in states.values())) if doubtful else set()
     for name in doubtful:
         if not (runs_once(states[name].spec, awaited) or _has_never_worked(stack, deployment, name)):
@@ -249,7 +261,8 @@ def _has_succeeded(deployment: Deployment) -> bool:
 
     Evidence is not needed, or a service that never runs would lift the limit of rule 1.
     """
-    own = (one for one in get_results(deployment).values() if one.deployment == deployment.number)
+    changed = list_changed(deployment)
+    own = (one for name, one in get_results(deployment).items() if name in changed)
     return not history.has_failed(deployment) and all(
         one.state == SUCCEEDED or one.lacks_evidence for one in own
     )

@@ -7,6 +7,8 @@ import msgspec
 import pytest
 
 from swarm_agent.stacks.api import stacks
+from tests.lib.deployments import judge
+from tests.lib.deployments.stories import Service, Story, edit
 from tests.lib.sim_project import open_project
 
 DEPLOY = "deploy --resolve-image never"
@@ -91,6 +93,20 @@ def test_automatic_rollback_changes_only_the_named_service(project):
     project.sleep(10)
     assert list_running(project) == {"web": "web:1 first", "db": "web:2 first"}
     assert project.list_containers("db") == held
+
+
+def test_rollback_keeps_a_partial_deployment_that_followed_a_change_by_hand():
+    edits = (
+        edit("add", "jobs", Service(image="other:1")),
+        edit("deploy"),
+        edit("docker-update", "jobs", "image", "app:1"),
+        edit("add", "agent", Service(place="nowhere")),  # its deployment ends at once
+        edit("deploy", "only=agent"),
+        edit("set", "jobs", "image", "crash:1"),
+        edit("deploy", "rollback-on-failure"),
+    )
+    last = judge.play(Story(edits), judge.WAYS[0])[-1]
+    assert last.services == {"jobs": Service(image="app:1"), "agent": Service(place="nowhere")}
 
 
 def test_watched_deployment_of_another_service_is_not_undone(project):

@@ -31,7 +31,7 @@ class ServiceResult(Part, frozen=True, kw_only=True):
     cause: str = ""  # a ``Cause``
     route: str = ""  # the URL whose requests fail; a success has it if the errors only warn
     # These describe a failure to clients:
-    reason: str = ""  # a ``StateReason``
+    reason: str = ""  # a ``StateReason``; also "running" for an undecided release that was found running
     message: str = ""
     task_id: str = ""
     # Feature level 13:

@@ -280,3 +280,52 @@ def test_automatic_rollback_goes_further_only_for_a_bad_release_that_it_would_re
     assert find_target(web="slow:99", api="web:2", guarded=True) == 1
     assert find_target(web="slow:99", api="web:3", guarded=True) == 1
     assert find_target(web="web:2", api="web:3") == 0
+
+
+def find_change_by_hand(shop, changed):
+    """Make a deployment 2 that succeeds at once, and leaves a recent change of ``web`` alone."""
+    shop.release(web="web:1")
+    shop.sleep(61)
+    shop.update("web", changed)
+    shop.sleep(1)
+    shop.deploy(web=changed, api=spec("web:1", replicas=0))
+
+
+@pytest.mark.parametrize("guarded", [False, True])
+@pytest.mark.parametrize("monitor", [1, 30])
+@pytest.mark.parametrize(("image", "target"), [("web:2", 2), ("slow:99", 1), ("crashes:2", 1)])
+def test_undecided_change_by_hand_spoils_a_deployment_unless_it_runs(shop, guarded, monitor, image, target):
+    find_change_by_hand(shop, spec(image, UpdateConfig={"Monitor": monitor * 10**9}))
+    shop.sleep(1)
+    shop.deploy(web="crashes:1", api=spec("web:1", replicas=0), guarded=guarded)
+    assert shop.get_result(index=1).state != "succeeded"
+    assert 1 in list_protected(shop)
+    returns_to = shop.store.stacks.get("shop").deployments[-1].returns_to
+    assert (returns_to or 2 if guarded else shop.preview()["To"]) == target
+
+
+@pytest.mark.parametrize(("image", "target"), [("web:2", 2), ("crashes:4", 1)])
+def test_found_change_that_is_replaced_by_hand_counts_unless_it_has_crashed(shop, image, target):
+    update = {"Monitor": 30 * 10**9, "FailureAction": "continue"}
+    find_change_by_hand(shop, spec(image, UpdateConfig=update))
+    shop.sleep(4)
+    shop.update("web", spec("web:3"))
+    shop.deploy(web="crashes:1", api=spec("web:1", replicas=0))
+    assert shop.preview()["To"] == target
+
+
+def test_later_failure_of_a_found_change_spoils_the_deployment_that_found_it(shop):
+    changed = spec("crashes:10", UpdateConfig={"Monitor": 30 * 10**9})
+    find_change_by_hand(shop, changed)
+    shop.deploy(web=changed, api="web:1")
+    shop.sleep(15)
+    assert shop.preview()["To"] == 1
+
+
+def test_deployment_that_found_a_broken_change_counts_towards_the_five(shop):
+    broken = spec("crashes:1", restart="none")
+    shop.release(web="web:0", api="web:0")
+    shop.update("api", broken)
+    for number in range(1, 8):
+        shop.release(web=f"web:{number}", api=broken)
+    assert shop.preview()["To"] == 7

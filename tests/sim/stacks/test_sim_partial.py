@@ -202,7 +202,7 @@ def test_wrong_requests_change_nothing(project):
         output = project.run(f"{DEPLOY} --only {options}")
         assert (bool(output.code), cause in output.err) == (True, True), output
     for options, cause in (
-        ({"only": ["wbe"]}, "they have db, web"),
+        ({"only": ["wbe"]}, "Their services are db, web"),
         ({"only": []}, "at least one service"),
         ({"only": ["web"], "prune": True}, "cannot be combined with prune"),
         ({"only": ["web"], "scale": {"db": 2}}, "names shop_db"),

@@ -37,6 +37,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volumes import TEMPLATED, has_copy, list_volume_keys
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.core.store.tables import remember
+from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners, returns, rules, standby_ranking, writes
 from swarm_agent.data.map import data_map, followers, managed, other_copies
@@ -344,9 +345,13 @@ def _format_restores(view: View, volume: ManagedVolume) -> str:
     return "; ".join((*remedies, f"to start empty, {last_resort}"))
 
 
+def _has_backup(view: View, volume: ManagedVolume) -> bool:
+    """Return whether a backup is known, under the volume's name or a former one."""
+    return volume.last_backup is not None or lookups.choose_source(view, volume.id) != volume.id
+
+
 def _is_saved(view: View, volume: ManagedVolume) -> bool:
-    has_former_backups = lookups.choose_source(view, volume.id) != volume.id
-    return bool(volume.last_backup or has_former_backups or _list_offered(view, volume))
+    return _has_backup(view, volume) or bool(_list_offered(view, volume))
 
 
 def describe_prerequisite(view: View, name: str) -> str:
@@ -385,6 +390,8 @@ def _format_lost_restore(view: View, volume: ManagedVolume) -> str:
     stack = stacks.pop() if len(stacks) == 1 else ""
     if not stack or any(_is_healthy(view, one) for one in group[1:]) or _has_newer_copy(view, stack, group):
         return text
+    if _list_unsaved(view, stack) - {one.id for one in group}:
+        return text
     run, force = _format_restore_fencing(view, group)
     command = text.removeprefix(f"{run} ")
     return f"{run} swarmctl stack restore {stack} --lost{force} (or, for this volume: {command})"
@@ -392,6 +399,28 @@ def _format_lost_restore(view: View, volume: ManagedVolume) -> str:
 
 def _list_stacks(view: View, name: str) -> set[str]:
     return {user.service.spec.labels.get(STACK_LABEL, "") for user in data_map.list_users(view, name)}
+
+
+@remember
+def _list_unsaved(view: View, stack: str) -> frozenset[str]:
+    """Return the stack's lost volumes that have no known backup, and are not declared to need none."""
+    users = (
+        one for service in view.services.by("stack", stack) for one in data_map.list_slots(view, service)
+    )
+    return frozenset(name for user in users for name in user.mounts if _is_unsaved(view, user, name))
+
+
+def _is_unsaved(view: View, user: VolumeUser, name: str) -> bool:
+    volume, mount = view.volumes.get(name), user.mounts[name]
+    if managed.find_backup(view, name):
+        if volume and _has_backup(view, volume):
+            return False
+    elif mount.read_only or backups.is_excluded(user.service, name, mount):
+        return False
+    if volume and volume.epoch:
+        return managed.is_lost(view, volume)
+    places = data_map.locate(view, name, data_map.PlaceEvidence.STORED)
+    return any(lost_node(view.nodes.get(node_id)) for node_id in places)
 
 
 def _has_newer_copy(view: View, stack: str, group: list[ManagedVolume]) -> bool:

@@ -74,6 +74,13 @@ def test_move_ends_a_back_off_that_began_during_its_hold():
 
 
 @pytest.mark.slow
+def test_advice_recovers_a_task_whose_new_volume_has_no_backup_yet():
+    events = (Event("deploy", "wal", is_hasty=True), Event("power_cut", ending="lost"))
+    verdict = judge.judge(DataStory(events, has_backups=True))
+    assert not verdict.broken, str(verdict)
+
+
+@pytest.mark.slow
 def test_failover_to_truncated_snapshots_is_detected(monkeypatch):
     store = SimStorage._store_snapshot
     monkeypatch.setattr(SimStorage, "_store_snapshot", lambda self, step, rows: store(self, step, rows[:1]))

@@ -152,6 +152,26 @@ def test_restore_of_the_stack_is_offered_only_if_no_volume_has_a_newer_copy(worl
 
 
 @pytest.mark.parametrize(
+    ("labels", "owner", "is_offered"),
+    [
+        pytest.param(BACKUP | SHOP, "n1", False, id="before its first backup"),
+        pytest.param(SHOP, "n1", False, id="without backups"),
+        pytest.param(SHOP | label("no-backup=b"), "n1", True, id="declared to need none"),
+        pytest.param(BACKUP | SHOP, "n2", True, id="not lost"),
+        pytest.param(BACKUP, "n1", True, id="outside the stack"),
+    ],
+)
+def test_restore_of_the_stack_is_offered_only_if_all_lost_data_has_a_backup(world, labels, owner, is_offered):
+    world.declare("db", "a", BACKUP | SHOP)
+    world.place("web", "b", owner, labels)
+    world.lose("n1")
+    world.record("a", "n1", lost_at=9, last_backup=VolumeBackup(id="b", at=5))
+    if labels.items() >= BACKUP.items():
+        world.record("b", owner, lost_at=9 * (owner == "n1"))
+    assert list_commands(world) == [*["stack restore shop --lost"] * is_offered, "volume restore a"]
+
+
+@pytest.mark.parametrize(
     ("owner", "copies", "commands"),
     [
         ("n1", (keep("n2", "b"),), ["volume restore a --copy a", "volume restore a"]),

@@ -29,6 +29,7 @@ class Rewind(NamedTuple):
     missing: list[Row]
     operation: str  # that has installed the copy, if any
     better: dict[str, int]  # the usable places with more of the wanted rows, and how many more
+    instant: float | None  # the time of the last write before the volume had the kept rows; None without rows
 
     @property
     def period_s(self) -> float:
@@ -50,6 +51,7 @@ class Ledger(SimVolumes):
         self.broken = set()  # hosts whose copies cannot be used now
         self.gone = set()  # hosts that have left for good
         self.is_idle = False  # the tasks run, but write nothing
+        self._written = defaultdict(list)  # by name: the times of all writes, also of those given up
         self._installed = defaultdict(dict)  # by name and host: the copies that no task has used yet
         super().__init__(cluster)
 
@@ -98,13 +100,24 @@ class Ledger(SimVolumes):
             unusable = installed.broken if installed.operation == "failover" else ()
             counts = self.count_usable(name).items()
             better = {place: count - own for place, count in counts if count > own and place not in unusable}
-            rewind = Rewind(name, installed.host, row.at, list(rows), missing, installed.operation, better)
-            self.unjudged.append(rewind)
+            instant = self._find_instant(name, rows, missing) if rows else None
+            self.unjudged.append(
+                Rewind(
+                    name, installed.host, row.at, list(rows), missing, installed.operation, better, instant
+                )
+            )
         if not (self.is_idle and rows):
             rows.append(row)
+            self._written[name].append(row.at)
             self.wanted[name].add(row)
             self.required.add(row)
         self.history[name], self.places[name] = list(rows), host
+
+    def _find_instant(self, name: str, kept: list[Row], missing: list[Row]) -> float:
+        """Return the time of the last kept row, unless a restore has since returned to exactly these rows."""
+        if kept + missing != self.history[name]:
+            return kept[-1].at
+        return max(at for at in self._written[name] if at < missing[0].at)
 
     def _list_copies(self) -> Iterator[tuple[str, list[Row]]]:
         for host, storage in self.storages.items():

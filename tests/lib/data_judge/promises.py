@@ -91,7 +91,7 @@ class Promises:
     def _check_instant(self) -> None:
         promoted = [one for one in self.ledger.unjudged if one.operation == "failover" and one.kept]
         for names in self.site.list_services().values():
-            ends = {one.name: one.kept[-1].at for one in promoted if one.name in names}
+            ends = {one.name: one.instant for one in promoted if one.name in names}
             self.require(len(set(ends.values())) <= 1, INSTANT, ends)
 
     def _check_rewind(self, rewind: Rewind) -> None:

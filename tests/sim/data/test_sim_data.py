@@ -89,6 +89,21 @@ def test_failover_to_truncated_snapshots_is_detected(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_torn", [False, True])
+def test_instant_of_a_failover_is_judged_after_the_restore_of_one_volume(monkeypatch, is_torn):
+    store = SimStorage._store_snapshot
+
+    def drop_last_row(self, step, rows):
+        return store(self, step, rows[:-1] if step.volume == "shop_wal" else rows)
+
+    if is_torn:
+        monkeypatch.setattr(SimStorage, "_store_snapshot", drop_last_row)
+    events = (Event("restore", is_hasty=True), Event("blackout", ending="lost", is_hasty=True))
+    verdict = judge.judge(DataStory(events, 140006, ("wal",), "auto", has_backups=True))
+    assert promises.INSTANT in verdict.broken if is_torn else not verdict.broken, str(verdict)
+
+
+@pytest.mark.slow
 def test_deletion_of_replaced_data_is_detected(monkeypatch):
     write = SimStorage.write
 

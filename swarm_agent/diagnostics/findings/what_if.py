@@ -6,6 +6,7 @@ its input, and forks for each question, so that all begin with the same state.
 
 from __future__ import annotations
 
+import math
 import os
 import sys
 from collections import defaultdict, deque
@@ -307,7 +308,7 @@ def _add_recovery(
     if volume is None:
         return stranded
     if standbys:
-        seconds = max(0, round(((volume.lost_at or now) - standbys[0].snapshot) / SECOND))
+        seconds = max(0, math.ceil(((volume.lost_at or now) - standbys[0].snapshot) / SECOND))
         host = managed.get_hostname(store, standbys[0].node_id)
         then = (
             f"it would fail over to {stranded.after}" if stranded.after else f"the rest is on standby {host}"

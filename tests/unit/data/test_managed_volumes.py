@@ -245,6 +245,12 @@ def test_what_if_states_the_loss(swarm, labels, after, downtime):
     assert (outcome.harm, outcome.interrupted[0].seconds) == (not after, downtime)
 
 
+def test_what_if_rounds_the_loss_up(swarm):
+    swarm.start(AUTOMATIC)
+    swarm.advance(12.3)
+    assert [one.loss_seconds for one in swarm.suppose(lose=("n1",)).volumes] == [13]
+
+
 def test_what_if_moves_volumes_off_a_drained_node(swarm):
     swarm.start(MOVES)
     outcome = swarm.suppose(drain="n1")

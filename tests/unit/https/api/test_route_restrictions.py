@@ -48,7 +48,9 @@ def test_proxy_protocol_from_a_host_of_the_swarm_is_reported(tmp_path):
         set_status(home, state=NodeState.READY, addr="10.0.0.2")
         for subnet, count in (("10.0.0.5", 0), ("fd00::/8", 0), ("10.0.0.0/24", 1)):
             _, response = await home.ask("POST", TARGET, {"ProxyProtocol": [subnet]})
-            assert ["includes host1" in one for one in response["Warnings"]] == [True] * count
+            assert ["host1 is listed as a load balancer" in one for one in response["Warnings"]] == [
+                True
+            ] * count
 
     play(tmp_path, story)
 

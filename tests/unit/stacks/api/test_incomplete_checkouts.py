@@ -229,7 +229,7 @@ def test_default_that_replaces_a_deployed_value_is_named(run, fields, named):
     async def story(shop):
         await set_label(shop)
         await deploy_and_lose_env_file(shop, fields)
-        warning = f"services.web: {FALLS_BACK} {named}. No .env"
+        warning = f"services.web: the deployed values of {named} {FALLS_BACK}, because their variables"
         assert warning in await shop.ctl("plan", "shop")
         assert FALLS_BACK not in await shop.ctl("plan", "shop", "--allow-empty", ".env")
         output = await deploy(shop)

@@ -280,7 +280,7 @@ def test_unsuitable_files_are_refused(run):
         shop.put("db.sqlite3")
         await asyncio.to_thread(os.mkfifo, shop.folder / "pipe")
         output = await shop.mount("./a:/a", "./b:/b", "./db.sqlite3:/db", "./pipe:/pipe")
-        assert "past 5 MiB or 2000 entries: COPY it" in output
+        assert "the limit of 5 MiB or 2000 entries: COPY it" in output
         assert "./db.sqlite3 is a database" in output
         assert "neither a file nor a folder" in output
         assert not len(shop.home.backend.store.services)

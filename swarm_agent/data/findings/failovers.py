@@ -30,6 +30,7 @@ class DueFailover(NamedTuple):
     delay: int
     loss: int
     emptied: tuple[str, ...]
+    misfit: str = ""  # why a task of the group cannot run on that host
 
     def describe(self) -> str:
         """Return the predicate of a sentence about the data."""
@@ -119,7 +120,8 @@ def find_due(view: View, group: Iterable[ManagedVolume], now: int) -> DueFailove
     standby, verdict = standby_ranking.rank_standbys(view, volume)[0], rules.judge(view, volume)
     delay = max(0, verdict.due - now) if verdict and not verdict.is_immediate else 0
     loss = writes.estimate_loss(view, volume, standby, now)
-    return DueFailover(managed.get_hostname(view, standby.node_id), delay, loss, emptied)
+    misfit = advice.describe_misfit(view, volume, standby)
+    return DueFailover(managed.get_hostname(view, standby.node_id), delay, loss, emptied, misfit)
 
 
 def _find_kept(volume: ManagedVolume) -> KeptCopy | None:

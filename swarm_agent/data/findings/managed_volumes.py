@@ -416,4 +416,4 @@ def _list_replication_gaps(
                 f"standby {host} is {duration_text((now - standby.snapshot) // SECOND * SECOND)} behind"
             )
         elif misfit := advice.describe_misfit(view, volume, standby):
-            yield ReplicationGap(f"after a failover, {misfit}", remedy=f"provide that on {host}")
+            yield ReplicationGap(f"after a failover, {misfit}", remedy=f"provide what is missing on {host}")

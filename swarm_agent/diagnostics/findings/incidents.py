@@ -133,7 +133,7 @@ def _format_down(view: View, services: Sequence[Service], indirect: Sequence[Fin
         listed, sites = join_names(names[stack]), join_names(dict.fromkeys(own), 2)
         text = f"{listed} ({sites})" if listed and sites else listed or sites
         rows.append(f"{stack and f'{stack}: '}{text}")
-    return rows or ["no service because of this"]
+    return rows or ["none"]
 
 
 def _format_others(found: Sequence[Finding]) -> list[str]:
@@ -240,11 +240,14 @@ class _Narrator:
         users = {user.service.id for user in data_map.list_group_users(view, [one.id for one in lost])}
         is_host = cause.code != _UNAVAILABLE
         starting, pending = self._sort_others([one for one in down if is_host and one.id not in users])
-        steps = _format_due(due)
+        misfits = [f"after the failover, {one.misfit}" for one in due.values() if one.misfit]
+        steps = _format_due(due) + misfits
         steps += [f"the data of {_join(list(stuck))} stays unavailable until you act"] if stuck else []
         bound = [one.spec.name or "" for one in down if one.spec.name in pending and self._awaits_data(one)]
         unfit = [name for name in pending if name not in bound]
-        steps += [f"the tasks of {_join(bound)} wait for their data, and do not fail over"] if bound else []
+        # A failover is planned only once a host that shuts down is gone.
+        outlook = "" if cause.code == "NODE_SHUTTING_DOWN" else ", and do not fail over"
+        steps += [f"the tasks of {_join(bound)} wait for their data{outlook}"] if bound else []
         steps += [f"no other node can run {_join(unfit)}"] if unfit else []
         steps += [f"new tasks of {join_names(starting)} are starting"] if starting else []
         steps += self._format_waits([one for one in down if one.id not in users])
@@ -252,7 +255,9 @@ class _Narrator:
         others = [one for one in found if one is not cause and not (lost and one.code == _UNAVAILABLE)]
         others = [one for one in others if one.code not in _OUTAGE_CODES or one.service not in names]
         others += (one for one in indirect if one.code != dependents.UNAVAILABLE)
-        remedies = self._list_remedies(cause, list(stuck.values()), is_due=bool(due) and not pending)
+        remedies = self._list_remedies(
+            cause, list(stuck.values()), is_due=bool(due) and not (pending or misfits)
+        )
         return {
             "Cause": [self._locate(lost[0])] if cause.code == _UNAVAILABLE and lost else [],
             "Down": _format_down(view, down, indirect),

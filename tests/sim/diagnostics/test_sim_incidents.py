@@ -10,6 +10,7 @@ import pytest
 from swarm_agent.core.objects.examination import TASK_ERRORS, Trouble
 from swarm_agent.core.objects.labels.http_routes import PROXY_LABEL
 from swarm_agent.core.objects.labels.volume_options import PREFIX
+from swarm_agent.data.node.standby_preparer import StandbyPreparer
 from swarm_agent.https.node.part import NodeRoutes
 from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
@@ -120,7 +121,7 @@ def test_power_cut_under_two_stacks_reads_as_one_story(tmp_path):
         project.sleep(100)
         lines, text = read_screen(project, "doctor")
         assert len(lines) <= 25
-        assert "Down: no service" in text
+        assert "Down: none" in text
         assert read_page(project)[1] == ["critical", "warning", "warning"]
         (failover,) = project.call("GET", "/swarm-agent/stacks/shop")["Failovers"]
         at, target, loss = failover["At"], list_owners(project)["shop_data"], failover["LossSeconds"]
@@ -336,3 +337,12 @@ def test_data_that_waits_for_the_user_is_not_called_automatic(tmp_path, has_stan
         if has_standby:
             project.succeed(find_command("\n".join(lines), "failover"))
             assert owner not in list_owners(project).values()
+
+
+def test_failover_to_a_standby_without_an_image_is_not_called_harmless(tmp_path, monkeypatch):
+    monkeypatch.setattr(StandbyPreparer, "describe", lambda self: dict.fromkeys(self._list_pulled(), False))
+    with open_site(tmp_path, labels={}) as (project, owner):
+        cut_power(project, owner, 70)
+        text = " ".join(" ".join(project.show("doctor")).split())
+        assert re.search(r"after the failover, shop_\w+.1 cannot run on m\d", text)
+        assert f"To do: start {owner}" in text

@@ -323,9 +323,10 @@ def test_later_failure_of_a_found_change_spoils_the_deployment_that_found_it(sho
 
 
 def test_deployment_that_found_a_broken_change_counts_towards_the_five(shop):
-    broken = spec("crashes:1", restart="none")
     shop.release(web="web:0", api="web:0")
-    shop.update("api", broken)
     for number in range(1, 8):
+        broken = spec("crashes:1" if number < 6 else "crashes:2", restart="none")
+        if number in (1, 6):  # the first of these deployments loses its results, and then counts anyway
+            shop.update("api", broken)
         shop.release(web=f"web:{number}", api=broken)
     assert shop.preview()["To"] == 7

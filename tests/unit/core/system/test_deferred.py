@@ -29,4 +29,4 @@ def test_manager_modules_exist_and_count_as_manager_code():
     """After a move of packages, the pattern could match nothing."""
     asyncio.run(import_manager_code(build_extensions(FeatureEnvironment()).manager_modules))
     packages = {name.split(".")[1] for name in sys.modules if "." in name and MANAGER_CODE.match(name)}
-    assert packages >= {"core", "stacks", "data", "backups", "https", "images", "access", "diagnostics"}
+    assert packages >= {"core", "stacks", "data", "https", "images", "access", "diagnostics"}

@@ -9,10 +9,10 @@ from swarm_agent.wiring.environment import FeatureEnvironment
 
 MANAGER_CODE = re.compile(
     r"swarm_agent\.(core\.(manager|control|dispatcher|raft|api\.leader)"
-    r"|\w+\.(leader|control|api\.(commands|\w+_writes))"
+    r"|(\w+|data\.backups)\.(leader|control|api\.(commands|\w+_writes))"
     r"|stacks\.(compose|deployments|planning)"
     r"|data\.(map|operations|placement|failover|departures|host_names)"
-    r"|backups\.restore|diagnostics\.(findings|views|dashboard))\b|yaml"
+    r"|data\.backups\.restore|diagnostics\.(findings|views|dashboard))\b|yaml"
 )
 
 
@@ -30,3 +30,5 @@ def test_manager_modules_exist_and_count_as_manager_code():
     asyncio.run(import_manager_code(build_extensions(FeatureEnvironment()).manager_modules))
     packages = {name.split(".")[1] for name in sys.modules if "." in name and MANAGER_CODE.match(name)}
     assert packages >= {"core", "stacks", "data", "https", "images", "access", "diagnostics"}
+    assert MANAGER_CODE.match("swarm_agent.data.backups.control")
+    assert "swarm_agent.data.backups.control" in sys.modules

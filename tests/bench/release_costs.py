@@ -62,6 +62,7 @@ def measure(swarms, rounds):
         "`swarmctl status`, ms": take_turns(lambda name: measure_status(swarms[name]), rounds),
     }
     for swarm in swarms.values():
+        swarm.remove(1, "web")
         fill(swarm.socket(1), SERVICES)
     time.sleep(SETTLE_S)
     label = f"an idle leader with {SERVICES:,} services that cannot run, % of a core"

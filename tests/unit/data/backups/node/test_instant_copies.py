@@ -236,7 +236,7 @@ def test_all_writers_are_frozen(node, monkeypatch):
 def test_store_that_does_not_fit_the_freeze_is_not_frozen(node, monkeypatch):
     node.start(MAPPED)
     monkeypatch.setattr(freezer, "LIMIT_S", 0.0)
-    with pytest.raises(VolumeError, match=r"the latest changes takes .* pool.* to stop.*backup\.exclude"):
+    with pytest.raises(VolumeError, match=r"the latest changes takes .* standby.* to stop.*backup\.exclude"):
         copy_volume(node)
     assert node.freezes == 0
 
@@ -252,7 +252,7 @@ def test_full_disk_fails_the_backup_and_names_all_stores(node, monkeypatch, is_f
     monkeypatch.setattr(instant, "COMPARED_PER_S", 1 << 20)
     try:
         with pytest.raises(
-            VolumeError, match=r"space.*'/store/pages'.*'/queue'.*pool.*stop.*exclude"
+            VolumeError, match=r"space.*'/store/pages'.*'/queue'.*standby.*stop.*exclude"
         ) as found:
             copy_volume(node)
         assert ("of open files may take longer" in str(found.value)) == is_foreseen
@@ -268,7 +268,7 @@ def test_copy_is_given_up_if_the_disk_fills_during_the_upload(node, monkeypatch)
             await asyncio.sleep(10)
 
     node.start(MAPPED)
-    with pytest.raises(VolumeError, match=r"not enough space.*'/store/pages'.*pool"):
+    with pytest.raises(VolumeError, match=r"not enough space.*'/store/pages'.*standby"):
         asyncio.run(upload())
 
 

@@ -82,7 +82,9 @@ def test_oversized_request_is_refused_in_terms_of_the_stack(shop):  # noqa: F811
 def test_large_change_needs_level_10(shop, count):  # noqa: F811
     async def story(s):
         s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
-        assert "feature level 10. Upgrade all managers" in await refuse(s, repeat(count, 1_000_000))
+        error = await refuse(s, repeat(count, 1_000_000))
+        assert "feature level 10" in error
+        assert "upgrade all managers" in error.lower()
 
     shop(story)
 

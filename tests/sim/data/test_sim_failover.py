@@ -352,7 +352,8 @@ def test_newer_snapshot_is_kept_when_the_only_manager_goes_back_in_time(names):
         assert number in standby.volumes.snapshots["data"]
 
         found = (await world.cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
-        assert f"swarmctl volume restore data --copy {number} --node w1" in str(found)
+        assert f"snapshot {number} on w1" in str(found)
+        assert "swarmctl help VOLUME_COPY_DIVERGED" in str(found)
         world.rewinds.update(names)
         assert not await world.run("restore", Backup=f"copy:{number}", Node="w1")
         assert standby.volumes.read("data")[: len(rows)] == rows

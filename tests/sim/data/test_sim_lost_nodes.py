@@ -76,7 +76,8 @@ async def recover(world, labels, method):
     assert [(one["Volume"], one["Method"], one["Done"]) for one in plan["Losses"]] == [
         (name, method, False) for name in BOTH
     ]
-    assert f"no longer tracks the copy of data on {source}" in str(plan)
+    assert "no longer tracks the copy of data" in str(plan)
+    assert f"on {source}. If that host is only cut off" in str(plan)
     assert not world.record.operation
     await declare(c, source)
     await world.until("it begins", lambda: world.record.operation)

@@ -147,7 +147,7 @@ def test_modules_delete_anonymous_volume_only_with_force(project, module, name):
     project.up({"db": {"image": "db:1"}})
     before = project.list_containers()
     for state in ("stopped", "restarted"):
-        assert project.apply(module, name=name, state=state)["msg"].endswith("or set force=true")
+        assert "To discard it, set force=true" in project.apply(module, name=name, state=state)["msg"]
     for state in ("started", "absent"):
         assert "force: needs state" in project.apply(module, name=name, state=state, force=True)["msg"]
     assert project.list_containers() == before

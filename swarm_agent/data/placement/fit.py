@@ -41,7 +41,7 @@ from swarm_agent.data.placement.host_paths import build_filter, replace_filter
 
 
 class MisfitKind(enum.IntEnum):
-    """The gravest comes last."""
+    """Why a node cannot run a group's tasks, from the mildest reason to the gravest."""
 
     UNCHECKED = 1  # the node has not reported an image or a host path yet
     IMAGE = 2  # the node, a standby, cannot pull it

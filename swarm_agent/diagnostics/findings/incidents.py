@@ -267,7 +267,7 @@ class _Narrator:
         }
 
     def _format_waits(self, services: Sequence[Service]) -> list[str]:
-        """Return what the services wait for whose new tasks are held back by a dependency."""
+        """Return a row for each service that waits for a dependency, naming that dependency."""
         return [
             f"{one.spec.name} {dependencies.unmet(self._view, one)}"
             for one in services

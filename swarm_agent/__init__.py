@@ -3,6 +3,6 @@
 ``docs/design/architecture.md`` describes the packages and which may import which.
 """
 
-__version__ = "0.12.0"
+__version__ = "0.13.0"
 
 __path__.append(f"{__path__[0]}/aliases")  # the released names of entry points

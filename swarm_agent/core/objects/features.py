@@ -43,6 +43,7 @@ LEVEL_11 = 11
 LEVEL_12 = 12
 LEVEL_13 = 13
 LEVEL_14 = 14
+LEVEL_15 = 15
 ADVICE = (
     "upgrade every manager; if swarm_agent_feature_level is set, remove it and run the playbook "
     "swarm.cluster.site"
@@ -233,6 +234,12 @@ LEVELS: dict[int, Level] = {
             "restores of the kept copies of a whole volume group, and the former owner of a failover",
             "time limits for jobs (swarm-agent.job.timeout)",
             "forwarding of a task's ports",
+        )
+    ),
+    LEVEL_15: Level(
+        (
+            "volumes of images and anonymous volumes that nodes keep without a mount in the spec",
+            "replicas that wait for their host directories, and not for volumes that no task has written",
         )
     ),
 }

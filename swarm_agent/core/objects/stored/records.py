@@ -349,6 +349,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     stopped_at: int = 0  # since when it should have no tasks, whatever its spec states; feature level 12
     stops_after: tuple[str, ...] = ()  # ids of the dependents that were stopped with it; feature level 12
     started_at: int = 0  # of the last request to start it, which frees its ended slots; feature level 12
+    kept_paths: tuple[str, ...] = ()  # where nodes keep volumes that the spec does not name; level 15
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

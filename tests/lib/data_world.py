@@ -10,7 +10,6 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.controller import run_all
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
@@ -77,7 +76,7 @@ class DataWorld(ModelCluster):
     """The nodes n1 to n4 have all tools, and n4 is the manager."""
 
     def __init__(self, level=None):
-        super().__init__(start=NOW, level=level or features.latest())
+        super().__init__(start=NOW, level=level)
         for number in range(1, 5):
             self.write(replace(self.add_node(f"n{number}"), number=number))
             self.describe(f"n{number}", volume_tools=("btrfs", "restic", "rsync"))

@@ -6,7 +6,6 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.sentences import NODE_FAULT
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.conditions import ENGINE_DISK, NodeCondition
@@ -15,7 +14,7 @@ from swarm_agent.diagnostics.findings.explain import standing
 from tests.lib.model_cluster import ModelCluster
 
 
-def make_cluster(nodes: int = 3, level: int = features.LEVEL_6) -> ModelCluster:
+def make_cluster(nodes: int = 3, level: int | None = None) -> ModelCluster:
     """The image "missing" cannot be pulled, and "bad" fails when it is started."""
     c = ModelCluster(level=level)
     for number in range(1, nodes + 1):

@@ -19,11 +19,11 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.objects.base import Record
+from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.host_name_records import SlotHostName
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.methods import servers
 from swarm_agent.data.host_names import slots
 from swarm_agent.data.host_names.slots import NamedSlot
 from swarm_agent.data.map import claims, data_map, managed

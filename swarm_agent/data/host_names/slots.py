@@ -12,6 +12,7 @@ from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.tasks import at_work, get_mounts
 from swarm_agent.core.dispatcher.hostnames import get_assigned
 from swarm_agent.core.objects import features, registries, volumes
+from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.labels import backup_scope
 from swarm_agent.core.objects.labels.options import DEFAULTS, options
 from swarm_agent.core.objects.labels.recommended import RECOMMENDED, is_recommended
@@ -20,7 +21,6 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.core.objects.stored.host_name_records import HOST_NAME, SlotHostName
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.methods import servers
 from swarm_agent.data.map import claims
 
 MAX_FORMER: Final = 16

@@ -9,6 +9,7 @@ from swarm_agent.access.policy.permissions import SHARED_VOLUMES
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.changes import AcceptedService, NodeRemoval
 from swarm_agent.core.control.scheduler.feasibility import options_of
+from swarm_agent.core.objects.databases.server_data import ServerData, list_server_data
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, PermissionDenied
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
@@ -24,7 +25,6 @@ from swarm_agent.core.objects.volumes import classify_mount, is_within, list_bin
 from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import describe_outsider, find_policy
 from swarm_agent.data.backups.control import backups, state_backups
-from swarm_agent.data.backups.methods.server_data import ServerData, list_server_data
 from swarm_agent.data.map import data_map, groups, managed, sharing
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import other_stacks

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from swarm_agent.core.control.tasks import at_work
+from swarm_agent.core.objects.databases.server_data import ServerData, list_server_data
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volumes import list_mounts
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.methods.server_data import ServerData, list_server_data
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.stacks.recommended.successors import get_repository

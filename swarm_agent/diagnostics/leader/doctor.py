@@ -21,6 +21,7 @@ from swarm_agent.core.control.tasks import lost_node, same_for_tasks
 from swarm_agent.core.dispatcher.dispatcher import Dispatcher
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.data_surveys import DataQuery
+from swarm_agent.core.objects.databases.server_data import needs_image
 from swarm_agent.core.objects.examination import Examination
 from swarm_agent.core.objects.findings import SEVERITIES, FindingSet
 from swarm_agent.core.objects.image_facts import ImageFacts
@@ -38,7 +39,6 @@ from swarm_agent.core.store import Change, Store
 from swarm_agent.core.system import ticks
 from swarm_agent.core.system.supervision import Supervisor
 from swarm_agent.data.backups.control import coverage
-from swarm_agent.data.backups.methods.server_data import needs_image
 from swarm_agent.data.leader.data_survey import DataSurveyor
 from swarm_agent.diagnostics.findings import doctor, mutes, ranking, resource_pressure
 from swarm_agent.diagnostics.findings.disk_consumers import add_consumers

@@ -17,15 +17,15 @@ from swarm_agent.core.control.extensions import UpdateRule
 from swarm_agent.core.control.orchestrator import upgrades
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.control.transaction import Transaction
+from swarm_agent.core.objects.databases.catalogue import BY_IMAGE
+from swarm_agent.core.objects.databases.server_data import is_database_path
+from swarm_agent.core.objects.databases.servers import get_image_name
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.methods.catalogue import BY_IMAGE
-from swarm_agent.data.backups.methods.server_data import is_database_path
-from swarm_agent.data.backups.methods.servers import get_image_name
 from swarm_agent.stacks.deployments.early_failure import get_error_deadline
 
 # These refuse the files of another major version, or read them as they are.

@@ -9,6 +9,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from swarm_agent.core.objects.databases.catalogue import BY_IMAGE
+from swarm_agent.core.objects.databases.server_data import is_database_path
+from swarm_agent.core.objects.databases.servers import get_image_name
 from swarm_agent.core.objects.kept_volumes import list_kept
 from swarm_agent.core.objects.labels.options import PREFIX, options
 from swarm_agent.core.objects.spec import defaults
@@ -17,9 +20,6 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.core.objects.volumes import classify_mount, list_mounts
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.methods.catalogue import BY_IMAGE
-from swarm_agent.data.backups.methods.server_data import is_database_path
-from swarm_agent.data.backups.methods.servers import get_image_name
 from swarm_agent.data.host_names import slots
 
 _LABEL: Final = f"{PREFIX}volume-affinity"

@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects.databases.server_data import may_be_server
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
-from swarm_agent.data.backups.methods.server_data import may_be_server
 from swarm_agent.stacks.recommended.successors import get_repository
 
 _PER_SERVICE = (".Service.", ".Task.ID", ".Task.Name")  # in templates

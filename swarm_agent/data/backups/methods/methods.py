@@ -19,11 +19,11 @@ from collections.abc import Sequence
 from pathlib import PurePosixPath
 from typing import Literal, NamedTuple
 
+from swarm_agent.core.objects.databases import servers
+from swarm_agent.core.objects.databases.catalogue import PRODUCTS
+from swarm_agent.core.objects.databases.servers import ContainerSettings, DatabaseServer, ImageConfig
 from swarm_agent.core.objects.labels.volume_options import DATABASES, PREFIX, BackupPolicy
 from swarm_agent.core.objects.spec.specs import ContainerSpec
-from swarm_agent.data.backups.methods import servers
-from swarm_agent.data.backups.methods.catalogue import PRODUCTS
-from swarm_agent.data.backups.methods.servers import ContainerSettings, DatabaseServer, ImageConfig
 
 STOP = f"set the label {PREFIX}backup.consistency to stop"
 LIMIT_REMEDY = (

@@ -11,8 +11,8 @@ from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
+from swarm_agent.core.objects.databases.servers import normalize
 from swarm_agent.data.backups.methods import recipes
-from swarm_agent.data.backups.methods.servers import normalize
 
 
 class ServerReport(NamedTuple):

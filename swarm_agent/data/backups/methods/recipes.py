@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from swarm_agent.data.backups.methods.servers import DatabaseServer, find_option
+from swarm_agent.core.objects.databases.servers import DatabaseServer, find_option
 
 
 class DatabaseRecipe(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from swarm_agent.data.backups.methods.catalogue import PRODUCTS
+from swarm_agent.core.objects.databases.catalogue import PRODUCTS
 
 HEADER_SIZE = 20
 # A directory belongs to a database if it has a name for each of these patterns.

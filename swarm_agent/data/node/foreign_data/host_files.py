@@ -15,8 +15,8 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Protocol
 
+from swarm_agent.core.objects.databases import catalogue
 from swarm_agent.core.system.threads import run_detached
-from swarm_agent.data.backups.methods import catalogue
 from swarm_agent.data.node.foreign_data.relations import PathFacts
 
 MAX_DEPTH = 5

@@ -21,9 +21,9 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.core.objects.data_surveys import Relation, WritableMount, is_system_path
+from swarm_agent.core.objects.databases import catalogue
 from swarm_agent.core.objects.images import complete_image, parse_image
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.data.backups.methods import catalogue
 
 PROJECT_LABEL = "com.docker.compose.project"
 _MAX_COMMAND = 300  # characters that are matched

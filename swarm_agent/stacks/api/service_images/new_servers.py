@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from swarm_agent.core.api.backend import Reader
+from swarm_agent.core.objects.databases.server_data import needs_image, states_directory
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import View
 from swarm_agent.data.api.image_facts import read_image_facts
-from swarm_agent.data.backups.methods.server_data import needs_image, states_directory
 from swarm_agent.data.operations import admission
 
 

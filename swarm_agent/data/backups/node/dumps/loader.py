@@ -10,11 +10,12 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.system.waiting import defer_cancellation
-from swarm_agent.data.backups.methods import recipes, servers
+from swarm_agent.data.backups.methods import recipes
 from swarm_agent.data.backups.node.dumps.docker_cli import remove_container, run_docker
 from swarm_agent.data.backups.node.live import databases
 from swarm_agent.data.backups.node.postgres.placement import pad_archive, place_database

@@ -21,6 +21,7 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from swarm_agent.core.agent.engine.engine_client import Engine
+from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.volume_options import PREFIX, BackupPolicy
@@ -30,7 +31,7 @@ from swarm_agent.core.objects.stored.volume_records import DumpLoad
 from swarm_agent.core.objects.units import format_bytes
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.system.waiting import defer_cancellation, supervise
-from swarm_agent.data.backups.methods import queries, servers
+from swarm_agent.data.backups.methods import queries
 from swarm_agent.data.backups.methods.queries import ServerOptions
 from swarm_agent.data.backups.node.dumps.docker_cli import DockerFailed, remove_container, run_docker
 from swarm_agent.data.backups.node.dumps.loader import RESTORE_MOUNT, DumpLoader, format_bind

@@ -13,11 +13,13 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, unquote
 
 from swarm_agent.core.agent.engine.engine_client import EngineClient, missing_is_fine
+from swarm_agent.core.objects.databases import servers
+from swarm_agent.core.objects.databases.catalogue import PRODUCTS
+from swarm_agent.core.objects.databases.servers import DatabaseServer, ImageConfig
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, VolumeOptions
 from swarm_agent.core.objects.volume_steps import VolumeStep
-from swarm_agent.data.backups.methods import probes, recipes, servers
-from swarm_agent.data.backups.methods.catalogue import PRODUCTS
+from swarm_agent.data.backups.methods import probes, recipes
 from swarm_agent.data.backups.methods.exclusions import PathExclusion, compile_test
 from swarm_agent.data.backups.methods.methods import (
     STOP,
@@ -28,7 +30,6 @@ from swarm_agent.data.backups.methods.methods import (
 )
 from swarm_agent.data.backups.methods.probes import ServerReport
 from swarm_agent.data.backups.methods.recipes import RECIPES, DatabaseRecipe
-from swarm_agent.data.backups.methods.servers import DatabaseServer, ImageConfig
 from swarm_agent.data.backups.node.live import open_files
 from swarm_agent.data.node import files, processes
 from swarm_agent.data.node.processes import VolumeError

@@ -21,7 +21,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from swarm_agent.data.backups.methods import catalogue, signatures
+from swarm_agent.core.objects.databases import catalogue
+from swarm_agent.data.backups.methods import signatures
 from swarm_agent.data.backups.node.live.open_files import OpenFiles, identify
 
 CHANGED = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.EISDIR)  # deleted or replaced

@@ -19,14 +19,14 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
-from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
-from swarm_agent.data.backups.methods.servers import (
+from swarm_agent.core.objects.databases.servers import (
     combine_settings,
     find_option,
     find_postgres_directory,
     locate,
     normalize,
 )
+from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
 from swarm_agent.data.node.processes import VolumeError
 
 ROOT = PurePosixPath()

@@ -18,12 +18,12 @@ from typing import Any
 
 from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.agent.engine.images import Images
+from swarm_agent.core.objects.databases.servers import get_subpath
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.spec.project_files import parse_user
 from swarm_agent.core.objects.volume_steps import VolumeStep
 from swarm_agent.core.system.waiting import defer_cancellation
 from swarm_agent.data.backups.methods.probes import read_directory
-from swarm_agent.data.backups.methods.servers import get_subpath
 from swarm_agent.data.backups.node.postgres import layout
 from swarm_agent.data.backups.node.postgres.layout import ROOT, DatabaseMove, PostgresServer
 from swarm_agent.data.node import files

@@ -6,8 +6,8 @@ import re
 from pathlib import Path
 
 from swarm_agent import cli
+from swarm_agent.core.objects.databases.catalogue import PRODUCTS
 from swarm_agent.core.objects.image_facts import ImageFacts
-from swarm_agent.data.backups.methods.catalogue import PRODUCTS
 from tests.unit.core.api.backend_double import play
 from tests.unit.stacks.api.test_cost_of_volumes import prepare
 

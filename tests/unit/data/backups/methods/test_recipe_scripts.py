@@ -6,8 +6,8 @@ import tarfile
 
 import pytest
 
+from swarm_agent.core.objects.databases.servers import DatabaseServer
 from swarm_agent.data.backups.methods.recipes import RECIPES, build_command, build_variables, select_options
-from swarm_agent.data.backups.methods.servers import DatabaseServer
 from swarm_agent.data.backups.node.postgres.placement import pad_archive
 
 MANIFEST = b'{ "PostgreSQL-Backup-Manifest-Version": 1,\n"Manifest-Checksum": "%s"}\n' % (b"5" * 64)

@@ -25,7 +25,7 @@ _IGNORED = (".git", ".hg", ".svn", ".DS_Store", "__pycache__")
 _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".empty", ".placeholder")
 _VARIABLES = re.compile(r".*\.env|\.envrc|\.env\.(?!(example|sample|dist|template)$).*")
 # A folder with a marker belongs to a database server.
-# Generated from swarm_agent/data/backups/methods/catalogue.py.
+# Generated from swarm_agent/core/objects/databases/catalogue.py.
 # fmt: off
 _DATABASE_MARKER = re.compile(
     r"PG_VERSION|aria_log_control|ibdata1|mysql\.ibd|.*\.aof\.manifest|preprocessed_configs|_dbs\.couch"

@@ -12,8 +12,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
+from swarm_agent.core.objects.databases.catalogue import BY_IMAGE, BY_PROGRAM, PRODUCTS
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
-from swarm_agent.data.backups.methods.catalogue import BY_IMAGE, BY_PROGRAM, PRODUCTS
 
 ImageConfig = Mapping[str, Any]
 """The ``Config`` of an image: ``Env``, ``Entrypoint``, ``Cmd``, ``WorkingDir`` and ``Volumes``."""

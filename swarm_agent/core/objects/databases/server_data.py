@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
+from swarm_agent.core.objects.databases import catalogue, servers
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount
-from swarm_agent.data.backups.methods import catalogue, servers
 
 _DIRECTORIES: Final = catalogue.list_paths()
 

@@ -1,0 +1,1 @@
+"""Recognizes database servers, and the directories with their data. Pure."""

@@ -10,8 +10,9 @@ from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
-from swarm_agent.core.objects.spec.specs import TaskTemplate
+from swarm_agent.core.objects.spec.specs import Mount, TaskTemplate
 from swarm_agent.core.objects.stored.records import Service, Task, VolumeClaim
+from swarm_agent.core.objects.volumes import holds_data
 from swarm_agent.core.store import View, slot_index_key
 
 
@@ -20,6 +21,20 @@ def is_tracked(service: Service) -> bool:
     if defaults.is_global(service.spec) or options_of(service).volume_affinity == "ignore":
         return False
     return not defaults.is_job(service.spec) or (has_one_slot(service) and service.one_off is None)
+
+
+def waits_for_data(service: Service, mount: Mount | None = None) -> bool:
+    """Return whether a slot waits for the node with what it has written to ``mount``, or to any mount.
+
+    The label ``volume-affinity`` decides. Without it, a slot waits for everything but caches. Unlike with
+    ``require``, a new slot may then start on any node. ``claims.is_awaited`` decides for a single copy.
+    """
+    if stated := options_of(service).volume_affinity:
+        return stated == "require"
+    if mount is not None:
+        return holds_data(mount)
+    kept = (Mount(target=path) for path in service.kept_paths)
+    return is_tracked(service) and any(map(holds_data, (*kept_volumes.list_local_data(service.spec), *kept)))
 
 
 def has_one_slot(service: Service) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import posixpath
+import re
 from collections.abc import Mapping
 from hashlib import blake2b
 from typing import Any
@@ -31,6 +32,7 @@ TEMPLATED = "{{"
 _SHARED_TYPES = frozenset(
     ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre", "beegfs", "gfs2", "ocfs2", "tmpfs")
 )
+_CACHE = re.compile(r"((/var)?/(tmp|run)|/var/cache|.*/\.cache)(/.*)?")
 _ANY_NODE = Node(id="", spec=NodeSpec())
 
 
@@ -86,6 +88,16 @@ def list_binds(template: TaskTemplate) -> list[Mount]:
     return [replace(m, source=posixpath.normpath("/" + (m.source or "").lstrip("/"))) for m in binds]
 
 
+def is_cache(mount: Mount) -> bool:
+    """Return whether a mount's target is a path whose files the FHS or XDG declares disposable."""
+    return _CACHE.fullmatch(posixpath.normpath("/" + (mount.target or "").lstrip("/"))) is not None
+
+
+def holds_data(mount: Mount) -> bool:
+    """Return whether a task may write files to a mount that it cannot do without."""
+    return not mount.read_only and not is_cache(mount)
+
+
 def is_within(path: str | None, directory: str) -> bool:
     return f"{path}/".startswith(f"{directory}/")
 
@@ -133,7 +145,7 @@ def list_volume_keys(service: Service) -> set[str]:
 def resolve_mounts(template: TaskTemplate, task: Task) -> dict[str, Mount]:
     """The mounts of a task's slot by volume name, except volumes that are named after a node or a task."""
     found = {}
-    for mount in sorted(list_mounts(template), key=lambda m: not m.read_only):  # a writable mount wins
+    for mount in list_mounts(template):
         name = mount.source or ""
         if task.slot and name.count("{{") == 1:  # the usual template is expanded without the slow parser
             name = name.replace("{{.Task.Slot}}", str(task.slot))
@@ -146,5 +158,9 @@ def resolve_mounts(template: TaskTemplate, task: Task) -> dict[str, Mount]:
             except TemplateError:
                 continue  # the node rejects the task with this error
         if name and "/" not in name:
-            found[name] = mount
+            found[name] = max(mount, found[name], key=_rank_mount) if name in found else mount
     return found
+
+
+def _rank_mount(mount: Mount) -> tuple[bool, bool]:
+    return not mount.read_only, holds_data(mount)

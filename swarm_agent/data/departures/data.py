@@ -72,8 +72,9 @@ def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
         return None
     if not services:
         return None
-    requires = any(options_of(service).volume_affinity == "require" for service in services)
-    is_awaited = is_pinned or requires or any(claim.pending for claim in own)
+    mounts = {user.service.id: user.mounts[name] for user in everybody}
+    waits = any(slot_volumes.waits_for_data(service, mounts.get(service.id)) for service in services)
+    is_awaited = is_pinned or waits or any(claim.pending for claim in own)
     return NeededVolume(name, tuple({one.id: one for one in services}.values()), is_awaited)
 
 

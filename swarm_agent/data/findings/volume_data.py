@@ -72,8 +72,8 @@ def _lacks_data(view: View, service: Service, task: Task) -> bool:
     if any(one.operation or one.standbys or not one.epoch for one in volumes):
         return False
     pinned = {one.id for one in volumes if data_map.is_pinned(view, one)}
-    is_required = options_of(service).volume_affinity == "require"
-    return any(claim.current.deleted and (is_required or claim.volume in pinned) for claim in own)
+    deleted = (claim for claim in own if claim.current.deleted)
+    return any(claim.volume in pinned or claims.is_awaited(view, service, task, claim) for claim in deleted)
 
 
 def list_warnings(view: View, service: Service) -> list[str]:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.slot_volumes import has_one_slot, is_borrowed, list_ran
+from swarm_agent.core.control.slot_volumes import has_one_slot, is_borrowed, list_ran, waits_for_data
 from swarm_agent.core.control.tasks import get_mounts, stores_causes
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.causes import decoder
@@ -17,7 +17,7 @@ from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.labels.options import DEFAULTS
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
-from swarm_agent.core.objects.stored.records import Node, Reason, Task, VolumeClaim, VolumeCopy
+from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task, VolumeClaim, VolumeCopy
 from swarm_agent.core.objects.volumes import VOLUME_MOVED, has_copy, is_shared
 from swarm_agent.core.store import View, slot_index_key
 
@@ -33,6 +33,18 @@ def list_owned(view: View, task: Task) -> list[str]:
     service = view.services.get(task.service_id)
     writable = (name for name, mount in get_mounts(view, task).items() if not mount.read_only)
     return [name for name in writable if not is_borrowed(view, service, name)]
+
+
+def is_awaited(view: View, service: Service, task: Task, claim: VolumeClaim) -> bool:
+    """Return whether a task waits for a claim's copy, however long that is unavailable."""
+    mount = get_mounts(view, task).get(claim.volume)
+    return mount is not None and waits_for_data(service, mount)
+
+
+def list_awaited(view: View, service: Service, task: Task) -> list[VolumeClaim]:
+    """Return the claims of a task's slot without which it does not start. An operator's choice is one."""
+    own = derive_claims(view, task)
+    return [claim for claim in own if claim.pending or is_awaited(view, service, task, claim)]
 
 
 def make_copy(view: View, node_id: str) -> VolumeCopy:

@@ -19,9 +19,8 @@ from swarm_agent.core.control.orchestrator.restart import restart
 from swarm_agent.core.control.tasks import aim
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.enums import TaskState
-from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.data.map import data_map, managed
+from swarm_agent.data.map import claims, data_map, managed
 
 
 def reinstate(p: Transaction, service: Service, new: Task, others: list[Task]) -> bool:
@@ -47,4 +46,4 @@ def _find_survivor(p: Transaction, service: Service, new: Task, others: list[Tas
     if any(map(managed.is_held, volumes)) or restart(service, old, others, p.now) is None:
         return None
     is_pinned = any(data_map.is_pinned(p.view, volume) for volume in volumes)
-    return old if is_pinned or options(service.spec.labels).volume_affinity == "require" else None
+    return old if is_pinned or claims.list_awaited(p.view, service, new) else None

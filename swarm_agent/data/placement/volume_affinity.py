@@ -6,9 +6,9 @@ A task first waits for its service's ``predecessors``. Then the first rule that 
 2. A volume's record decides which copy the task uses (``task_data``): the task runs on the owner, or waits.
    It waits for a hold, a lost or deleted copy, another writer unless the volume may have several, and a
    volume of the task that is elsewhere.
-3. A removed service still writes to the volume: a single replica waits, as does one with ``require``.
-4. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits with the affinity
-   ``require``, after an operator's choice or a move, and while the obstacle is temporary.
+3. A removed service still writes to the volume: a single replica waits, as does one that waits for its data.
+4. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits for its data
+   (``claims.is_awaited``), after an operator's choice or a move, and while the obstacle is temporary.
 5. The slot follows other services' claims (``task_data``).
 6. Services of a stack that share a new volume start on one node (``shared_volumes``), as do the writers of
    a new volume with backups.
@@ -23,14 +23,13 @@ from swarm_agent.core.control import impairment, slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import (
     Preferences,
     Requirements,
-    options_of,
     state_of,
     static_refusal,
 )
 from swarm_agent.core.control.scheduler.pipeline import TaskBinding
 from swarm_agent.core.control.scheduler.rejections import refusal_of, texts
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
-from swarm_agent.core.control.tasks import get_mounts, live, lost_node
+from swarm_agent.core.control.tasks import get_mounts, invalid_node, live, lost_node
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
@@ -42,9 +41,8 @@ from swarm_agent.core.store import View
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners
 from swarm_agent.data.map import claims, data_map, groups, managed, task_data
-from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.operations import advice
-from swarm_agent.data.placement import predecessors
+from swarm_agent.data.placement import choices, predecessors
 from swarm_agent.data.placement.shared_volumes import awaits_paths, choose_common_node, list_backed_up
 
 
@@ -177,7 +175,7 @@ def _is_predecessor(view: View, other: Task, task: Task) -> bool:
 
 def _describe_removed_writer(view: View, service: Service, task: Task) -> str:
     """A renamed service waits until its task under the old name has stopped."""
-    if options_of(service).volume_affinity != "require" and not slot_volumes.has_one_slot(service):
+    if not slot_volumes.waits_for_data(service) and not slot_volumes.has_one_slot(service):
         return ""
     for name in (name for name, mount in get_mounts(view, task).items() if not mount.read_only):
         nodes = data_map.list_claimed(view, name)
@@ -206,8 +204,10 @@ def _writes(view: View, service: Service | None, task: Task, name: str) -> bool:
 
 def _find_split(view: View, service: Service, task: Task) -> str:
     places = task_data.locate_volumes(view, service, task)
-    if len(set(places.values())) == 1:
-        return ""
+    return "" if len(set(places.values())) == 1 else _format_split(view, places)
+
+
+def _format_split(view: View, places: dict[str, str]) -> str:
     where = ", ".join(f'"{name}" on {managed.get_hostname(view, id_)}' for name, id_ in places.items())
     return f"its volumes are on different nodes ({where}): {advice.format_reunion(view, places)}"
 
@@ -227,46 +227,56 @@ def _choose_claimed(
         return TaskBinding(wait=(Reason(code=HOST_PATH, nodes=len(usage.rows), text=text),))
     if not candidates:
         return TaskBinding(choose_common_node(view, usage, task, requirements, preferences))
-    claim = max(candidates, key=lambda c: (c.pending, c.used_at, c.current.deleted))
-    node, text = usage.rows.get(claim.current.node_id), _locate(view, claim)
-    required = options_of(service).volume_affinity == "require"
-    strict = bool(own) and (required or claim.pending)
-    if node is None or (claim.current.deleted and strict):
-        return _wait(usage, f"{text}: {_format_choices(view, usage, claim)}") if strict else TaskBinding()
-    if claim.awaits_host and node.status.state != NodeState.READY:
-        text += " after a restore: join its host, or remove the node to start without the data"
-        return _wait(usage, text)
+    awaited = [c for c in candidates if (own and c.pending) or claims.is_awaited(view, service, task, c)]
+    claim = max(awaited or candidates, key=lambda c: (c.pending, c.used_at, c.current.deleted))
+    node, strict = usage.rows.get(claim.current.node_id), bool(own and awaited)
+    if strict and not claim.pending:
+        claim = next((c for c in awaited if c.current.deleted), claim)
+    if strict and (node is None or claim.current.deleted):
+        ways = choices.format_choices(view, usage, claim, requirements, preferences)
+        return _wait(usage, f"{_locate(view, claim)}: {ways}")
+    if node is None:
+        return TaskBinding()
+    if strict and not claim.pending and len({c.current.node_id for c in awaited}) > 1:
+        return _wait(usage, _format_split(view, {c.volume: c.current.node_id for c in awaited}))
     # a node reports a new volume with a delay, and an operator may have chosen an empty one
     claimed = {c.volume for c in own if c.current.node_id == node.id}
     preferences = preferences._replace(held=tuple(v for v in preferences.held if v not in claimed))
+    return _follow_claim(
+        view, usage, task, claim, requirements, preferences, is_own=bool(own), is_awaited=bool(awaited)
+    )
+
+
+def _follow_claim(
+    view: View,
+    usage: ClusterUsage,
+    task: Task,
+    claim: VolumeClaim,
+    requirements: Requirements,
+    preferences: Preferences,
+    *,
+    is_own: bool,
+    is_awaited: bool,
+) -> TaskBinding:
+    """Bind the task to the claim's node. If that refuses it, the task waits or is scheduled as usual."""
+    node, text = usage.rows[claim.current.node_id], _locate(view, claim)
+    if claim.awaits_host and node.status.state != NodeState.READY:
+        text += " after a restore: join its host, or remove the node to start without the data"
+        return _wait(usage, text)
     code = refusal_of(usage, requirements, preferences, node)
-    if not code and own and any(_is_stopping(t, task) for t in _list_predecessors(view, task, node)):
+    if not code and is_own and any(_is_stopping(t, task) for t in _list_predecessors(view, task, node)):
         return _wait(usage, f"{text}, where the previous task is still stopping")  # never two writers
     if not code:
         return TaskBinding(node)
-    suitable = not static_refusal(requirements, node)
-    if strict or (suitable and (required or _is_temporary(view, task, preferences, node, code))):
-        if strict and (recovery := advice.format_moved_recovery(view, claim.volume, node)):
-            text += f": {recovery}"
-        return _wait(usage, text, tuple(texts(usage, preferences, {code: 1})))
-    return TaskBinding()
-
-
-def _format_choices(view: View, usage: ClusterUsage, claim: VolumeClaim) -> str:
-    """How a slot can continue after its copy has been deleted, or its node removed."""
-    name, host = claim.volume, claim.current.hostname
-    used, is_removed = data_map.list_claimed(view, name), claim.current.node_id not in usage.rows
-    scope = "" if is_removed and len(used) == 1 else claims.format_scope(view, claim)
-    copies = data_map.locate(view, name, PlaceEvidence.REPORT)
-    holders = sorted(copies[id_] for id_ in copies.keys() - used - {claim.current.node_id})
-    choices = [f"to get the data back, join {host} again"] if is_removed and not claim.current.deleted else []
-    if holders:
-        command = f"swarmctl volume use {name} {holders[0]}{scope}"
-        choices.append(f"to continue from the older copy on {holders[0]}, run {command}")
-    else:
-        command = f"swarmctl volume use {name} {'NODE' if is_removed else host}{scope} --allow-empty"
-        choices.append(f"to start empty, run {command}")
-    return "; ".join(choices)
+    suitable, strict = not static_refusal(requirements, node), is_own and is_awaited
+    is_temporary = suitable and _is_temporary(view, task, preferences, node, code)
+    if not (strict or is_temporary or (suitable and is_awaited)):
+        return TaskBinding()
+    if strict and (recovery := advice.format_moved_recovery(view, claim.volume, node)):
+        text += f": {recovery}"
+    elif is_awaited and (invalid_node(node) or not is_temporary):
+        text += f": {choices.format_choices(view, usage, claim, requirements, preferences)}"
+    return _wait(usage, text, tuple(texts(usage, preferences, {code: 1})))
 
 
 def _is_temporary(view: View, task: Task, preferences: Preferences, node: Node, code: str) -> bool:

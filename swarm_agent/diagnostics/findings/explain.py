@@ -15,7 +15,7 @@ from swarm_agent.core.control.orchestrator.restart import ended_at, has_exited, 
 from swarm_agent.core.control.orchestrator.retry import is_backing_off
 from swarm_agent.core.control.orchestrator.update import get_rollback_reason, is_unfinished
 from swarm_agent.core.control.orchestrator.upgrades import has_health_check
-from swarm_agent.core.control.scheduler.feasibility import demand_of, options_of, preferences_of
+from swarm_agent.core.control.scheduler.feasibility import demand_of, preferences_of
 from swarm_agent.core.control.scheduler.rejections import (
     ADDRESS,
     ALLOCATION,
@@ -365,12 +365,9 @@ def _describe_reboot(view: View, service: Service, task: Task, now: int) -> list
     """How long a task still waits for the rebooting host of its volume, if that wait is limited."""
     if task.node_id or all(reason.code != "volume" for reason in task.reasons):
         return []
-    if options_of(service).volume_affinity == "require" or task_data.list_binding(view, service, task):
+    if claims.list_awaited(view, service, task) or task_data.list_binding(view, service, task):
         return []
-    found = claims.derive_claims(view, task)
-    if not found or any(claim.pending for claim in found):  # an operator's choice does not expire
-        return []
-    notes = []
+    found, notes = claims.derive_claims(view, task), []
     for node in filter(None, map(view.nodes.get, sorted({claim.current.node_id for claim in found}))):
         if impairment.is_expected_back(node) and node.spec.labels.get(MAINTENANCE_LABEL) != "true":
             left = max(0, (node.status.since or now) + impairment.REBOOT - now)

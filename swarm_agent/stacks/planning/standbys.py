@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.changes import AcceptedService
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.stack_members import list_services
@@ -226,7 +227,10 @@ def _list_volumes(
             if names and data_map.wants_standbys(view, names[0]):
                 continue
             if _has_opted_out(view, service, names[0] if names else name, mount):
-                yield f"volume {name} has opted out of standbys, so {_describe_loss(service, members)}", True
+                yield (
+                    f"volume {name} has opted out of standbys, so {_describe_loss(service, mount, members)}",
+                    True,
+                )
             elif reason := obstacles.get(spec.name):
                 yield f"volume {name} has no standby, because {reason}", False
             else:
@@ -243,8 +247,8 @@ def _has_opted_out(view: View, service: Service, name: str, mount: Mount) -> boo
     return any(backups.has_no_standby(one, name, own) for one, own in uses)
 
 
-def _describe_loss(service: Service, members: set[str]) -> str:
-    if service.id in members or options_of(service).volume_affinity != "require":
+def _describe_loss(service: Service, mount: Mount, members: set[str]) -> str:
+    if service.id in members or not slot_volumes.waits_for_data(service, mount):
         return "it starts empty after its server is lost"
     return (
         f"{service.spec.name} waits for that data if its server is lost. To let it start empty instead, set "

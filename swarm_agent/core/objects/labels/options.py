@@ -117,7 +117,7 @@ class Options(NamedTuple):
     affinities: tuple[Affinity, ...] = ()
     peers: str = ""  # "": as "alike", but a plan with standbys names the assumption
     data_placement: str = ""  # "": together with the recommended defaults, otherwise spread
-    volume_affinity: str = "prefer"
+    volume_affinity: str = ""  # "": see ``slot_volumes.waits_for_data``
     required_paths: tuple[str, ...] = ()
     created_paths: tuple[str, ...] = ()
     backed_up_paths: tuple[str, ...] = ()

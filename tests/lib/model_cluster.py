@@ -37,14 +37,15 @@ from swarm_agent.core.objects.stored.records import (
 )
 from swarm_agent.core.store import Delete, Group, Store
 from swarm_agent.wiring.control import CONTROL
+from tests.lib.levels import NEWEST
 
 GiB = 1 << 30
 
 
 class ModelCluster(ClusterModel):
-    """See the module. ``start`` is the first time in nanoseconds, and ``level`` defaults to the newest."""
+    """See the module. ``start`` is the clock at the beginning, nanoseconds."""
 
-    def __init__(self, seed: int = 1, start: int = 1_000_000 * SECOND, level: int | None = None) -> None:
+    def __init__(self, seed: int = 1, start: int = 1_000_000 * SECOND, level: int = NEWEST) -> None:
         super().__init__(Store(), CONTROL, start, seed)
         self.stop_s = 0  # how long a running container takes to stop
         self._stopping: dict[str, int] = {}  # when each has stopped, by task id
@@ -55,7 +56,7 @@ class ModelCluster(ClusterModel):
                 spec=ClusterSpec(name="default"),
                 root_ca=RootCA(cert=b"", key=b"", digest=""),
                 join_tokens=JoinTokens(worker="", manager=""),
-                feature_level=level or features.latest(),
+                feature_level=level,
             )
         )
 

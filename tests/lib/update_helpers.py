@@ -11,10 +11,11 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.conditions import ENGINE_DISK, NodeCondition
 from swarm_agent.core.objects.stored.records import Task, UpdateStatus
 from swarm_agent.diagnostics.findings.explain import standing
+from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 
 
-def make_cluster(nodes: int = 3, level: int | None = None) -> ModelCluster:
+def make_cluster(nodes: int = 3, level: int = NEWEST) -> ModelCluster:
     """The image "missing" cannot be pulled, and "bad" fails when it is started."""
     c = ModelCluster(level=level)
     for number in range(1, nodes + 1):

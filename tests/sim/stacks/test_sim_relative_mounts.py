@@ -7,6 +7,7 @@ import json
 import pytest
 
 from swarm_agent.cli.stacks.project_files import read_mounts
+from tests.lib.levels import NEWEST
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
 from tests.sim.data.test_sim_host_paths import wait_for_reason
@@ -39,7 +40,7 @@ async def find_host(c):
     return c.host_of(node)
 
 
-def play(story, level=10):
+def play(story, level=NEWEST):
     def prepare(host):
         host.settings.update(source_guard=True)
         host.feature_level = level

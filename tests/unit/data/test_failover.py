@@ -24,6 +24,7 @@ from swarm_agent.data.map import managed
 from swarm_agent.data.operations import advice, operations, selection
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.notifications import events
+from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import ManagedSwarm, label
 from tests.unit.data.test_volume_claims import mount
 
@@ -38,13 +39,14 @@ def at(seconds):
 class Group(ManagedSwarm):
     """A task writes two volumes on n1. The standby n2 has their snapshots of the time 0."""
 
-    def __init__(self, labels=AUTOMATIC, level=13, names=NAMES):
+    def __init__(self, labels=AUTOMATIC, level=NEWEST, names=NAMES):
         super().__init__(level)
         self.write(*(replace(node, role="manager") for node in self.store.nodes.all()))
         self.start(labels, mounts=[mount(name) for name in names])
         assert self.hosts() == ["n1"]
         self.task_id = self.running(self.find().id)[0].id
         self.replicate(0)
+        self.describe("n2", standby_needs={self.image: True})
 
     @property
     def unit(self):

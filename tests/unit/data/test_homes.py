@@ -7,6 +7,7 @@ from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.core.objects.stored.records import Stack
+from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import GiB
 from tests.unit.data.test_volume_claims import Swarm
 
@@ -30,7 +31,7 @@ def declare(*volumes, image="", replicas=1, labels=None, on="", memory=0):
 
 
 class Site(Swarm):
-    def __init__(self, level=features.LEVEL_12):
+    def __init__(self, level=NEWEST):
         super().__init__(level)
 
     def add(self, stack="shop", networks=(), **services):

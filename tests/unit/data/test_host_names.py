@@ -19,6 +19,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 )
 from swarm_agent.data.host_names import controller, restores
 from swarm_agent.stacks.planning.databases import list_renamed_brokers
+from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 from tests.unit.data.test_volume_claims import NFS, mount, with_options
 
@@ -28,7 +29,7 @@ OLD, OTHER = "0123456789ab", "ba9876543210"
 
 
 class Swarm(ModelCluster):
-    def __init__(self, level=12, nodes=("n1",)):
+    def __init__(self, level=NEWEST, nodes=("n1",)):
         super().__init__(level=level)
         self.keeps_volumes = True
         for name in nodes:

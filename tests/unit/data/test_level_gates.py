@@ -14,6 +14,7 @@ from swarm_agent.data.failover import standby_needs
 from swarm_agent.data.map import claims, managed
 from swarm_agent.data.operations import operations
 from tests.lib.data_world import POLICY, TARGET, DataWorld, keep, operate
+from tests.lib.levels import NEWEST
 
 
 def add_load(world):
@@ -48,7 +49,7 @@ def stage_adoption(world):
     return "sync" in world.planner.plan_adoption(world.volume())[0].operation.steps
 
 
-def build_world(level=None):
+def build_world(level=NEWEST):
     world = DataWorld(level)
     world.add_secret()
     world.add_target("state-secret=state schedule=@daily")

@@ -19,6 +19,7 @@ from swarm_agent.data.operations import admission, operations
 from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.metrics.manager_metrics import collect_volumes
+from tests.lib.levels import NEWEST
 from tests.unit.data.test_volume_claims import REQUIRE, Swarm, mount, with_options
 
 STRICT = {"swarm-agent.singleton": "strict"}
@@ -33,7 +34,7 @@ AUTOMATIC = label("standbys=1 failover=auto failover.max-loss=5m") | STRICT
 
 
 class ManagedSwarm(Swarm):
-    def __init__(self, level=5):
+    def __init__(self, level=NEWEST):
         super().__init__(level=level)
         for name in ("n1", "n2", "n3"):
             self.report(name, volume_tools=("btrfs", "rsync"))
@@ -84,15 +85,28 @@ def swarm():
         (label("standbys=1 failover.max-loss=5m"), {}, "must be auto"),
         (MOVES | {"swarm-agent.volume-affinity": "ignore"}, {}, "must have the value require"),
         (MOVES, {"Mode": {"Global": {}}}, "must be replicated"),
-        (MOVES, {"Mode": {"Replicated": {"Replicas": 2}}}, "allows one writer"),
-        (MOVES, {"UpdateConfig": {"Order": "start-first"}}, "start-first"),
-        (REPLICATED, {"Mounts": [mount(), mount("wal")]}, "same instant needs feature level 7"),
         (MOVES, {"Mounts": [mount(ReadOnly=True)]}, "no writable mount"),
         (MOVES, {"Mounts": [with_options({"o": "bind"})]}, "driver options"),
-        ({}, {}, "two writers, db and new"),
     ],
 )
 def test_invalid_service_is_rejected(swarm, labels, more, error):
+    assert_rejected(swarm, labels, more, error)
+
+
+@pytest.mark.parametrize(
+    ("labels", "more", "error"),
+    [
+        (MOVES, {"Mode": {"Replicated": {"Replicas": 2}}}, "allows one writer"),
+        (MOVES, {"UpdateConfig": {"Order": "start-first"}}, "start-first"),
+        (REPLICATED, {"Mounts": [mount(), mount("wal")]}, "same instant needs feature level 7"),
+        ({}, {}, "two writers, db and new"),
+    ],
+)
+def test_level_5_rejects_several_writers_or_volumes(labels, more, error):
+    assert_rejected(ManagedSwarm(level=5), labels, more, error)
+
+
+def assert_rejected(swarm, labels, more, error):
     swarm.start(MOVES)
     more = dict(more)
     template = {"ContainerSpec": {"Image": "db", "Mounts": more.pop("Mounts", [mount()])}}
@@ -111,8 +125,6 @@ def test_invalid_service_is_rejected(swarm, labels, more, error):
         (lambda s: s.report("n2", volumes=("data",)), "unrelated volume named data"),
         (lambda s: s.change("n2", availability="pause"), "n2 is paused"),
         (lambda s: s.change("n2", state=NodeState.DOWN), "n2 is down"),
-        (lambda s: s.deploy("other"), "more than one writer"),
-        (lambda s: s.deploy(replicas=2), "more than one writer"),
         (lambda s: s.deploy(Placement={"Constraints": ["node.id==n1"]}), "cannot run on n2"),
         (lambda s: s.begin_move("n3"), "in progress"),
     ],
@@ -121,6 +133,15 @@ def test_impossible_move_is_refused(swarm, prepare, error):
     swarm.start()
     prepare(swarm)
     with pytest.raises(UserError, match=error):
+        swarm.move("n2")
+
+
+@pytest.mark.parametrize("prepare", [lambda s: s.deploy("other"), lambda s: s.deploy(replicas=2)])
+def test_level_5_moves_no_volume_with_several_writers(prepare):
+    swarm = ManagedSwarm(level=5)
+    swarm.start()
+    prepare(swarm)
+    with pytest.raises(UserError, match="more than one writer"):
         swarm.move("n2")
 
 
@@ -142,7 +163,7 @@ def test_report_is_fenced_by_node_operation_and_epoch(swarm):
 def test_task_is_not_assigned_by_a_commit_that_is_rejected(swarm):
     swarm.start()
     swarm.begin_move("n2")
-    while swarm.volume.operation.steps != ("activate",):
+    while swarm.volume.operation.steps[0] != "activate":
         swarm.write(operations.update(swarm.volume, replace(swarm.volume.operation, done=True)))
         swarm.settle()
     swarm.report("n2", volumes=("data",))

@@ -13,14 +13,20 @@ from swarm_agent.core.objects.stored.records import Content, Secret
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.operations import planning
+from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
 
 BACKED_UP = label("backup.repository=/backups backup.secret=password backup.consistency=stop")
 
 
 @pytest.fixture
-def swarm():
-    return ManagedSwarm()
+def level():
+    return NEWEST
+
+
+@pytest.fixture
+def swarm(level):
+    return ManagedSwarm(level)
 
 
 @pytest.mark.parametrize("labels", [None, MOVES])
@@ -111,6 +117,7 @@ def test_claim_of_a_removed_service_does_not_override_a_later_one(swarm):
     assert swarm.volume.owner == "n1"
 
 
+@pytest.mark.parametrize("level", [5])  # later levels look for backups first, which no node of the model does
 def test_removed_volume_starts_empty(pruned):
     pruned.write(*pruned.planner.plan_removal(pruned.volume, force=True))
     pruned.complete()

@@ -158,7 +158,7 @@ def test_overdue_installation_is_a_finding(swarm):
 
 
 def test_level_5_gets_no_new_step_or_field():
-    swarm = SteppedSwarm()
+    swarm = SteppedSwarm(level=5)
     swarm.start()
     for _ in range(2):
         swarm.begin_move("n2")

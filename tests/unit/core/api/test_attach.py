@@ -18,6 +18,7 @@ from swarm_agent.core.objects.spec.specs import PortConfig
 from swarm_agent.core.rpc.messages import Order
 from tests.lib.fake_network import FakeNodeNetwork
 from tests.lib.inline_writes import write_inline
+from tests.lib.levels import NEWEST
 from tests.lib.whole_view import WholeView
 from tests.unit.core.api.backend_double import NODE_ID, play, replace
 
@@ -146,7 +147,7 @@ class Attaching:
         return list(self.backend.store.attachments.all())
 
 
-def story(folder, scenario, level=features.LEVEL_4):
+def story(folder, scenario, level=NEWEST):
     async def play_it(home):
         attaching = Attaching(home, level, folder / "state")
         await attaching.network.start()

@@ -24,6 +24,7 @@ from swarm_agent.core.objects.spec.specs import (
     UpdateConfig,
 )
 from swarm_agent.core.objects.stored.records import Service, Stack
+from tests.lib.levels import NEWEST
 from tests.lib.optional import unwrap
 from tests.lib.specs import a_spec
 from tests.lib.update_helpers import count_images, explain, get_status, make_cluster
@@ -34,7 +35,7 @@ JOB = ServiceMode(replicated_job=ReplicatedJob())
 class Shop:
     """``web`` runs version 1, after ``migrate`` has completed."""
 
-    def __init__(self, mode: ServiceMode | None = JOB, level: int = features.LEVEL_6, **web: Any) -> None:
+    def __init__(self, mode: ServiceMode | None = JOB, level: int = NEWEST, **web: Any) -> None:
         self.c = make_cluster(level=level)
         self._mode = mode
         self._web = {"replicas": 2, **web}

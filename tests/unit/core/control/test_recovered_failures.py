@@ -11,6 +11,7 @@ from swarm_agent.core.objects.stored.conditions import SHUTTING_DOWN, NodeCondit
 from swarm_agent.core.store import Delete, Group
 from swarm_agent.diagnostics.findings import doctor
 from swarm_agent.status.slots import classify_slot, count_failures
+from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 
@@ -35,7 +36,7 @@ def restart_engine(c, task):
     c.write(replace(task, status=status))
 
 
-def run_after_two_crashes(seconds, level=features.LEVEL_11):
+def run_after_two_crashes(seconds, level=NEWEST):
     """Return a cluster and a task that has run for ``seconds`` after two that ran for 5."""
     c = ModelCluster(level=level)
     c.add_node("n1")

@@ -8,11 +8,12 @@ from msgspec.structs import replace
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, Placement, Preference, SpreadOver
+from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 
 
-def build_cluster(*places, level=features.FIRST):
+def build_cluster(*places, level=NEWEST):
     """Each place is a node's zone and, optionally, its rack."""
     cluster = ModelCluster(level=level)
     for number, place in enumerate(places):

@@ -21,6 +21,7 @@ from swarm_agent.core.objects.stored.records import NodeDescription
 from swarm_agent.core.rpc.messages import Beat, Heard, Hello, UsageReport, Welcome
 from swarm_agent.core.store import Store
 from swarm_agent.wiring.dispatcher import DISPATCHER
+from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.virtual_loop import run
 from tests.unit.core.dispatcher.test_dispatcher import Log, ids
@@ -30,7 +31,7 @@ from tests.unit.core.dispatcher.test_silence import beating
 HELLO = Hello(NodeDescription(), "")
 
 
-def build_cluster(nodes, level=5):
+def build_cluster(nodes, level=NEWEST):
     cluster = ModelCluster(level=level)
     for number in range(nodes):
         cluster.add_node(f"n{number}")

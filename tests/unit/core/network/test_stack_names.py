@@ -21,6 +21,7 @@ from swarm_agent.core.objects.stored import records
 from swarm_agent.core.store import Group, Put, Store, StoreEntry, encode_entry
 from swarm_agent.diagnostics.findings import doctor
 from swarm_agent.wiring.dispatcher import DISPATCHER
+from tests.lib.levels import NEWEST
 from tests.lib.subnets import a_subnet
 from tests.lib.told_network import told_view
 
@@ -62,7 +63,7 @@ def build_service(name, number, networks, *, vip=True, running=True, hostname=No
         )
 
 
-def build_store(*rows, level=10, client="shop_web", order=("edge", "own")):
+def build_store(*rows, level=NEWEST, client="shop_web", order=("edge", "own")):
     """The client is on both networks, and stack bank has a db on the shared one."""
     cluster = records.Cluster(
         id="c",

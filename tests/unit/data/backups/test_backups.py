@@ -16,6 +16,7 @@ from swarm_agent.core.objects.stored.volume_records import (
 from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.control import schedule as backup_schedule
+from tests.lib.levels import NEWEST
 
 DUE = 1000 * HOUR
 POLICY = BackupPolicy(repository="/backups", secret="password", keep=(("last", 1),))
@@ -53,7 +54,7 @@ def test_failed_retention_does_not_repeat_the_backup():
     assert list_retries("dump", replace(VOLUME, last_backup=VolumeBackup(id="1", at=DUE))) == []
 
 
-def build_view(level=6, node_level=6):
+def build_view(level=NEWEST, node_level=NEWEST):
     nodes = {"node": SimpleNamespace(feature_level=node_level)}
     return SimpleNamespace(cluster=SimpleNamespace(feature_level=level), nodes=nodes)
 
@@ -64,12 +65,14 @@ def build_step(volume, view=None, **operation):
 
 
 def test_check_is_weekly_and_repeated_until_it_passes():
+    view = build_view(6, 6)  # before nodes verified backups in an operation of its own
     volume = replace(VOLUME, repository=BackupRepository(location="/backups"))
     operation = replace(OPERATION, steps=("forget",))
-    assert backups.apply_report(build_view(), volume, operation, VolumeReport(id="1")) == volume
-    assert build_step(volume).check_number == 1
-    volume = backups.apply_report(build_view(), volume, operation, VolumeReport(id="1", check_number=1))
-    assert [build_step(volume, started_at=DUE + days * 24 * HOUR).check_number for days in (6, 7)] == [0, 2]
+    assert backups.apply_report(view, volume, operation, VolumeReport(id="1")) == volume
+    assert build_step(volume, view).check_number == 1
+    volume = backups.apply_report(view, volume, operation, VolumeReport(id="1", check_number=1))
+    steps = [build_step(volume, view, started_at=DUE + days * 24 * HOUR) for days in (6, 7)]
+    assert [step.check_number for step in steps] == [0, 2]
 
 
 def test_only_an_unused_location_may_be_created():

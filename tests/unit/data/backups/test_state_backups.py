@@ -22,6 +22,7 @@ from swarm_agent.core.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.core.store import Change
 from swarm_agent.data.backups.control import backups, state_backups, state_changes
 from swarm_agent.data.backups.control.schedule import FailedBackup
+from tests.lib.levels import NEWEST
 
 START = 1000 * 24 * HOUR
 POLICY = BackupPolicy(repository="/backups", secret="state", schedule="@daily", keep=(("last", 7),))
@@ -75,12 +76,12 @@ def test_only_changes_that_a_restore_would_miss_count(row, fields, counts):
     assert state_changes.needs_backup(Change(row, None))
 
 
-def build_view(status, level=10):
+def build_view(status, level=NEWEST):
     cluster = replace(CLUSTER, state_backup=status, feature_level=level)
     return SimpleNamespace(cluster=cluster, secrets=SimpleNamespace(by=lambda *_: iter(())))
 
 
-def attempt(status, at, level=10, **report):
+def attempt(status, at, level=NEWEST, **report):
     step = state_backups.build_step(build_view(status, level), POLICY, status, "1", at)
     report = VolumeReport(id="1", **{"backups": (VolumeBackup(id="1"),), **report})
     return step, state_backups.record_attempt(status, step, report, 1 if level >= 10 else 0)

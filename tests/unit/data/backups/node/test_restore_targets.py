@@ -11,6 +11,7 @@ from swarm_agent.data.leader.volume_steps import list_steps
 from swarm_agent.data.node.processes import VolumeError
 from swarm_agent.data.node.storage import VolumeStorage
 from swarm_agent.data.operations import planning
+from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import MOVES, ManagedSwarm
 
 RESPONSES = {
@@ -24,7 +25,7 @@ RESPONSES = {
 def plan_fetch(monkeypatch):
     monkeypatch.setattr(planning, "check_secrets", lambda *_: None)
 
-    def plan(node, level=11):
+    def plan(node, level=NEWEST):
         swarm = ManagedSwarm(level=level)
         swarm.start(MOVES)
         swarm.report(node, volume_tools=("restic",), volumes=("data",))

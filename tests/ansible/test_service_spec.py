@@ -210,10 +210,16 @@ def test_image_names(given: str, name: str) -> None:
 
 def test_defaults_of_the_server_say_the_same_as_nothing() -> None:
     params = {
-        "update_config": {"parallelism": 1, "order": "stop-first", "monitor": "5s"},
+        "update_config": {"parallelism": 1, "monitor": "5s"},
         "restart_config": {"condition": "any"},
     }
     assert not _compare.difference({}, wanted(**params))
+
+
+def test_order_is_sent_exactly_if_it_is_stated() -> None:
+    assert _compare.difference({}, wanted(update_config={"order": "stop-first"}))
+    after = _service.complete({}, _compare.apply({}, wanted(update_config={"monitor": "1s"})))
+    assert "Order" not in after["UpdateConfig"]
 
 
 def test_a_policy_that_begins_with_one_key_does_not_become_all_at_once() -> None:

@@ -23,6 +23,7 @@ from collections.abc import Sequence
 
 from swarm_agent.access.policy import admission
 from swarm_agent.core.control.revisions import same_but_placement
+from swarm_agent.core.control.scheduler.start_order import choose_settings
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.options import options
@@ -334,7 +335,7 @@ def _moves_there(here: list[Task]) -> bool:
 def _policy(service: Service) -> defaults.Update:
     status = service.update_status
     back = status is not None and status.state.startswith("rollback")
-    return defaults.update(service.spec.rollback_config if back else service.spec.update_config)
+    return choose_settings(service, back=back)
 
 
 def _replacement_of(store: Store, old: Task) -> Task | None:

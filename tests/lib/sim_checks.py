@@ -13,7 +13,7 @@ from swarm_agent.core.control.orchestrator.slot import given_up
 from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.orchestrator.update_progress import PAUSED
 from swarm_agent.core.control.revisions import revision_of
-from swarm_agent.core.control.scheduler.start_order import moves_start_first
+from swarm_agent.core.control.scheduler.start_order import choose_order, moves_start_first
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, bare, reserved
 from swarm_agent.core.control.transaction import Key, KeyKind
 from swarm_agent.core.manager.manager import Manager
@@ -305,8 +305,7 @@ class ClusterChecks:
 
 
 def _starts_first(service: Service) -> bool:
-    spec = service.spec
-    return "start-first" in (defaults.update(c).order for c in (spec.update_config, spec.rollback_config))
+    return "start-first" in (choose_order(service), choose_order(service, back=True))
 
 
 # --- after the storm -------------------------------------------------------------------------------------------------------

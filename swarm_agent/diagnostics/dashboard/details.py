@@ -11,6 +11,7 @@ import msgspec
 from swarm_agent.core.control import allocator
 from swarm_agent.core.control.orchestrator.restart import ended_at
 from swarm_agent.core.control.revisions import up_to_date
+from swarm_agent.core.control.scheduler.start_order import choose_settings
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import live
 from swarm_agent.core.objects.durations import duration_text
@@ -258,7 +259,7 @@ def describe_service(view: View, service: Service) -> dict[str, list[str]]:
     spec, template = service.spec, service.spec.task_template
     container = defaults.container(template)
     reserved, limits = get_resources(template.resources)
-    restart, update = defaults.restart(template), defaults.update(spec.update_config)
+    restart, update = defaults.restart(template), choose_settings(service, back=False)
     attempts = f", up to {restart.max_attempts} attempts" if restart.max_attempts else ""
     condition = "until finished" if can_finish(spec.labels, template) else restart.condition
     optional = {

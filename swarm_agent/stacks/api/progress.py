@@ -216,7 +216,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
             # a deployment neither starts nor awaits the runs of a scheduled job
             state, failure = (state, f"the last run failed: {failure}") if scheduled else ("failed", failure)
     spec = service.spec
-    pace = choose_settings(spec, back=state == "rolling back")
+    pace = choose_settings(service, back=state == "rolling back")
     unsettled = [slot for slot in found.slots if not is_slot_settled(store, slot)]
     failed = [slot.exit for slot in unsettled if slot.exit is not None and slot.exit.status.err]
     if found.update == StateReason.UPDATE_FAILED and (culprit := find_culprit(store, service, found)):

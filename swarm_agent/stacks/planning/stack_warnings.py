@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from swarm_agent.core.control import names
+from swarm_agent.core.control.scheduler.start_order import STOP_FIRST, choose_order
 from swarm_agent.core.objects.labels import http_routes
 from swarm_agent.core.objects.labels.options import PREFIX, options
 from swarm_agent.core.objects.spec import defaults, driver_options, without_effect
@@ -142,11 +143,11 @@ def list_interruptions(before: Service, after: Service, stack: Iterable[ServiceS
     is_single = all(
         defaults.is_replicated(one) and defaults.replicas(one) == 1 for one in (before.spec, spec)
     )
-    stops_first = defaults.update(spec.update_config).order != "start-first"
+    stops_first = choose_order(after) == STOP_FIRST
     if not (is_single and stops_first and after.revision_id != before.revision_id):
         return []
     if not routes:
-        return _list_backend_interruptions(spec, stack)
+        return [] if after.kept_paths else _list_backend_interruptions(spec, stack)
     note = (
         f"service {spec.name} has one replica and the order stop-first, so this update interrupts requests. "
         f"To delay them instead, use the label {http_routes.PREFIX}hold. If two tasks may run at once, use "

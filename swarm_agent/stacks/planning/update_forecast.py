@@ -65,7 +65,7 @@ def describe_obstacle(view: View, usage: ClusterUsage, service: Service) -> str:
 
 
 def _starts_first(service: Service) -> bool:
-    return Rules(service, 0).config.order == "start-first" and not options(service.spec.labels).singleton
+    return Rules(service, 0).config.order == "start-first"
 
 
 def _describe_failure(rollout: _Rollout, *, start_first: bool) -> str:

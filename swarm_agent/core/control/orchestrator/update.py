@@ -44,7 +44,6 @@ from swarm_agent.core.objects.causes.sentences import format_update_stop
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Revision, Service, Task, UpdateStatus
 
@@ -346,7 +345,7 @@ def _hand_out(
     in_order = heapq.merge(sorted(dirty), (n for n in seen.list_older() if n in older))
     candidates = itertools.chain(sorted(down), (n for n in in_order if n not in down))
     numbers = []
-    first = config.order == "start-first" and not options(service.spec.labels).singleton
+    first = config.order == "start-first"
     # with start-first, the new task runs next to the old one, so the old one counts if the number per node is limited
     strict = first and is_limited_per_node(service)
     for number in itertools.islice(candidates, room):

@@ -27,7 +27,7 @@ def claim_turn(p: Transaction, service: Service, new: Task, old: list[Task]) -> 
         return True
     status = service.update_status
     back = status is not None and status.state.startswith("rollback")
-    limit = choose_settings(service.spec, back=back).parallelism
+    limit = choose_settings(service, back=back).parallelism
     if not limit or not any(task.status.state == TaskState.RUNNING for task in old):
         return True
     if service.id not in p.updating:

@@ -45,7 +45,7 @@ class Rules:
     def __init__(self, service: Service, now: int) -> None:
         status = service.update_status
         self.back = status is not None and status.state.startswith("rollback")
-        self.config = choose_settings(service.spec, back=self.back)
+        self.config = choose_settings(service, back=self.back)
         self.deadline = options(service.spec.labels).progress_deadline
         # the start of a completed update counts, too, so that slots which it gave up are not tried again
         self.since = status.started_at if status is not None and status.state not in PAUSED else now

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.core.objects.spec.specs import (
     ClusterSpec,
     ContainerSpec,
@@ -193,9 +194,7 @@ def node_cert_expiry(spec: ClusterSpec) -> int:
     return spec.ca_config.node_cert_expiry or NODE_CERT_EXPIRY
 
 
-_UPDATE_SHOWN = UpdateConfig(
-    parallelism=1, failure_action="pause", monitor=5 * SECOND, max_failure_ratio=0.0, order="stop-first"
-)
+_UPDATE_SHOWN = UpdateConfig(parallelism=1, monitor=5 * SECOND, max_failure_ratio=0.0)
 
 
 def with_enum_defaults(spec: ServiceSpec) -> ServiceSpec:
@@ -213,14 +212,16 @@ def with_enum_defaults(spec: ServiceSpec) -> ServiceSpec:
     return replace(
         spec,
         endpoint_spec=endpoint,
-        update_config=spec.update_config and _fill_update(spec.update_config),
-        rollback_config=spec.rollback_config and _fill_update(spec.rollback_config),
+        update_config=spec.update_config and _fill_update(spec, spec.update_config),
+        rollback_config=spec.rollback_config and _fill_update(spec, spec.rollback_config),
     )
 
 
-def _fill_update(config: UpdateConfig) -> UpdateConfig:
+def _fill_update(spec: ServiceSpec, config: UpdateConfig) -> UpdateConfig:
+    """Leave the order of a routed service open: the leader chooses it, unless a client sends one back."""
     settings = update(config)
-    return msgspec.structs.replace(config, failure_action=settings.failure_action, order=settings.order)
+    order = config.order if HOSTS_LABEL in spec.labels else settings.order
+    return msgspec.structs.replace(config, failure_action=settings.failure_action, order=order)
 
 
 def _fill_monitor(config: UpdateConfig) -> UpdateConfig:
@@ -261,8 +262,8 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     return replace(
         spec,
         task_template=template,
-        update_config=_fill_monitor(spec.update_config or _UPDATE_SHOWN),
-        rollback_config=_fill_monitor(spec.rollback_config or _UPDATE_SHOWN),
+        update_config=_fill_monitor(spec.update_config or _fill_update(spec, _UPDATE_SHOWN)),
+        rollback_config=_fill_monitor(spec.rollback_config or _fill_update(spec, _UPDATE_SHOWN)),
         endpoint_spec=replace(endpoint, mode=endpoint_mode(endpoint)),
     )
 

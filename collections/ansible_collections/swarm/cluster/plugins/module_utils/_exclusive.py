@@ -50,6 +50,8 @@ _STATED_DEFAULTS: dict[Path, Any] = {
 # Any other field has its default if it is empty or zero.
 _DEFAULTS: dict[Path, Any] = {
     **_STATED_DEFAULTS,
+    ("UpdateConfig", "Order"): "stop-first",
+    ("RollbackConfig", "Order"): "stop-first",
     ("EndpointSpec", "Mode"): "vip",
     (*_TEMPLATE, "Runtime"): "container",
     (*_TEMPLATE, "RestartPolicy", "Condition"): "any",

@@ -273,7 +273,6 @@ DEFAULT_POLICY = {
     "FailureAction": "pause",
     "Monitor": 5 * 10**9,
     "MaxFailureRatio": 0,
-    "Order": "stop-first",
 }
 
 
@@ -304,7 +303,8 @@ def _policies(params, put):
             if wanted.get(name) is not None:
                 values[field] = wanted[name]
         for field, value in values.items():
-            put((key, field), value, _or(DEFAULT_POLICY[field]))
+            # A missing order is not stop-first, because the leader chooses that of a routed service.
+            put((key, field), value, _or(DEFAULT_POLICY.get(field)))
 
 
 def complete(before, after):

@@ -78,7 +78,7 @@ def build_world(level=NEWEST):
     ],
 )
 def test_feature_needs_the_level_of_the_swarm(level, feature):
-    assert [bool(feature(build_world(one))) for one in (level - 1, level, None)] == [False, True, True]
+    assert [bool(feature(build_world(one))) for one in (level - 1, level, NEWEST)] == [False, True, True]
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ from tests.lib.data_world import (
     repository,
     result,
 )
+from tests.lib.levels import NEWEST
 
 WEEK = 7 * 24 * HOUR
 LAST, OLDER = VolumeBackup(id="last", at=NOW), VolumeBackup(id="older", at=5)
@@ -302,7 +303,7 @@ def test_retention_is_suspended_while_the_backups_are_in_doubt(world, fields, de
     assert (bool(step.backup.keep), step.after_damage) == (deletes, after_damage)
 
 
-@pytest.mark.parametrize("level", [10, None])
+@pytest.mark.parametrize("level", [10, NEWEST])
 def test_retention_keeps_the_verified_backups_of_the_whole_group(level):
     world, running = DataWorld(level), operate("backup", "n1", "forget")
     for name, backup in (("a", LAST), ("b", OLDER), ("c", None)):

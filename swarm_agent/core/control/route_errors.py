@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from swarm_agent.core.objects.causes import decoder
 from swarm_agent.core.objects.causes.codes import Cause
-from swarm_agent.core.objects.labels import readiness
 from swarm_agent.core.objects.labels.options import ROUTE_ERRORS, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.deployment_records import RouteErrors
@@ -31,8 +30,7 @@ def is_fatal(service: Service) -> bool:
     """Whether the errors fail the release once they are confirmed."""
     if (errors := get_errors(service)) is None or errors.broken_by == OUTAGE:
         return False
-    labels = (options(service.spec.labels).route_errors, errors.routed_label)
-    return "warn" not in labels and ("fail" in labels or errors.rolls_back)
+    return "warn" not in (options(service.spec.labels).route_errors, errors.routed_label)
 
 
 def get_decision_time(service: Service) -> int:
@@ -64,8 +62,8 @@ def list_warnings(view: View, service: Service) -> list[str]:
 
 def _describe_refused_check(view: View, service: Service) -> str:
     """Return the 4xx with which a new task has responded to the request that checks it, or ""."""
-    labels = service.spec.labels
-    if readiness.LABEL not in labels or options(labels).route_errors == "ignore":
+    chosen = options(service.spec.labels)
+    if not chosen.routes or chosen.route_errors == "ignore":
         return ""
     for task in view.tasks.by("service", service.id):
         is_current = task.revision_id == service.revision_id and task.ready

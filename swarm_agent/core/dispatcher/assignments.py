@@ -181,7 +181,7 @@ def default_log_driver(store: Store) -> DriverSpec | None:
 
 
 def choose_log_driver(store: Store, task: Task) -> DriverSpec | None:
-    """Return the driver of a task that sets none: the cluster's default, or else what its label asks for."""
+    """Return the driver of a task that sets none: the cluster's default, or else rotation if its engine has no limit."""
     if (of_cluster := default_log_driver(store)) is not None:
         return of_cluster
     node = store.nodes.get(task.node_id)

@@ -33,7 +33,7 @@ from swarm_agent.core.objects import features, limits
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.examination import Examination
-from swarm_agent.core.objects.labels.readiness import LABEL as READY_LABEL
+from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.core.objects.ports import PortKey
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import (
@@ -410,7 +410,7 @@ class Dispatcher:
     def _recheck_ready(self, tasks: Iterable[Task]) -> None:
         """``Assignment.ready_check`` depends on a task's slot and on its service's labels."""
         for task in tasks:
-            is_due = READY_LABEL in task.service_labels and task.status.state < TaskState.RUNNING
+            is_due = HOSTS_LABEL in task.service_labels and task.status.state < TaskState.RUNNING
             if is_due and (session := self.sessions.get(task.node_id)) is not None:
                 self._pacer.notify_task(session, task.id, draining=False)
 

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels import readiness
+from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.rpc.messages import Assignment
@@ -13,7 +14,7 @@ from swarm_agent.core.store import Store, slot_index_key
 
 
 def add_ready_check(store: Store, service: Service, assignment: Assignment) -> Assignment:
-    if readiness.LABEL not in service.spec.labels:
+    if HOSTS_LABEL not in service.spec.labels:
         return assignment
     return replace(assignment, ready_check=_build_check(store, service, assignment.task))
 

@@ -197,9 +197,7 @@ def _judge_route(
         broken_by = route_errors.OUTAGE
     else:
         return None
-    suspicion = route_errors.get_errors(service) or RouteErrors(
-        revision_id=service.revision_id, since=now, rolls_back=_is_watched(view, service)
-    )
+    suspicion = route_errors.get_errors(service) or RouteErrors(revision_id=service.revision_id, since=now)
     return _confirm(view, service, replace(suspicion, broken_by=broken_by), route, new, now)
 
 
@@ -250,12 +248,7 @@ def _decide_as_backend(
     if stored is None:  # errors that ended with the restart do not delay a success
         age_s = (now - max((task.updated_at for task in tasks), default=0)) / SECOND
         broken = [one for one in broken if min(streak.idle_s for streak in one[2]) < age_s]
-        stored = RouteErrors(
-            revision_id=service.revision_id,
-            since=now,
-            rolls_back=_is_watched(view, service),
-            deployed_at=since,
-        )
+        stored = RouteErrors(revision_id=service.revision_id, since=now, deployed_at=since)
     are_checked = all(upgrades.has_health_check(one.spec) for one in updated)
     grace = MIN_DURATION_S * SECOND if are_checked else MAX_EXCUSE
     if now - stored.since >= grace and any(_may_be_upgrading(view, one, now) for one in updated):

@@ -18,7 +18,9 @@ from tests.lib.sim_cluster import service_spec, simulation
 pytestmark = pytest.mark.slow
 ROUTE = {"swarm-agent.http.hosts": "shop.internal", "swarm-agent.http.port": "8000"}
 READY, ERRORS = "swarm-agent.ready-path", "swarm-agent.update.route-errors"
-CHECKED = {READY: "auto"}
+CHECKED = {}  # by default, a new task must respond, and a release whose requests fail has failed
+FAIL = {READY: "none"}  # lets a task get the requests that it fails
+WARN = {**FAIL, ERRORS: "warn"}
 RELEASES = {
     "errors:1": Program(responds_after_s=1e9),
     "errors:2": Program(responds_after_s=1e9),
@@ -222,10 +224,10 @@ def play_with_traffic(first, story, **options):
 @pytest.mark.parametrize(
     ("labels", "options", "state", "image"),
     [
-        ({}, {"guarded": True}, "rolled back", "web:1"),
-        ({ERRORS: "fail"}, {"order": "stop-first"}, "failed", "errors:1"),
-        ({ERRORS: "fail"}, {"update": {"FailureAction": "continue"}}, "failed", "errors:1"),
-        ({ERRORS: "fail"}, {"update": {"FailureAction": "rollback"}}, "rolled back", "web:1"),
+        (FAIL, {"guarded": True}, "rolled back", "web:1"),
+        (FAIL, {"order": "stop-first"}, "failed", "errors:1"),
+        (FAIL, {"update": {"FailureAction": "continue"}}, "failed", "errors:1"),
+        (FAIL, {"update": {"FailureAction": "rollback"}}, "rolled back", "web:1"),
     ],
 )
 def test_release_whose_requests_fail_has_failed(labels, options, state, image):
@@ -246,7 +248,7 @@ def test_release_whose_requests_fail_has_failed(labels, options, state, image):
 
 def test_failing_release_replaces_no_further_replicas():
     async def story(c):
-        await deploy(c, "errors:1", {ERRORS: "fail"}, replicas=3, update={"Delay": 4 * 10**9})
+        await deploy(c, "errors:1", FAIL, replicas=3, update={"Delay": 4 * 10**9})
         assert list_ready(c) == ["errors:1", "web:1", "web:1"]
         service = next(c.store.services.all())
         assert service.update_status.cause.code == Cause.ROUTE_ERRORS
@@ -256,12 +258,12 @@ def test_failing_release_replaces_no_further_replicas():
     play_with_traffic("web:1", story, replicas=3)
 
 
-def test_release_whose_requests_fail_gets_a_warning_by_default():
+def test_release_whose_requests_fail_gets_only_a_warning_on_request():
     async def story(c):
-        state, stack = await deploy(c, "errors:1", {})
+        state, stack = await deploy(c, "errors:1", WARN)
         (warning,) = stack["Services"][0]["Warnings"]
         assert (state, "requests to https://shop.internal failed" in warning) == ("succeeded", True)
-        _, stack = await deploy(c, "web:2", {})
+        _, stack = await deploy(c, "web:2", WARN)
         assert [one["Warning"] for one in stack["Deployments"]] == ["", warning, ""]
         assert stack["Services"][0]["Warnings"] == []
 
@@ -271,7 +273,7 @@ def test_release_whose_requests_fail_gets_a_warning_by_default():
 @pytest.mark.parametrize(
     ("first", "second", "labels"),
     [
-        ("web:1", "warms:1", {}),
+        ("web:1", "warms:1", FAIL),
         ("web:1", "errors:1", {ERRORS: "ignore", **CHECKED}),  # a maintenance page
     ],
 )
@@ -286,7 +288,7 @@ def test_other_errors_do_not_fail_a_release(first, second, labels):
 def test_outage_that_hits_the_old_tasks_too_is_a_warning():
     async def story(c):
         for image in ("errors:2", "errors:3"):
-            state, stack = await deploy(c, image, {ERRORS: "fail"}, guarded=True)
+            state, stack = await deploy(c, image, FAIL, guarded=True)
             assert (state, list_ready(c)) == ("succeeded", [image])
             (warning,) = stack["Services"][0]["Warnings"]
             assert "requests to https://shop.internal failed, as they did before" in warning
@@ -340,7 +342,7 @@ def test_release_that_fails_like_the_one_before_returns_to_the_last_good_one():
 
 def test_outage_after_the_success_does_not_change_the_verdict():
     async def story(c):
-        assert (await deploy(c, "web:2", {ERRORS: "fail"}))[0] == "succeeded"
+        assert (await deploy(c, "web:2", FAIL))[0] == "succeeded"
         for container in c["m1"].engine.running():
             container.responds_at = 1e9
         await asyncio.sleep(40)
@@ -354,17 +356,17 @@ def test_errors_while_the_database_starts_are_excused():
         labels, check = {"com.docker.stack.namespace": "shop"}, {"Healthcheck": {"Test": ["CMD", "true"]}}
         c["m1"].engine.registry["db:2"] = Program(healthy_after_s=55)
         database = service_spec("shop_db", 1, "db:2", Labels=labels, Container=check)
-        assert (await deploy(c, "later:1", {}, guarded=True, peers=[database]))[0] == "succeeded"
+        assert (await deploy(c, "later:1", FAIL, guarded=True, peers=[database]))[0] == "succeeded"
 
     play_with_traffic("web:1", story)
 
 
 def test_warning_ends_when_the_release_has_recovered():
     async def story(c):
-        _, stack = await deploy(c, "later:1", {})
+        _, stack = await deploy(c, "later:1", WARN)
         assert stack["Services"][0]["Warnings"]
         await asyncio.sleep(45)
-        _, stack = await deploy(c, "later:1", {})
+        _, stack = await deploy(c, "later:1", WARN)
         assert not stack["Services"][0]["Warnings"]
 
     play_with_traffic("web:1", story)
@@ -380,9 +382,6 @@ def test_rollback_to_a_release_whose_path_always_fails_keeps_no_site_down(order,
         assert list_ready(c) == [ready]
 
     play(story)
-
-
-FAIL = {ERRORS: "fail"}
 
 
 def build_backend(image, name="shop_api", **more):
@@ -474,7 +473,7 @@ def test_backend_that_fails_the_route_after_a_crashing_release_has_failed():
     play_with_backend("web:1", FAIL, story)
 
 
-@pytest.mark.parametrize("labels", [FAIL, FAIL | CHECKED])
+@pytest.mark.parametrize("labels", [FAIL, CHECKED])
 def test_release_is_rolled_back_to_a_failed_one_that_has_recovered(labels):
     async def story(c):
         assert (await deploy(c, "errors:1", FAIL))[0] == "failed"
@@ -491,7 +490,7 @@ def test_release_is_rolled_back_to_a_failed_one_that_has_recovered(labels):
 
 def test_backend_that_fails_the_route_gets_a_warning_until_it_recovers():
     async def story(c):
-        state, stack = await deploy(c, "web:1", {}, peers=[build_backend("errors:1")])
+        state, stack = await deploy(c, "web:1", WARN, peers=[build_backend("errors:1")])
         (warning,) = stack["Services"][0]["Warnings"]
         assert (state, stack["Deployments"][1]["Warning"]) == ("succeeded", warning)
         assert f"the label {ERRORS} of shop_web" in warning
@@ -500,7 +499,7 @@ def test_backend_that_fails_the_route_gets_a_warning_until_it_recovers():
         await asyncio.sleep(5)
         assert not any(service.route_errors for service in c.store.services.all())
 
-    play_with_backend("web:1", {}, story)
+    play_with_backend("web:1", WARN, story)
 
 
 def test_backend_fails_a_deployment_in_which_the_old_routed_task_fails_too():

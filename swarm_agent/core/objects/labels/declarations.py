@@ -214,7 +214,9 @@ OPTIONS = {
         "Without the label, a task also fails after two minutes of waiting for its route's port, "
         "and an [upgrade of data](release-rules.md#a-slow-upgrade-of-data) has 30 minutes."),
     "health.start-timeout": ServiceLabel("start_timeout", _DURATION_OR_0, _LEVEL_11, _FREE, _PUBLIC,
-        "A new task has at least this long to [become healthy](default-rules.md#slow-starts)."),
+        "A new task has at least this long to [become healthy](default-rules.md#slow-starts). "
+        "Without the label, a task with data has five minutes, and an upgrade of data has 30. "
+        "`0` also turns off [early checks](default-rules.md#early-health-checks)."),
     "restart": ServiceLabel("restart", one_of("until-finished", "policy"), _LEVEL_12, _FREE, _PUBLIC,
         "With `until-finished`, a task that "
         "[exits with 0 by itself](default-rules.md#services-that-run-once) "
@@ -409,8 +411,7 @@ OPTIONS = {
         "A new task with a route [must respond](../https.md#check-a-new-task) with a status below 500."),
     "update.route-errors": ServiceLabel("route_errors", one_of("fail", "warn", "ignore"),
         _LEVEL_11, _FREE, _PUBLIC,
-        "Decides what follows [a release whose requests fail](release-rules.md#requests-that-fail). "
-        "Without the label, it fails with `--rollback-on-failure`, and otherwise gets a warning."),
+        "Decides what follows [a release whose requests fail](release-rules.md#requests-that-fail)."),
     "autoscale.min": ServiceLabel("autoscale.minimum", LabelValue(autoscale_options.parse_count, "`2`"),
         _AUTOSCALING, _FREE, _PUBLIC,
         "Autoscaling keeps at least this many replicas."),

@@ -140,8 +140,8 @@ class Options(NamedTuple):
     port_addresses: tuple[AddressEntry, ...] = ()  # of single ports, in place of ``publish_addresses``
     publish_handover: tuple[str, ...] = ()  # see ``handover``
     routes: tuple[http_routes.HttpRoute, ...] = ()
-    ready_path: str = readiness.NONE
-    route_errors: str = ""  # "": it depends on the deployment
+    ready_path: str = readiness.AUTO
+    route_errors: str = "fail"
     autoscaling: autoscale_options.Autoscaling | None = None
     rebalance: str = "advise"
     min_healthy: MinHealthy | None = None
@@ -149,7 +149,7 @@ class Options(NamedTuple):
     backup_first: bool = False
     pre_start: PreStart | None = None
     defaults: str = "docker"
-    logs: str = "engine"
+    logs: str = "rotate"
     ephemeral_volumes: tuple[str, ...] = ()  # paths, or "all"
     unread_image: str = ""
     secrets: str = "pin"  # default for references without a label of their own: pin or track
@@ -213,9 +213,7 @@ def wants_discovery(labels: Mapping[str, str]) -> bool:
 
 def has_early_checks(labels: Mapping[str, str]) -> bool:
     """Whether nodes run the health check of a starting task sooner than its interval demands."""
-    if START_TIMEOUT in labels:
-        return parse_duration(labels[START_TIMEOUT]) > 0
-    return labels.get(DEFAULTS) == "recommended"
+    return START_TIMEOUT not in labels or parse_duration(labels[START_TIMEOUT]) > 0
 
 
 def swarm_label(labels: Mapping[str, str] | None, label: str) -> bool:

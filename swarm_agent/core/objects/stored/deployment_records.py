@@ -114,7 +114,7 @@ class RouteErrors(Part, frozen=True, kw_only=True):
 
     revision_id: str
     since: int  # when the leader first suspected it
-    rolls_back: bool = False  # its deployment was to roll back on failure
+    rolls_back: bool = False  # written until 0.12, where it decided whether the release failed
     # If the route was not served before: "release" after a failed one, otherwise "outage".
     broken_by: str = ""
     # These are set if it is judged as the backend of one of its stack's routes:

@@ -111,10 +111,11 @@ def test_only_a_running_task_that_has_to_stop_drains(state, desired):
 
 
 @pytest.mark.parametrize("is_unlimited", [True, False])
-@pytest.mark.parametrize("labels", [{}, {"swarm-agent.logs": "rotate"}])
-def test_logs_are_rotated_on_request_if_the_engine_does_not(is_unlimited, labels):
+@pytest.mark.parametrize("logs", [None, "rotate", "engine"])
+def test_logs_are_rotated_if_the_engine_does_not(is_unlimited, logs):
+    labels = {"swarm-agent.logs": logs} if logs else {}
     node = make_node(description=NodeDescription(unlimited_logs=is_unlimited))
     store = make_store(node, replace(SERVICE, spec=ServiceSpec(name="web", labels=labels)))
-    expected = assignments.ROTATING_LOGS if is_unlimited and labels else None
+    expected = assignments.ROTATING_LOGS if is_unlimited and logs != "engine" else None
     assert assignments.choose_log_driver(store, OLD) == expected
     assert assignments.choose_log_driver(store, NEW) is None  # its node is unknown

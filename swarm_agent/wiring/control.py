@@ -13,6 +13,7 @@ from swarm_agent.data.departures.controller import DepartureController
 from swarm_agent.data.departures.losses import LossRetention
 from swarm_agent.data.host_names.controller import HostNameController
 from swarm_agent.data.operations.controllers import VolumeClaimController, VolumeController
+from swarm_agent.data.operations.kept_paths import KeptPathController
 from swarm_agent.data.operations.ownership import ManagedVolumeController
 from swarm_agent.data.placement.host_paths import HostPathFilter
 from swarm_agent.data.placement.slot_claims import VolumeSlotRule
@@ -24,6 +25,7 @@ from swarm_agent.stacks.deployments.upgrade_labels import mark_upgrade
 
 CONTROL = ControlExtensions(
     controllers=(
+        KeptPathController,
         VolumeClaimController,
         HostNameController,
         VolumeController,

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from swarm_agent.access.api.listeners import SshSockets
 from swarm_agent.core.extensions import CreateNodePart, CreateServer
+from swarm_agent.data.node.kept.part import NodeKeptVolumes
 from swarm_agent.data.node.part import NodeData, NodeVolumes
 from swarm_agent.data.node.project_files.part import NodeProjectFiles
 from swarm_agent.diagnostics.metrics.server import ObserveServer
@@ -23,8 +24,9 @@ MONITORS: tuple[CreateServer, ...] = (lambda daemon: ObserveServer(daemon, daemo
 
 
 def list_node_parts(host: FeatureEnvironment) -> tuple[CreateNodePart, ...]:
-    """The order matters: a volume is prepared before a project's file is bound out of it."""
+    """The order matters: a volume is named, then prepared, and then a project's file is bound out of it."""
     return (
+        lambda member: NodeKeptVolumes(member, host.mount_folders),
         lambda member: NodeVolumes(
             member, host.volume_pool, host.volume_tools, host.volume_executor, host.inspect_path
         ),

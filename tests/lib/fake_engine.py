@@ -121,6 +121,7 @@ class Container:
         self.passes_at = 0.0  # on the loop's clock
         self.volumes: dict[str, bool] = {}  # name -> whether nobody gave it one
         self.mounts: list[dict[str, Any]] = []  # with those of the image, and the names of anonymous ones
+        self.image_volumes: dict[str, Any] = {}
         self.created = 0  # seconds since the epoch
         self.listens_at = self.responds_at = 0.0  # on the loop's clock
         self.http_status = 200
@@ -412,7 +413,8 @@ class FakeEngine:
             found = [v for v in self.volumes.values() if not drivers or v["Driver"] in drivers]
             return _json(200, {"Volumes": found, "Warnings": None})
         if method == "POST" and name == "create":
-            made = self._make_volume(body.get("Name") or f"{self._rng.getrandbits(256):064x}")
+            given = body.get("Name") or f"{self._rng.getrandbits(256):064x}"
+            made = self._make_volume(given, labels=body.get("Labels"))
             return _json(201, made)
         if name not in self.volumes:
             return _message(404, f"get {name}: no such volume")
@@ -423,9 +425,10 @@ class FakeEngine:
         self._drop_volume(name)
         return Answer(204, (), b"")
 
-    def _make_volume(self, name: str, options: Any = None) -> dict[str, Any]:
+    def _make_volume(self, name: str, options: Any = None, labels: Any = None) -> dict[str, Any]:
         if name not in self.volumes:
             self.volumes[name] = {"Name": name, "Driver": "local", "Scope": "local", "Options": options}
+            self.volumes[name]["Labels"] = labels or None
             self.volumes[name]["Mountpoint"] = f"/fake/volumes/{name}"
             self._tell("volume", "create", name, {"driver": "local"})
         return self.volumes[name]
@@ -473,14 +476,14 @@ class FakeEngine:
         container.created = self.now() // 10**9
         mounts = list((body.get("HostConfig") or {}).get("Mounts") or ())
         of_image = program.config.get("Volumes") or ()
+        container.image_volumes = {path: {} for path in of_image}
         uncovered = sorted(set(of_image) - {mount["Target"] for mount in mounts})
         for mount in (*mounts, *({"Type": "volume", "Target": path} for path in uncovered)):
             if mount["Type"] == "volume":
                 source = mount.get("Source") or f"{self._rng.getrandbits(256):064x}"
                 container.volumes[source] = not mount.get("Source")
-                self._make_volume(
-                    source, mount.get("VolumeOptions", {}).get("DriverConfig", {}).get("Options")
-                )
+                given = mount.get("VolumeOptions", {})
+                self._make_volume(source, given.get("DriverConfig", {}).get("Options"), given.get("Labels"))
                 container.mounts.append({**mount, "Source": source})
             else:
                 container.mounts.append(mount)
@@ -829,7 +832,8 @@ def _inspect(container: Container) -> dict[str, Any]:
     config |= {
         key: container.body.get(key) for key in ("Entrypoint", "Cmd", "Env", "StopSignal", "StopTimeout")
     }
-    mounts = (container.body.get("HostConfig") or {}).get("Mounts") or ()
+    config["Volumes"] = container.image_volumes or None
+    mounts = container.list_mounts()
     host = {"RestartPolicy": (container.body.get("HostConfig") or {}).get("RestartPolicy") or {"Name": "no"}}
     return {
         "Id": container.id,

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects import features
+from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels import handover
@@ -152,6 +152,7 @@ def runs_on(change: Change) -> bool:
         and old.node_id == new.node_id
         and old.revision_id == new.revision_id
         and old.replaces == new.replaces
+        and old.status.container == new.status.container
     )
 
 
@@ -217,7 +218,7 @@ def get_mounts(view: View, task: Task) -> dict[str, Mount]:
     # The present labels decide, because adding a host path to the backups replaces no task.
     service = view.services.get(task.service_id)
     paths = resolve_path_mounts(service.spec.labels if service else {}, revision.template)
-    return resolve_mounts(revision.template, task) | paths
+    return resolve_mounts(kept_volumes.complete_template(service, revision.template), task) | paths
 
 
 def predict_state(task: Task) -> TaskState | None:

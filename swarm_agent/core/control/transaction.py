@@ -31,6 +31,7 @@ class KeyKind(StrEnum):
     EVEN = "even"  # a service whose policy starts rebalancing
     DRAIN = "drain"  # a draining node
     DEPARTURE = "departure"  # "": all leaving nodes
+    KEPT_PATHS = "kept-paths"  # a service whose nodes may keep volumes at other paths than it records
     CLAIM = "claim"  # a service with named volumes; ``slot_key`` is the slot
     HOST_NAME = "host-name"  # likewise; or "": the names that nothing uses
     VOLUME = "volume"  # the name of a volume

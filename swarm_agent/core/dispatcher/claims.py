@@ -28,7 +28,7 @@ from swarm_agent.core.objects.limits import (
 )
 from swarm_agent.core.objects.stored.conditions import NodeCondition
 from swarm_agent.core.objects.stored.pool_records import PoolState
-from swarm_agent.core.objects.stored.records import Node, NodeDescription, TaskStatus
+from swarm_agent.core.objects.stored.records import ContainerStatus, Node, NodeDescription, TaskStatus
 from swarm_agent.core.rpc.messages import (
     CheckReport,
     Described,
@@ -44,6 +44,7 @@ from swarm_agent.core.rpc.messages import (
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # a terminal would obey some of them
 _MOST: dict[str, int] = dict.fromkeys(("addresses", "subnets", "held_ports"), ADDRESSES)
 _MAX_CONDITIONS = 16
+_MAX_PATHS = 64  # of a container's volumes
 _MAX_CODE = 64  # characters of a cause code
 _MAX_PARTS = 2000  # of a network view that is resumed
 _MOST_NUMBER = 1 << 62
@@ -140,8 +141,19 @@ def status(said: TaskStatus) -> TaskStatus:
         err=text(said.err),
         err_code=line(said.err_code[:_MAX_CODE]),
         ports=said.ports[:ADDRESSES],
+        container=said.container and _bound_paths(said.container),
     )
     return said if bounded == said else bounded
+
+
+def _bound_paths(said: ContainerStatus) -> ContainerStatus:
+    if not (said.image_paths or said.anonymous_paths):
+        return said
+    return msgspec.structs.replace(
+        said,
+        image_paths=tuple(map(line, said.image_paths[:_MAX_PATHS])),
+        anonymous_paths=tuple(map(line, said.anonymous_paths[:_MAX_PATHS])),
+    )
 
 
 def examination(said: Examination, *, by_manager: bool) -> Examination:

@@ -14,10 +14,19 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.data_surveys import is_system_path
+from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import DEFAULTS, PREFIX, options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import list_data_volumes, parse_part
-from swarm_agent.core.objects.spec.specs import Labels, Mount, ServiceSpec, TaskTemplate
+from swarm_agent.core.objects.spec.specs import (
+    STACK_LABEL,
+    Labels,
+    Mount,
+    ServiceSpec,
+    TaskTemplate,
+    VolumeOptions,
+)
+from swarm_agent.core.objects.stored.records import Service, Task
 from swarm_agent.core.objects.volumes import (
     TEMPLATED,
     classify_mount,
@@ -28,6 +37,9 @@ from swarm_agent.core.objects.volumes import (
 
 AFFINITY = f"{PREFIX}volume-affinity"
 UNREAD_IMAGE = f"{PREFIX}unread-image"
+ANONYMOUS_LABEL = f"{PREFIX}anonymous"
+"""Of a volume that a node has created without a mount in the spec. Its value is the path."""
+ANONYMOUS_NAME = re.compile(r"[0-9a-f]{64}")
 _PER_SLOT = "_{{.Task.Slot}}"
 _MAX_SLUG = 40
 # What a build produces has to come from each new image, and what a process leaves behind is of no value.
@@ -72,6 +84,75 @@ def list_unkept(labels: Labels, template: TaskTemplate, image_volumes: Iterable[
     paths = set(map(normalize, (*anonymous, *image_volumes))) - list_covered(template)
     ephemeral = set(options(labels).ephemeral_volumes)
     return sorted(path for path in paths if _may_have_data(path) and ephemeral.isdisjoint((path, "all")))
+
+
+def complete_template(service: Service | None, template: TaskTemplate) -> TaskTemplate:
+    """Return one of the service's templates with the mounts that nodes add to it."""
+    if service is None or not service.kept_paths:
+        return template
+    spec = service.spec
+    paths = list_unkept(spec.labels, template, service.image_paths)
+    is_global = defaults.is_global(spec)
+    kept = _build_mounts(spec.name or "", spec.labels, template, paths, is_global=is_global)
+    return add_kept(replace(spec, task_template=template), kept).task_template
+
+
+def complete_spec(service: Service) -> ServiceSpec:
+    """Return the spec with the mounts that nodes add. Decisions about data read this; it is never stored."""
+    if not service.kept_paths:
+        return service.spec
+    return replace(service.spec, task_template=complete_template(service, service.spec.task_template))
+
+
+def build_task_mounts(task: Task, template: TaskTemplate, image_paths: Iterable[str]) -> dict[str, Mount]:
+    """Return the mounts that a node adds for a task, by path and with their final names."""
+    paths = list_unkept(task.service_labels, template, image_paths)
+    kept = _build_mounts(task.service_name, task.service_labels, template, paths, is_global=not task.slot)
+    suffix = f"_{task.slot}"
+    return {p: replace(one, source=(one.source or "").replace(_PER_SLOT, suffix)) for p, one in kept.items()}
+
+
+def _build_mounts(
+    service: str, labels: Labels, template: TaskTemplate, paths: Iterable[str], *, is_global: bool
+) -> dict[str, Mount]:
+    stated = {normalize(one.target): one for one in defaults.container(template).mounts or ()}
+    of_stack = {STACK_LABEL: labels[STACK_LABEL]} if STACK_LABEL in labels else {}
+    found = {}
+    for path in paths:
+        mount = stated.get(path) or Mount(type="volume")
+        own = mount.volume_options or VolumeOptions()
+        own = replace(own, labels={**(own.labels or {}), **of_stack, ANONYMOUS_LABEL: path})
+        name = build_name(service, path, is_global=is_global)
+        found[path] = replace(mount, source=name, target=path, volume_options=own)
+    return found
+
+
+def list_image_paths(task: Task, template: TaskTemplate, inspection: Json) -> tuple[str, ...]:
+    """Return where a container has an anonymous or kept volume, except only because its spec has one."""
+    stated = {normalize(one.target) for one in defaults.container(template).mounts or ()}
+    declared = set(map(normalize, inspection["Config"].get("Volumes") or ()))
+    paths = {
+        path
+        for path, name in _list_volumes(inspection).items()
+        if (path in declared or path not in stated)
+        and (
+            ANONYMOUS_NAME.fullmatch(name)
+            or name.startswith(build_name(task.service_name, path, is_global=True))
+        )
+    }
+    return tuple(sorted(filter(_may_have_data, paths - list_covered(template))))
+
+
+def list_anonymous(task: Task, template: TaskTemplate, inspection: Json) -> dict[str, str]:
+    """Return the names of a container's anonymous volumes that a new task would have kept, by path."""
+    found = {path: name for path, name in _list_volumes(inspection).items() if ANONYMOUS_NAME.fullmatch(name)}
+    paths = list_unkept(task.service_labels, template, found) if found else ()
+    return {path: found[path] for path in paths if path in found}
+
+
+def _list_volumes(inspection: Json) -> dict[str, str]:
+    mounts = inspection.get("Mounts") or ()
+    return {normalize(one["Destination"]): one["Name"] for one in mounts if one.get("Name")}
 
 
 def list_covered(template: TaskTemplate) -> set[str]:

@@ -118,7 +118,9 @@ def resolve_path_mounts(labels: Mapping[str, str], template: TaskTemplate) -> di
 
 def uses_volumes(service: Service | None, template: TaskTemplate) -> bool:
     """Return whether a service's tasks mount named volumes or backed-up host paths."""
-    return bool(list_mounts(template)) or (service is not None and host_paths.BACKUP in service.spec.labels)
+    if service is not None and (service.kept_paths or host_paths.BACKUP in service.spec.labels):
+        return True
+    return bool(list_mounts(template))
 
 
 def needs_several_nodes(spec: ServiceSpec) -> bool:

@@ -40,6 +40,7 @@ class Assignment(msgspec.Struct, frozen=True):
     ready_check: ReadyCheck | None = None  # until the task runs (feature level 11)
     donor: str = ""  # the name of the task whose anonymous volumes it inherits (feature level 11)
     is_rollback: bool = False  # its project files bring back those that were kept (feature level 12)
+    image_paths: tuple[str, ...] | None = None  # of its service; None: no volume is kept (feature level 15)
 
 
 class Piece(msgspec.Struct, frozen=True):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 
+from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL, PREFIX, STANDBYS_LABEL
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service
@@ -33,10 +34,13 @@ def list_group_keys(service: Service) -> set[str]:
 
 def list_index_keys(service: Service) -> set[str]:
     """Return the names of a service's volumes, and the patterns of those that are templates."""
-    sources = (mount.source or "" for mount in list_mounts(service.spec.task_template))
-    templates = (s for s in sources if TEMPLATED in s and not any(field in s for field in _NEVER_RESOLVED))
+    sources = (mount.source or "" for mount in list_mounts(complete_spec(service).task_template))
+    names = set(sources)
+    templates = (s for s in names if TEMPLATED in s and not any(field in s for field in _NEVER_RESOLVED))
     patterns = {_derive_pattern(template, service.spec.name or "") for template in templates}
-    return list_volume_keys(service) - {TEMPLATED} | patterns
+    return (
+        list_volume_keys(service) - {TEMPLATED} | {name for name in names if TEMPLATED not in name} | patterns
+    )
 
 
 def _derive_pattern(template: str, service: str) -> str:

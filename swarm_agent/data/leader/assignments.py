@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -13,9 +13,14 @@ from swarm_agent.core.store import Store, slot_index_key
 from swarm_agent.data.map import data_map, managed
 
 
-def add_volumes(store: Store, _service: Service, assignment: Assignment) -> Assignment:
-    volumes, donor = _list_required_volumes(store, assignment.task), _name_donor(store, assignment.task)
-    return replace(assignment, volumes=volumes, donor=donor) if volumes or donor else assignment
+def add_volumes(store: Store, service: Service, assignment: Assignment) -> Assignment:
+    task, keeps = assignment.task, kept_paths.keeps_volumes(store, service)
+    return replace(
+        assignment,
+        volumes=_list_required_volumes(store, task),
+        donor=_name_donor(store, service, task),
+        image_paths=service.image_paths if keeps else None,
+    )
 
 
 def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:
@@ -36,10 +41,13 @@ def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:
     )
 
 
-def _name_donor(store: Store, task: Task) -> str:
+def _name_donor(store: Store, service: Service, task: Task) -> str:
+    """Only the node knows the volumes of a task that had ended before nodes reported them."""
+    slot = store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key))
+    if kept_paths.keeps_volumes(store, service):
+        return next((last.name for last in slot_volumes.list_ran(slot)[-1:] if last.id != task.id), "")
     revision = store.revisions.get(task.revision_id)
     if revision is None or not defaults.container(revision.template).mounts:
         return ""
-    slot = store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key))
     donor = slot_volumes.find_donor(store, revision.template, slot)
     return donor.name if donor is not None else ""

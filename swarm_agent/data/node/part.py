@@ -11,11 +11,9 @@ from swarm_agent.core.agent.tasks.extensions import TaskContext
 from swarm_agent.core.node import shutdown
 from swarm_agent.core.node.extensions import NodePart, PartOrder
 from swarm_agent.core.node.member import LocalMember
-from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.examination import Trouble
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.core.objects.stored.records import NodeDescription, Revision, Task
 from swarm_agent.core.rpc.messages import DataChecked, DataWanted, PathsWanted, VolumeSteps
@@ -23,7 +21,6 @@ from swarm_agent.core.system.supervision import LoopFunction
 from swarm_agent.data.node.foreign_data.checker import DataChecker
 from swarm_agent.data.node.foreign_data.host_files import HostFolders
 from swarm_agent.data.node.foreign_data.second_server import SecondServerGuard
-from swarm_agent.data.node.inherited_volumes import describe_unkept, inherit_volumes
 from swarm_agent.data.node.path_check import InspectPath, PathChecker
 from swarm_agent.data.node.pool_monitor import PoolMonitor, ReadPool
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
@@ -42,7 +39,7 @@ class NodeData(NodePart):
     def __init__(
         self, member: LocalMember, inspect_path: InspectPath, folders: HostFolders, mounts: MountFolders
     ) -> None:
-        self._member, self._engine, self._mounts = member, member.context.engine, mounts
+        self._member = member
         self._paths = PathChecker(inspect_path, member.session.report_paths, member.node_files.state_dir)
         self.checker = DataChecker(member.workload.containers, folders, mounts)
         self._guard = SecondServerGuard(
@@ -64,16 +61,6 @@ class NodeData(NodePart):
             await self._member.leader.ask("DataChecked", checked, REPORT_TIMEOUT_S)
         except SwarmError as err:
             log.info("cannot send the result of a data check to the leader: %s", err)
-
-    async def prepare_task(self, context: TaskContext) -> None:
-        task = context.task
-        if context.donor and (kept := kept_volumes.list_kept(task.service_name, context.revision.template)):
-            mounts = {one.target: one for one in defaults.container(context.expand().template).mounts or ()}
-            named = {path: mounts[one.target] for path, one in kept.items()}
-            await inherit_volumes(self._engine, self._mounts, task, context.donor, named)
-
-    async def check_image(self, context: TaskContext, local_image: str) -> str:
-        return await describe_unkept(self._engine, context.task, context.revision.template, local_image)
 
     async def check_start(self, task: Task, expanded: Revision) -> None:
         await self._paths.check_start(task, expanded)

@@ -56,6 +56,7 @@ class VolumeClaimController(PerServiceController):
             yield from self.everything()
         elif isinstance(new, Service) and (
             slot_volumes.is_tracked(old) != slot_volumes.is_tracked(new)
+            or old.kept_paths != new.kept_paths
             or list_volume_keys(old) != list_volume_keys(new)
         ):
             yield from self._list_keys(new.id)

@@ -17,7 +17,8 @@ class VolumeSlotRule(SlotRule):
         return any(view.volume_claims.by("slot", (service_name, slot)))
 
     def keeps_order(self, service: Service) -> bool:
-        return bool(kept_volumes.list_kept(service.spec.name, service.spec.task_template))
+        spec = service.spec
+        return bool(service.kept_paths or kept_volumes.list_kept(spec.name, spec.task_template))
 
     def list_used(self, view: View, service: Service) -> list[int]:
         claims = view.volume_claims.by("service", service.spec.name)

@@ -24,6 +24,7 @@ class Assigned(msgspec.Struct, frozen=True):
     ready_check: ReadyCheck | None = None
     donor: str = ""
     is_rollback: bool = False
+    image_paths: tuple[str, ...] | None = None
 
 
 class AssignedTasks:
@@ -66,4 +67,5 @@ class AssignedTasks:
                 given.ready_check,
                 given.donor,
                 given.is_rollback,
+                given.image_paths,
             )

@@ -119,7 +119,7 @@ def _host_config(
         "NetworkMode": network.network_mode,
         "RestartPolicy": {"Name": "no"},
         "ReadonlyRootfs": bool(spec.read_only),
-        "Mounts": [_mount(m) for m in spec.mounts or ()],
+        "Mounts": [build_mount(m) for m in spec.mounts or ()],
         "ExtraHosts": _extra_hosts(spec.hosts or ()) or None,
         "Isolation": "default",
         "PortBindings": {},
@@ -219,7 +219,7 @@ def _security(spec: ContainerSpec) -> list[str]:
     return out
 
 
-def _mount(mount: Mount) -> dict[str, Any]:
+def build_mount(mount: Mount) -> dict[str, Any]:
     if why := wrong_mount(mount):
         raise BadMount(why)
     out: dict[str, Any] = {

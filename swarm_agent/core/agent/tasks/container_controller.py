@@ -9,6 +9,8 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any
 
+import msgspec
+
 from swarm_agent.core.agent.containers.adapter import ContainerAdapter
 from swarm_agent.core.agent.containers.exit_watch import ExitWatch
 from swarm_agent.core.agent.containers.state import ContainerPhase, ContainerState, is_another_run
@@ -25,6 +27,7 @@ from swarm_agent.core.agent.tasks.task_networks import left, local_addresses
 from swarm_agent.core.network.host.engine_networks import name_of
 from swarm_agent.core.network.model import gateway_networks
 from swarm_agent.core.network.model.contract import NODE_NETWORK_ID
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import SwarmError
@@ -124,6 +127,12 @@ class ContainerController:
         for gate in self._gates:
             gate.set_check(check)
 
+    def set_image_paths(self, paths: tuple[str, ...] | None) -> None:
+        """Take them from the latest assignment, which has none until the swarm reaches feature level 15."""
+        if self._setup.context.image_paths is None and paths is not None:
+            self._setup.context = self._setup.context._replace(image_paths=paths)
+            self.poke()
+
     @property
     def is_leased(self) -> bool:
         return self._setup.is_leased
@@ -182,7 +191,7 @@ class ContainerController:
             raise TaskFailed(held)
         if self._step is not None and self._step.image:
             self._step.local_image = await self._setup.pull(self._step.image)
-        image = await self._setup.pull_checked(self._image)
+        image = await self._setup.pull_own(self._image)
         await self._setup.create(self._adapter, lambda body: {**body, "Image": image})
         await self._inspect()
         for gate in self._gates:
@@ -220,16 +229,16 @@ class ContainerController:
             await self._early.stop()
 
     async def _run_step(self, step: PreStartStep) -> None:
+        own = self._adapter.state.inspection.get("Image", "")  # the name may be gone
+        self._setup.context = self._setup.context._replace(image=own or self._image)
         if not step.image:
-            step.local_image = self._adapter.state.inspection.get("Image", "")  # the name may be gone
+            step.local_image = own
         try:
             await step.run(self._setup)
             if step.image:
                 self._shared.images.remember(self.task, step.image, step.container.state.inspection)
         except StepFailed as err:
-            self.container = ContainerStatus(
-                container_id=self.container.container_id, exit_code=err.exit_code
-            )
+            self.container = msgspec.structs.replace(self.container, pid=0, exit_code=err.exit_code)
             if self._release_lease(step.container.state.id):
                 raise TaskFailed(ENDED, err.exit_code).with_cause(Cause.LEASE_EXPIRED) from err
             raise TaskFailed(str(err), err.exit_code) from err
@@ -413,7 +422,7 @@ class ContainerController:
         """Update the task's status and its lease."""
         if state.phase in (ContainerPhase.UNKNOWN, ContainerPhase.MISSING):
             return
-        self.container = state.status
+        self.container = self._build_status(state)
         if state.inspection:
             self.addresses = local_addresses(self.task, state.inspection) or self.addresses
             self._shared.images.remember(self.task, self._image, state.inspection)
@@ -424,6 +433,14 @@ class ContainerController:
                 self._lease.runs(state.id)
         elif state.phase is not ContainerPhase.CREATED:
             self._lease_lost = self._release_lease(state.id) or self._lease_lost
+
+    def _build_status(self, state: ContainerState) -> ContainerStatus:
+        of_image, anonymous = self.container.image_paths, self.container.anonymous_paths
+        if state.inspection.get("Mounts") and self._setup.context.image_paths is not None:
+            template = self.revision.template
+            of_image = kept_volumes.list_image_paths(self.task, template, state.inspection)
+            anonymous = tuple(kept_volumes.list_anonymous(self.task, template, state.inspection))
+        return msgspec.structs.replace(state.status, image_paths=of_image, anonymous_paths=anonymous)
 
     def _release_lease(self, container_id: str) -> bool:
         """Returns whether the container's lease had expired."""

@@ -84,30 +84,26 @@ class ContainerSetup:
         self._revision = revision
         self._logins = logins
         expand = partial(shared.contents.expanded, task, revision)
-        self._context = TaskContext(task, revision, expand, volumes, donor)
+        self.context = TaskContext(task, revision, expand, volumes, donor)
         self._report_detail = report_detail
         self.is_leased = revision.singleton or 0 < task.lease == task.status.lease
         self._details: dict[str, str] = {}
-        self._refusal = ""  # why the image must not start
 
     async def pull(self, image: str) -> str:
         """Make an image available, and return the name or id that it has on this node."""
         logins, report = self._logins.get(image, ()), partial(self._set_detail, "image")
         return await self._shared.images.ensure(image, logins, task=self._task, report=report)
 
-    async def pull_checked(self, image: str) -> str:
-        """Like ``pull``, but raise Unavailable if a hook refuses the image."""
-        if not self._refusal:  # a waiting task does not pull again
-            image = await self.pull(image)
-            for hook in self._shared.hooks:
-                self._refusal = self._refusal or await hook.check_image(self._context, image)
-        if self._refusal:
-            raise Unavailable(self._refusal)
-        return image
+    async def pull_own(self, image: str) -> str:
+        """Like ``pull``, for the task's own image. A task that has to wait afterwards does not pull again."""
+        if not self.context.image:
+            local = await self.pull(image)
+            self.context = self.context._replace(image=local)
+        return self.context.image
 
     async def prepare(self) -> None:
         for hook in self._shared.hooks:
-            await hook.prepare_task(self._context)
+            await hook.prepare_task(self.context)
 
     def _set_detail(self, subject: str, detail: str, code: str = "") -> None:
         self._details[subject] = detail
@@ -137,7 +133,7 @@ class ContainerSetup:
             body, connect = adapt_container(shape(body), connect, version)
             host_config = body["HostConfig"]
             for hook in self._shared.hooks:
-                host_config["Mounts"] = await hook.prepare_mounts(self._context, host_config["Mounts"])
+                host_config["Mounts"] = await hook.prepare_mounts(self.context, host_config["Mounts"])
             await container.begin(self._call_create(container.name, body))
             for network, endpoint in connect.items():
                 await self._engine.call(
@@ -210,7 +206,7 @@ class ContainerSetup:
         await shared.contents.prepare_start(task, revision, container.name, is_rollback=self._is_rollback)
         await shared.task_socket.prepare(task, revision)
         for hook in shared.hooks:
-            await hook.prepare_start(self._context)
+            await hook.prepare_start(self.context)
         if self.is_leased:
             shared.lease.cover(container_id)
         await container.begin(self._call_start(container.name, container_id))

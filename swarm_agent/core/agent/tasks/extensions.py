@@ -18,6 +18,8 @@ class TaskContext(NamedTuple):
     expand: Callable[[], Revision]  # returns the revision with its templates expanded
     volumes: tuple[str, ...]  # the managed volumes that this node owns for the task
     donor: str  # the name of the task whose anonymous volumes it inherits
+    image_paths: tuple[str, ...] | None = None  # as in ``Assignment``
+    image: str = ""  # its name or id on this node, once it is pulled
 
 
 class Installer(Protocol):
@@ -65,10 +67,6 @@ class TaskHook:
 
     async def prepare_task(self, context: TaskContext, /) -> None:
         """Act before the image is pulled."""
-
-    async def check_image(self, _context: TaskContext, _local_image: str, /) -> str:
-        """Return why the task must wait until it is replaced, or ""."""
-        return ""
 
     async def arrange_files(self, _task: Task, _expanded: Revision, files: TaskFiles, /) -> TaskFiles:
         """Change what becomes of the task's secrets and configs. It runs again after ``check_start``."""

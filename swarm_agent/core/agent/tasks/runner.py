@@ -363,6 +363,10 @@ class Runner:
     def _well(self, trouble: str) -> None:
         """The engine reports that the container is running. ``trouble``: what is wrong with its networks, or ""."""
         self._note(trouble)
+        seen, sent = self.controller.container, self.status.container
+        if sent and (seen.image_paths, seen.anonymous_paths) != (sent.image_paths, sent.anonymous_paths):
+            self.status = msgspec.structs.replace(self.status, container=seen)
+            self._report(self.task.id, self.status)
 
     def _note_failed_check(self, output: str) -> None:
         self._note(output, Cause.CHECK_FAILED if output else "")

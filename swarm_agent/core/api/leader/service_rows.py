@@ -10,7 +10,7 @@ import msgspec
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.extensions import Admission
 from swarm_agent.core.api.resolve import resolve
-from swarm_agent.core.control import private_ports
+from swarm_agent.core.control import kept_paths, private_ports
 from swarm_agent.core.control.admission import held, must_be_free, must_not_be_the_swarms
 from swarm_agent.core.control.changes import AcceptedService, ServiceTransition
 from swarm_agent.core.control.equivalent_specs import get_deployed_image
@@ -90,6 +90,7 @@ def created(
         registry_auth=auth,
         tracked=contents.tracked,
     )
+    service = kept_paths.record(view, service)
     with _admit(backend.admission, view, service):
         must_be_free(view, service)
         _no_circle(view, service)
@@ -133,7 +134,7 @@ def updated(
     )
     if backend.store.feature_level >= features.LEVEL_11:
         changed = private_ports.remember_addresses(now, changed)
-    changed = assign_logins(view, now, changed, auth)
+    changed = kept_paths.record_change(view, now, assign_logins(view, now, changed, auth))
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
@@ -164,7 +165,7 @@ def back_to(
         tracked=dealt_with(view, spec),
         update_status=None if defaults.is_job(spec) else status,
     )
-    changed = assign_logins(view, now, changed)
+    changed = kept_paths.record_change(view, now, assign_logins(view, now, changed))
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)

@@ -102,10 +102,16 @@ def demand_of(revision: Revision, view: View) -> Requirements:
         ports=tuple(sorted(set(ports.host_ports(revision)))),
         addressed=addressed,
         shares_ports=is_handed_over(revision, view),
-        level=features.needed_by(revision),
+        level=max(features.needed_by(revision), _find_volume_level(service)),
         engine=engine_needs.find_need(template).release,
         source_guard=service is not None and find_policy(view, service.spec.labels) is not None,
     )
+
+
+def _find_volume_level(service: Service | None) -> int:
+    """An older agent would mount an empty volume in place of a kept one, which a global task has never left."""
+    is_kept = service is not None and service.kept_paths and not defaults.is_global(service.spec)
+    return features.LEVEL_15 if is_kept else features.FIRST
 
 
 def is_handed_over(revision: Revision, view: View) -> bool:

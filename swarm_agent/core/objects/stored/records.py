@@ -350,6 +350,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     stops_after: tuple[str, ...] = ()  # ids of the dependents that were stopped with it; feature level 12
     started_at: int = 0  # of the last request to start it, which frees its ended slots; feature level 12
     kept_paths: tuple[str, ...] = ()  # where nodes keep volumes that the spec does not name; level 15
+    image_paths: tuple[str, ...] = ()  # where any of its images has had data; level 15
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------
@@ -357,6 +358,8 @@ class ContainerStatus(Part, frozen=True, kw_only=True):
     container_id: str = ""
     pid: int = 0
     exit_code: int = 0
+    image_paths: tuple[str, ...] = ()  # those of its image that the spec does not mount; level 15
+    anonymous_paths: tuple[str, ...] = ()  # whose data the next task inherits; level 15
 
 
 class NetworkAddress(Part, frozen=True, kw_only=True):

@@ -7,23 +7,18 @@ from __future__ import annotations
 
 import json
 import logging
-import re
 from collections.abc import Mapping
 from pathlib import Path
 
 from swarm_agent.core.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import Unavailable
-from swarm_agent.core.objects.image_facts import parse_facts
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import Mount, TaskTemplate
+from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import Task
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
-
-_ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 
 
 async def inherit_volumes(
@@ -36,7 +31,7 @@ async def inherit_volumes(
     try:
         for old in await _list_previous_mounts(engine, task, donor):
             mount = kept.get(kept_volumes.normalize(old.get("Destination")))
-            if mount is not None and _ANONYMOUS.fullmatch(old.get("Name") or ""):
+            if mount is not None and kept_volumes.ANONYMOUS_NAME.fullmatch(old.get("Name") or ""):
                 await _move(engine, files, old["Name"], mount)
     except EngineError as err:
         raise Unavailable(f"cannot take over the previous task's anonymous volumes: {err}") from err
@@ -68,15 +63,3 @@ async def _move(engine: Engine, files: MountFolders, anonymous: str, mount: Moun
     log.warning("volume %s has older data than the previous task: moving that to %s", mount.source, aside)
     if not (await files.move_folder(target, await create(aside)) and await files.move_folder(source, target)):
         raise Unavailable(f"cannot move the older data of volume {mount.source}: volume {aside} is not empty")
-
-
-async def describe_unkept(engine: Engine, task: Task, template: TaskTemplate, local_image: str) -> str:
-    """Return why a task must not start: its deployment could not read the image, and that has volumes."""
-    if task.service_labels.get(kept_volumes.UNREAD_IMAGE) != defaults.container(template).image:
-        return ""
-    facts = parse_facts((await engine.call("GET", f"/images/{local_image}/json")).get("Config"))
-    paths = ", ".join(kept_volumes.list_unkept(task.service_labels, template, facts.volumes))
-    return paths and (
-        f"not started: {paths} needs a volume, because the last deployment could not read the image's "
-        "volumes. Deploy again to add it"
-    )

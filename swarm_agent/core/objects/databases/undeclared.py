@@ -1,0 +1,31 @@
+"""Finds the data directory of a recognized server for which its image declares no volume. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from swarm_agent.core.objects.databases import servers
+from swarm_agent.core.objects.databases.catalogue import PRODUCTS
+from swarm_agent.core.objects.kept_volumes import list_covered
+from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.specs import TaskTemplate
+
+
+def list_undeclared(template: TaskTemplate, image: servers.ImageConfig, kept: Iterable[str]) -> list[str]:
+    """Return where the server would write into its container's own files. ``kept``: paths with volumes.
+
+    Unless its settings name the directory, those are all usual directories of the product.
+    """
+    spec = defaults.container(template)
+    server = servers.recognize(spec, image)
+    if server is None:
+        return []
+    settings, product = servers.combine_settings(spec, image), PRODUCTS[server.product]
+    mounted = {*settings.mounts, *map(servers.normalize, (*kept, *list_covered(template)))}
+    if server.is_standard and product.option:
+        directory = servers.find_directory(server, settings)
+        is_variable = not set("$`").isdisjoint(str(directory))
+        return [] if is_variable or any(map(directory.is_relative_to, mounted)) else [str(directory)]
+    usual = list(map(servers.normalize, product.paths.split()))
+    is_stored = any(a.is_relative_to(b) or b.is_relative_to(a) for a in usual for b in mounted)
+    return [] if is_stored else list(map(str, usual))

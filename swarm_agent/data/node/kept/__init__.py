@@ -1,0 +1,1 @@
+"""A node's work on the volumes that it keeps in place of anonymous ones."""

@@ -29,10 +29,12 @@ LAST_0_8 = "b3c08148"
 LAST_0_9 = "8f9ca460"
 LAST_0_10 = "557dbaa9"
 LAST_0_11 = "50d2776f"
-LATEST = LAST_0_11
+LAST_0_12 = "77386e4f"
+LATEST = LAST_0_12
 WITHOUT_GATEWAY = (FORMAT_1, FORMAT_2)  # their containers resolve names only on releases.UNPATCHED_ENGINE
-WITH_PROJECTS = (LAST_0_8, LAST_0_9, LAST_0_10, LATEST)  # their stacks and behaviour are recorded too
-WITH_STORIES = (LAST_0_9, LAST_0_10, LATEST)
+WITH_PROJECTS = (LAST_0_8, LAST_0_9, LAST_0_10, LAST_0_11, LAST_0_12)  # with stacks and behaviour
+WITH_STORIES = (LAST_0_9, LAST_0_10, LAST_0_11, LAST_0_12)
+WITH_EVERY_KIND = (LAST_0_12,)  # of record, and with services of both sets of defaults
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 STACK_FIXTURES = FIXTURES.with_name("stacks")
 BEHAVIOUR_FIXTURES = FIXTURES.with_name("behaviour")
@@ -56,11 +58,13 @@ def check_out(commit: str) -> Path:
 
 def write_fixtures(commit: str, only: str = "") -> None:
     checkout = check_out(commit)
-    # Held at level 1, format 1 has other snapshots, and the same level number as format 2.
-    variants = {commit: "0", f"{commit}-level-1": "1"} if commit == FORMAT_1 else {commit: "0"}
-    calls = [(FIXTURES / f"{name}.msgpack.xz", [level]) for name, level in variants.items()]
+    extent = ["every-kind"] if commit in WITH_EVERY_KIND else []
+    calls = [(FIXTURES / f"{commit}.msgpack.xz", extent or ["0"])]
+    if commit == FORMAT_1:  # held at level 1, it has other snapshots, and the same level number as format 2
+        calls += [(FIXTURES / f"{commit}-level-1.msgpack.xz", ["1"])]
     if commit in WITH_PROJECTS:
-        calls += [(STACK_FIXTURES / f"{commit}.msgpack.xz", []), (BEHAVIOUR_FIXTURES / f"{commit}.json", [])]
+        calls += [(STACK_FIXTURES / f"{commit}.msgpack.xz", extent)]
+        calls += [(BEHAVIOUR_FIXTURES / f"{commit}.json", [])]
     if commit in WITH_STORIES:
         helpers = [str(check_out(LAST_0_10) / "tests" / "lib")] if commit == LAST_0_9 else []
         calls += [(STORY_FIXTURES / f"{commit}.json", helpers)]

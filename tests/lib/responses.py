@@ -1,6 +1,7 @@
 """Compares API responses from before and after an upgrade."""
 
 VOLATILE = {"Version", "UpdatedAt", "Leader", "AgentVersion", "Timestamp", "PID", "Peers", "Containers"}
+VOLATILE |= {"Since"}  # a restarted agent detects its conditions anew
 CORRECTED = {("routed", "overlay")}  # the driver that format 1 showed for the ingress network
 
 

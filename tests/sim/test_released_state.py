@@ -4,9 +4,10 @@ import asyncio
 
 import pytest
 
-from devtools.released import FORMAT_1
+from devtools.released import FORMAT_1, WITH_EVERY_KIND
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec.specs import RecoverOptions
+from swarm_agent.core.objects.stored.records import Attachment
 from swarm_agent.version import compute_version
 from tests.lib.released_state import RELEASES, load_fixture, resume_swarm
 from tests.lib.responses import find_losses
@@ -36,11 +37,12 @@ def test_swarm_resumes_with_all_objects_and_containers(release):
         await asyncio.sleep(10)
         await assert_unchanged(c, fixture, fixture["api"])
         for kind, table in c.store.tables.items():
-            assert table.rows.keys() >= set(fixture["rows"].get(kind.__name__, ())), kind
+            if kind is not Attachment:  # the recorded one has no container, so its node releases it
+                assert table.rows.keys() >= set(fixture["rows"].get(kind.__name__, ())), kind
         assert c.store.feature_level == features.latest()
-        assert not c.store.logins.rows
+        assert sorted(c.store.logins.rows) == (["registry.test"] if release in WITH_EVERY_KIND else [])
         assert len({sum(manager.store.snapshot().digests()) for _, manager in c.managers()}) == 1
-        nodes = await c.api("GET", "/nodes")
+        nodes = [node for node in await c.api("GET", "/nodes") if node["Status"]["State"] != "down"]
         assert {node["Description"]["AgentVersion"] for node in nodes} == {compute_version()}
         assert b'"join_port":2400' in (c["w1"].directory / "membership.json").read_bytes()
 

@@ -19,12 +19,20 @@ from devtools.released import (
     LAST_0_8,
     LAST_0_9,
     LAST_0_10,
+    LAST_0_11,
+    LAST_0_12,
     LATEST,
+    WITH_EVERY_KIND,
 )
 from swarm_agent.core.config import AgentConfig, parse_config
+from swarm_agent.core.manager.backup import unseal
+from swarm_agent.core.node import state_check
 from swarm_agent.core.node.state_check import StateReport, check_state
+from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.raft.errors import LogCorrupt
+from swarm_agent.core.store import Store
+from tests.fixtures.releases.every_kind import list_fields
 from tests.lib.released_state import RELEASES, load_fixture, write_files
 
 
@@ -61,10 +69,50 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
         LAST_0_8: 10,
         LAST_0_9: 11,
         LAST_0_10: 12,
-        LATEST: 13,
+        LAST_0_11: 13,
+        LAST_0_12: 14,
     }
     assert report.required_level == levels.get(release, 4)
     assert read_files(tmp_path) == before
+
+
+def test_latest_fixture_has_every_kind_of_record():
+    """A kind that is newer than the latest release must be named here until the next one is recorded."""
+    unreleased = set()
+    records = load_fixture(LATEST)["records"]
+    assert {kind.__name__ for kind in Store().tables if not records.get(kind.__name__)} == unreleased
+    volumes = records["ManagedVolume"]
+    assert volumes["replicated"]["standbys"][0]["snapshot"]
+    assert volumes["replicated"]["last_backup"]
+    assert [one["kind"] for one in volumes["moved"]["operations"]] == ["move"]
+    assert NodeState.DOWN in {node["status"]["state"] for node in records["Node"].values()}
+    assert "rolled back" in {one["state"] for one in records["Stack"]["blog"]["deployments"]}
+
+
+def list_changes(old, new, path):
+    """Yield each value that is missing or different. Only new keys are allowed."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key, value in old.items():
+            yield from list_changes(value, new.get(key, "(missing)"), f"{path}.{key}")
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for pair in zip(old, new, strict=True):
+            yield from list_changes(*pair, f"{path}[]")
+    elif old != new:
+        yield f"{path}: {old!r} became {new!r}"
+
+
+@pytest.mark.parametrize("source", ["m1", "m2", "backup"], ids=["log", "snapshot", "backup"])
+@pytest.mark.parametrize("release", WITH_EVERY_KIND)
+def test_every_field_of_every_row_has_its_recorded_value(tmp_path, monkeypatch, release, source):
+    fixture, store = load_fixture(release), Store()
+    if source == "backup":
+        _, meta, pieces = unseal(fixture["backup"], fixture["backup_key"])
+        store.restore(meta.index, pieces)
+    else:
+        monkeypatch.setattr(state_check, "Store", lambda **_: store)
+        check_state(install(tmp_path, fixture["hosts"][source]), str)
+    opened = {kind.__name__: list_fields(table.rows) for kind, table in store.tables.items()}
+    assert list(list_changes(fixture["records"], opened, release)) == []
 
 
 def test_hosts_without_a_log_pass(tmp_path):

@@ -3,7 +3,7 @@
 The first rule that applies decides:
 
 1. A job, and a task without data, with a stated name or on the host's network, gets none.
-2. So does a slot with Docker's defaults that has never kept a name.
+2. So does a slot that mounts Docker's socket, unless it has kept a name before.
 3. A task that starts while its predecessor still writes the same data gets a new name, because programs
    tell the owners of lock files apart by it. Once the task runs, that is the slot's name.
 4. It gets the name under which its slot last wrote this data.

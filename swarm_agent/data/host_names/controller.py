@@ -35,14 +35,12 @@ class HostNameController(PerServiceController):
     def _is_concerned(self, service: Service | None) -> bool:
         if service is None or not slots.is_stored(self.store):
             return False
-        return slots.needs_name(service.spec) or self.store.tables[SlotHostName].has(
-            "service", service.spec.name
-        )
+        return _needs_name(service) or self.store.tables[SlotHostName].has("service", service.spec.name)
 
     def _list_keys(self, service: Service | None) -> list[Key]:
         if service is None or not slots.is_stored(self.store):
             return []
-        if not defaults.container(service.spec.task_template).mounts:
+        if not (defaults.container(service.spec.task_template).mounts or service.kept_paths):
             return []
         is_concerned, tasks = self._is_concerned(service), self.store.tasks.by("service", service.id)
         found = {task.slot_key for task in tasks if is_concerned or get_assigned(task)}
@@ -59,9 +57,10 @@ class HostNameController(PerServiceController):
             return self.everything() if new and old.feature_level != new.feature_level else ()
         if new is None:
             return self._list_cleanup()
-        if isinstance(old, Node) or old.spec is new.spec:
+        if isinstance(old, Node) or (old.spec is new.spec and old.kept_paths == new.kept_paths):
             return ()
-        keys = self._list_keys(new) if slots.needs_name(old.spec) != slots.needs_name(new.spec) else []
+        is_due = old.kept_paths != new.kept_paths or _needs_name(old) != _needs_name(new)
+        keys = self._list_keys(new) if is_due else []
         before, after = (defaults.container(one.spec.task_template).mounts for one in (old, new))
         return keys if before == after else keys + self._list_cleanup()
 
@@ -102,6 +101,10 @@ class HostNameController(PerServiceController):
             record = slots.make_record(p.view, slot, one, name, p.now)
             if record not in records:
                 p.put(replace(record, since=max(record.since, last.created_at)))
+
+
+def _needs_name(service: Service) -> bool:
+    return slots.needs_name(service.spec, service.kept_paths)
 
 
 def _has_volume(tx: Transaction, record: SlotHostName) -> bool:

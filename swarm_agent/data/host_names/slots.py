@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import functools
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -11,12 +10,12 @@ from msgspec.structs import replace
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.tasks import at_work, get_mounts
 from swarm_agent.core.dispatcher.hostnames import get_assigned
-from swarm_agent.core.objects import features, registries, volumes
+from swarm_agent.core.objects import features, lasting_data, registries, volumes
 from swarm_agent.core.objects.databases import servers
-from swarm_agent.core.objects.labels import backup_scope
-from swarm_agent.core.objects.labels.options import DEFAULTS, options
-from swarm_agent.core.objects.labels.recommended import RECOMMENDED, is_recommended
+from swarm_agent.core.objects.labels.options import DEFAULTS
+from swarm_agent.core.objects.labels.recommended import RECOMMENDED
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.socket_mounts import DOCKER_SOCKET, USUAL_SOCKETS, normalise_path
 from swarm_agent.core.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.core.objects.stored.host_name_records import HOST_NAME, SlotHostName
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -25,6 +24,7 @@ from swarm_agent.data.map import claims
 
 MAX_FORMER: Final = 16
 _BROKER_DATA: Final = "/var/lib/rabbitmq"
+_SOCKET_FOLDERS: Final = frozenset(socket.parent for socket in USUAL_SOCKETS)
 
 
 class NamedSlot(NamedTuple):
@@ -54,33 +54,32 @@ def has_own_name(template: TaskTemplate) -> bool:
 def list_data(view: View, task: Task) -> list[str]:
     """Return the volumes and host paths that the task writes, and that its slot's next task finds again."""
     revision = view.revisions.get(task.revision_id)
-    if revision is None or not defaults.container(revision.template).mounts:
-        return []
-    binds = (m for m in volumes.list_binds(revision.template) if _may_have_data(m.source or ""))
-    sources = [m.source or "" for m in (*volumes.list_mounts(revision.template), *binds) if not m.read_only]
-    lasting = [source for source in sources if ".Task.ID" not in source and ".Task.Name" not in source]
-    if not lasting:
+    service = view.services.get(task.service_id)
+    lasting = lasting_data.list_sources(revision.template) if revision else []
+    if not (lasting or (service and service.kept_paths)):
         return []
     named = (name for name, mount in get_mounts(view, task).items() if not mount.read_only)
     unresolved = (source for source in lasting if source.startswith("/") or ".Node" in source)
     return sorted({*named, *unresolved}) or sorted(lasting)
 
 
-@functools.lru_cache(maxsize=1024)
-def _may_have_data(path: str) -> bool:
-    return not backup_scope.is_system_path(path) or path == "/home"
-
-
 def list_records(view: View, slot: NamedSlot, data: Sequence[str]) -> list[SlotHostName]:
     return list(filter(None, (view.tables[SlotHostName].get(slot.make_id(one)) for one in data)))
 
 
-def needs_name(spec: ServiceSpec) -> bool:
-    """Return whether slots with data begin to keep their names.
+def needs_name(spec: ServiceSpec, kept_paths: Collection[str] = ()) -> bool:
+    """Return whether the service's slots begin to keep their names.
 
-    With Docker's defaults, only RabbitMQ with volume labels does: a backup or move would otherwise empty it.
+    A program with Docker's socket may take its host name for the id of its container. RabbitMQ does not.
     """
-    return is_recommended(spec) or (options(spec.labels).volume is not None and is_broker(spec))
+    if not lasting_data.has_data(spec.task_template, kept_paths):
+        return False
+    return not _mounts_docker_socket(spec.task_template) or is_broker(spec)
+
+
+def _mounts_docker_socket(template: TaskTemplate) -> bool:
+    paths = (normalise_path(mount.source or "") for mount in volumes.list_binds(template))
+    return any(path.name == DOCKER_SOCKET.name or path in _SOCKET_FOLDERS for path in paths)
 
 
 def is_broker(spec: ServiceSpec) -> bool:
@@ -91,10 +90,10 @@ def is_broker(spec: ServiceSpec) -> bool:
 
 
 def keeps_name(service: Service, tasks: Sequence[Task], records: Sequence[SlotHostName]) -> bool:
-    """Return whether a slot with data keeps its name. Once it does, the defaults no longer matter."""
+    """Return whether a slot with data keeps its name. Once it does, it always will."""
     if defaults.is_job(service.spec) or service.one_off is not None:
         return False
-    return needs_name(service.spec) or bool(records) or any(map(get_assigned, tasks))
+    return needs_name(service.spec, service.kept_paths) or bool(records) or any(map(get_assigned, tasks))
 
 
 def find_task_name(view: View, task: Task) -> str:

@@ -28,10 +28,10 @@ def test_names_on_removed_nodes_are_deleted(monkeypatch):
 
 def test_backup_without_names_does_not_rename_a_slot_with_other_data():
     swarm, mounts = Swarm(), [mount("messages", Target="/var/lib/rabbitmq"), mount()]
-    swarm.deploy(labels={}, mounts=mounts)
+    swarm.deploy_without_name(mounts=mounts)
     backup = VolumeBackup(id="b", at=swarm.now)
     swarm.advance(1)
-    swarm.deploy(labels={}, mounts=mounts)
+    swarm.deploy_without_name(mounts=mounts)
     names = swarm.deploy(mounts=mounts)
     swarm.fail(swarm.running(swarm.find("mq").id)[0])
     swarm.restore(restored=backup)

@@ -1,6 +1,7 @@
 """A slot with data keeps its host name, and no other task on that data has the same one."""
 
 import hashlib
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
@@ -17,13 +18,12 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeBackup,
     VolumeOperation,
 )
-from swarm_agent.data.host_names import controller, restores
+from swarm_agent.data.host_names import controller, restores, slots
 from swarm_agent.stacks.planning.databases import list_renamed_brokers
 from tests.lib.levels import NEWEST
 from tests.lib.model_cluster import ModelCluster
 from tests.unit.data.test_volume_claims import NFS, mount, with_options
 
-RECOMMENDED = {"swarm-agent.defaults": "recommended"}
 BIND = {"Type": "bind", "Source": "/srv/mq", "Target": "/data"}
 OLD, OTHER = "0123456789ab", "ba9876543210"
 
@@ -43,10 +43,10 @@ class Swarm(ModelCluster):
     def find(self, name):
         return next(self.store.services.by("name", name), None)
 
-    def deploy(self, name="mq", labels=RECOMMENDED, mounts=None, replicas=1, container=None, **more):
+    def deploy(self, name="mq", labels=(), mounts=None, replicas=1, container=None, **more):
         """Each deployment has a new image, unless ``container`` names one."""
         container = {"Image": f"rabbitmq:{self.now}", "Mounts": mounts or [mount()], **(container or {})}
-        raw = {"Name": name, "Labels": labels, "Mode": {"Replicated": {"Replicas": replicas}}, **more}
+        raw = {"Name": name, "Labels": dict(labels), "Mode": {"Replicated": {"Replicas": replicas}}, **more}
         raw["TaskTemplate"] = {"ContainerSpec": container, **more.get("TaskTemplate", {})}
         spec = normalise(raw, ServiceSpec)
         if service := self.find(name):
@@ -55,6 +55,15 @@ class Swarm(ModelCluster):
             self.create(spec)
         self.advance(120)
         return self.names(name)
+
+    def deploy_without_name(self, **fields):
+        """Deploy as the agents of 0.12 did by default."""
+        with mock.patch.object(slots, "needs_name", return_value=False):
+            return self.deploy(**fields)
+
+    def upgrade(self):
+        self.new_leader()
+        self.advance(1)
 
     def undeploy(self, name="mq"):
         self.remove(self.find(name).id)
@@ -99,16 +108,14 @@ def test_each_replica_keeps_its_own_name(source):
     assert swarm.deploy(mounts=[source], replicas=3) == names
 
 
+@pytest.mark.parametrize("socket", ["/var/run/docker.sock", "/run/swarm-agent/docker.sock", "/var/run"])
 @pytest.mark.parametrize(
     ("image", "target", "is_kept"),
-    [("rabbitmq:4", "/data", True), ("own:1", "/var/lib/rabbitmq", True), ("postgres:15", "/data", False)],
+    [("rabbitmq:4", "/data", True), ("own:1", "/var/lib/rabbitmq", True), ("jenkins:2", "/data", False)],
 )
-def test_backed_up_broker_keeps_its_name_with_dockers_defaults(image, target, is_kept):
-    swarm = Swarm()
-    fields = {"container": {"Image": image}, "mounts": [{**mount(), "Target": target}]}
-    names = swarm.deploy(labels={}, **fields)
-    backup = {"swarm-agent.volume.backup.repository": "/srv/b", "swarm-agent.volume.backup.secret": "key"}
-    assert swarm.deploy(labels=backup, **fields) == names
+def test_only_a_broker_keeps_its_name_beside_dockers_socket(socket, image, target, is_kept):
+    swarm, mounts = Swarm(), [mount(Target=target), {"Type": "bind", "Source": socket, "Target": socket}]
+    names = swarm.deploy(container={"Image": image}, mounts=mounts)
     assert [record.name for record in swarm.records] == (names if is_kept else [])
     assert (swarm.crash() == names) == is_kept
 
@@ -118,19 +125,20 @@ def test_derived_name_never_changes():
 
 
 @pytest.mark.parametrize("source", [mount(), with_options(NFS), BIND])
-def test_present_name_survives_a_switch_a_removal_and_a_switch_back(source):
+def test_present_name_survives_an_upgrade_of_the_agents_and_a_removal(source):
     swarm, same = Swarm(), {"mounts": [source], "container": {"Image": "rabbitmq:3"}}
-    names = swarm.deploy(labels={}, **same)
+    names, tasks = swarm.deploy_without_name(**same), list(swarm.store.tasks.all())
     assert not swarm.records
-    assert swarm.deploy(**same) == names
+    swarm.upgrade()
+    assert list(swarm.store.tasks.all()) == tasks
     swarm.undeploy()
-    assert swarm.deploy(**same) == swarm.deploy(labels={}, mounts=[source]) == swarm.crash() == names
+    assert swarm.deploy(**same) == swarm.deploy(mounts=[source]) == swarm.crash() == names
 
 
 def test_name_survives_crashes_before_the_feature_level_rises():
     swarm, same = Swarm(level=11), {"container": {"Image": "rabbitmq:3"}}
-    names = swarm.deploy(labels={}, **same)
-    swarm.deploy(**same)
+    names = swarm.deploy_without_name(**same)
+    swarm.upgrade()
     for _ in range(7):  # more than the history holds
         assert swarm.crash() == names
     assert not swarm.records
@@ -153,8 +161,8 @@ def test_name_follows_a_slot_to_another_node():
 
 def test_global_service_keeps_one_name_on_each_node():
     swarm, mode = Swarm(nodes=("n1", "n2")), {"Mode": {"Global": {}}, "container": {"Image": "rabbitmq:3"}}
-    names = swarm.deploy(labels={}, **mode)
-    swarm.deploy(**mode)
+    names = swarm.deploy_without_name(**mode)
+    swarm.upgrade()
     swarm.undeploy()
     assert swarm.deploy(**mode) == swarm.crash() == names
 
@@ -162,8 +170,7 @@ def test_global_service_keeps_one_name_on_each_node():
 @pytest.mark.parametrize(
     "more",
     [
-        {"labels": {}},
-        {"labels": {TASK_LABEL: OLD}},
+        {"labels": {TASK_LABEL: OLD}, "mounts": [{"Type": "tmpfs", "Target": "/data"}]},
         {"container": {"Hostname": "rabbit"}},
         {"mounts": [mount(ReadOnly=True)]},
         {"mounts": [mount("data_{{.Task.ID}}")]},
@@ -260,9 +267,9 @@ def test_volume_that_is_restored_before_the_deployment_has_its_name(key):
 
 def test_backup_without_names_gets_that_of_the_task_that_ran():
     swarm = Swarm()
-    (name,), backup = swarm.deploy(labels={}), VolumeBackup(id="b", at=swarm.now)
+    (name,), backup = swarm.deploy_without_name(), VolumeBackup(id="b", at=swarm.now)
     swarm.advance(1)
-    assert swarm.deploy(labels={}) != [name]
+    assert swarm.deploy_without_name() != [name]
     swarm.deploy()
     assert swarm.restore(restored=backup) == {"mq": name}
 

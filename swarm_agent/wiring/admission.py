@@ -12,6 +12,7 @@ from swarm_agent.data.backups.control import backups, state_backups
 from swarm_agent.data.failover import standby_needs
 from swarm_agent.data.findings import volumes
 from swarm_agent.data.operations import admission as volume_admission
+from swarm_agent.data.operations import server_admission
 from swarm_agent.data.placement.predecessors import record_predecessors
 from swarm_agent.https.control import http_admission, route_secrets
 from swarm_agent.images import catalog
@@ -27,6 +28,7 @@ ADMISSION = Admission(
         Rule(changes.ServiceTransition, takeover_guard.check_change),
         Rule(Service, http_admission.check_service, is_early=True),
         Rule(Service, volume_admission.check_service),
+        Rule(changes.DeclaredService, server_admission.check_service),
         Rule(Node, http_admission.check_node, is_early=True),
         Rule(Node, catalog.check_demotion),
         Rule(changes.NodeRemoval, volume_admission.check_node_removal),
@@ -48,7 +50,7 @@ ADMISSION = Admission(
         Rule(changes.AcceptedService, http_admission.list_warnings),
         Rule(changes.AcceptedService, update_forecast.list_warnings),
         Rule(changes.AcceptedService, volumes.list_change_warnings),
-        Rule(changes.AcceptedService, volume_admission.list_server_warnings),
+        Rule(changes.AcceptedService, server_admission.list_warnings),
         Rule(changes.AcceptedService, standbys.list_service_warnings),
         Rule(changes.AcceptedRollback, update_forecast.list_obstacles),
         Rule(Content, http_admission.list_version_warnings),

@@ -16,6 +16,7 @@ from swarm_agent.data.operations.controllers import VolumeClaimController, Volum
 from swarm_agent.data.operations.kept_paths import KeptPathController
 from swarm_agent.data.operations.ownership import ManagedVolumeController
 from swarm_agent.data.placement.host_paths import HostPathFilter
+from swarm_agent.data.placement.one_server import ServerFilter, ServerHold
 from swarm_agent.data.placement.slot_claims import VolumeSlotRule
 from swarm_agent.data.placement.volume_rules import VolumeFilter, VolumeHold, VolumeUpdateRule
 from swarm_agent.https.control import http_admission
@@ -32,10 +33,10 @@ CONTROL = ControlExtensions(
         ManagedVolumeController,
         DepartureController,
     ),
-    filters=(RehearsalFilter(), HostPathFilter(), VolumeFilter()),
+    filters=(RehearsalFilter(), ServerFilter(), HostPathFilter(), VolumeFilter()),
     task_additions=(replace_refused_revision, mark_upgrade),  # the second depends on the revision
     slot_rules=(VolumeSlotRule(),),
-    task_holds=(VolumeHold(), BackupHold()),
+    task_holds=(VolumeHold(), ServerHold(), BackupHold()),
     update_rules=(VolumeUpdateRule(), RollbackHold(), EarlyFailure()),
     # The core checks ports last in any case. Here, a taken port is reported before an exceeded quota.
     rollback_checks=(http_admission.check_service, must_be_free, quota.check_rollback),

@@ -13,6 +13,13 @@ class ServiceTransition(NamedTuple):
     after: Service
 
 
+class DeclaredService(NamedTuple):
+    """A service as one of our own clients writes it. These refuse more than Docker Swarm does."""
+
+    before: Service | None
+    after: Service
+
+
 class NodeRemoval(NamedTuple):
     node: Node
 

@@ -81,6 +81,10 @@ class TaskHold:
         """Return whether a task stays on its draining node, because the feature moves it."""
         return False
 
+    def delays_orphaning(self, view: View, task: Task) -> bool:
+        """Return whether a task of a lost node must count as unfinished until that node is removed."""
+        return False
+
 
 class UpdateRule:
     """Changes when an update fails, and what follows."""

@@ -9,6 +9,7 @@ from operator import attrgetter
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast
 
 from swarm_agent.core.objects.base import Record
+from swarm_agent.core.objects.databases import directories
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.labels import host_paths, http_routes
 from swarm_agent.core.objects.ports import published_ports
@@ -101,6 +102,7 @@ MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
         },
         "http-host": lambda s: http_routes.list_index_keys(s.spec.labels),
     },
+    Revision: {"data-directory": directories.list_index_keys},
     Node: {"held-port": lambda n: {(p.protocol, p.number) for p in n.description.held_ports}},
     StoredImage: {"name": attrgetter("names")},
 }

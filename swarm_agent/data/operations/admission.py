@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 
 from swarm_agent.access.policy.permissions import SHARED_VOLUMES
 from swarm_agent.core.control import slot_volumes
-from swarm_agent.core.control.changes import AcceptedService, NodeRemoval
+from swarm_agent.core.control.changes import NodeRemoval
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.objects.databases.server_data import ServerData, list_server_data
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, PermissionDenied
@@ -87,19 +86,6 @@ def check_server(view: View, service: Service, images: Mapping[str, ImageFacts])
         raise InvalidSpec(f"labels {PREFIX}*: {problem}", "Labels")
     for name in user.written if groups.is_moving(options_of(service).volume) else ():
         _check_one_server(view, service, name, [*data_map.list_writers(view, name), user], images)
-
-
-def list_server_warnings(_view: View, accepted: AcceptedService) -> list[str]:
-    """Warn if two tasks of a database could open the same files. Only a placed service is refused that."""
-    template = accepted.service.spec.task_template
-    is_alone = template.placement and template.placement.max_replicas == 1
-    if is_alone or not defaults.container(template).mounts:
-        return []
-    found = (data for data in _list_database_data(accepted.service, {}) if not data.has_variable_path)
-    shared = {data.source for data in found if not re.search(r"\.Task\.(ID|Name)", data.source)}
-    mounts = {m.source or "": m for m in defaults.container(template).mounts or () if m.source in shared}
-    problem = _find_second_server(accepted.service, mounts, {})
-    return [f"if two tasks run on one node, {problem}"] if problem else []
 
 
 def _check_restricted_members(view: View, service: Service, slots: list[VolumeUser]) -> None:

@@ -15,7 +15,7 @@ from swarm_agent.core.api.leader.secret_writes import version_of
 from swarm_agent.core.api.leader.writes import check_policies, get_author
 from swarm_agent.core.api.resolve import content_of
 from swarm_agent.core.control import private_ports
-from swarm_agent.core.control.changes import AcceptedService
+from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.dependencies import is_paused_at_gate
@@ -156,6 +156,7 @@ class StackDraft:
         self.warnings += databases.list_warnings(self.view, spec) + databases.list_renamed_brokers(spec)
         self.warnings += unsaved_data.list_stack_warnings(self.view, list_services(self.view, self._name))
         for service, _ in self.services:
+            self._backend.admission.check(self.view, DeclaredService(store.services.get(service.id), service))
             if (before := store.services.get(service.id)) is not None:
                 _check_route_kept(before, service)
                 self.warnings += stack_warnings.list_interruptions(before, service, given)

@@ -3,8 +3,7 @@
 The new service is either the old one under another name, or its partner from another file, such as a worker.
 
 1. Two database servers are refused, and so is the same image with the same command.
-2. With Docker's defaults, the first rule needs images of the same repository.
-3. Any other pair gets a warning. Host paths count only for images of the same repository.
+2. Any other pair gets a warning. Host paths count only for images of the same repository.
 """
 
 from __future__ import annotations
@@ -14,7 +13,6 @@ from collections.abc import Collection, Iterator, Sequence
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.databases.server_data import may_be_server
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
-from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.stacks.recommended.successors import get_repository
@@ -67,7 +65,7 @@ def _is_refused(spec: ServiceSpec, old: ServiceSpec) -> bool:
     containers = [defaults.container(one.task_template) for one in (spec, old)]
     are_servers = all(map(may_be_server, containers))
     if get_repository(spec) != get_repository(old):
-        return are_servers and is_recommended(spec)
+        return are_servers
     return are_servers or len({(one.command or (), one.args or ()) for one in containers}) == 1
 
 

@@ -19,6 +19,7 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.control.changes import (
     AcceptedRollback,
     AcceptedService,
+    DeclaredService,
     NodeRemoval,
     SecretRemoval,
     ServiceTransition,
@@ -36,6 +37,7 @@ CheckedChange = (
     ServiceSpec  # a valid spec from a client; the view lacks the command's other changes
     | ServiceTransition  # an update, a requested rollback, a start or a new run of a job
     | Service  # as it would be stored after its creation, an update or a requested rollback
+    | DeclaredService  # likewise, unless Docker's clients write it; the view has the command's other changes
     | Node
     | NodeRemoval  # unless it is forced
     | Secret  # with labels that were changed through Docker's API

@@ -111,7 +111,8 @@ def orphan(p: Transaction, node: Node) -> Steps:
         p.wake(Key(KeyKind.NODE, node.id), since + PATIENCE)
         return
     for task in p.view.tasks.by("node", node.id):
-        if not task.status.state.terminal:
+        holds = (hold.delays_orphaning(p.view, task) for hold in p.extensions.task_holds)
+        if not (task.status.state.terminal or any(holds)):
             p.view.group(task.service_id)
             observe(p, task, TaskState.ORPHANED, "its node has been down for a day")
             yield None

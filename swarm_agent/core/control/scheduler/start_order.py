@@ -2,7 +2,7 @@
 
 For an update or a rollback, the first rule that applies decides:
 
-1. A strict singleton stops first.
+1. A strict singleton stops first, and so does a database server with data.
 2. The spec states the order.
 3. A routed service without a ``rollback_config`` rolls back in its update order, so that it loses no request.
 4. A routed service starts first if nothing keeps two of its tasks from running at once, unless its updates
@@ -13,6 +13,7 @@ For an update or a rollback, the first rule that applies decides:
 from __future__ import annotations
 
 from swarm_agent.core.control import impairment
+from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
@@ -31,7 +32,7 @@ def choose_settings(service: Service, *, back: bool) -> defaults.Update:
 def choose_order(service: Service, *, back: bool = False) -> str:
     """Return the order of an update or, with ``back``, of a rollback."""
     spec, wanted = service.spec, options(service.spec.labels)
-    if wanted.singleton:
+    if wanted.singleton or is_server(service):
         return STOP_FIRST
     if stated := get_stated_order(spec, back=back):
         return stated

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader import retry_writes, service_rows
 from swarm_agent.core.api.leader.writes import check_policies
-from swarm_agent.core.control.changes import AcceptedService, ServiceTransition
+from swarm_agent.core.control.changes import AcceptedService, DeclaredService, ServiceTransition
 from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.orchestrator import dependencies, jobs, stopping
 from swarm_agent.core.control.orchestrator.update import is_unfinished
@@ -199,7 +199,9 @@ class _ControlDraft:
             return
         service_rows.acceptable(self._backend, self.view, spec, service.spec)
         changed = self._update(service, spec)
-        self.view.put(stopping.resume(changed, self.now) if service.stopped_at else changed)
+        changed = stopping.resume(changed, self.now) if service.stopped_at else changed
+        self._backend.admission.check(self.view, DeclaredService(service, changed))
+        self.view.put(changed)
         accepted = AcceptedService(self._backend.controllers.usage, changed)
         self.warnings += notices + service_rows.warnings(self._backend, self.view, accepted)
         self._note(service, "scale")

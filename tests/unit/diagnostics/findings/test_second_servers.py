@@ -1,8 +1,11 @@
 """The doctor reports two database servers on the same files, and no other writers."""
 
+import dataclasses
+
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.control.controllers import Controllers
 from swarm_agent.core.objects.spec.specs import (
     STACK_LABEL,
     ContainerSpec,
@@ -14,6 +17,7 @@ from swarm_agent.core.objects.spec.specs import (
     TaskTemplate,
 )
 from swarm_agent.diagnostics.findings import doctor
+from swarm_agent.wiring.control import CONTROL
 from tests.lib.model_cluster import ModelCluster
 
 PGDATA = "/var/lib/postgresql/data"
@@ -31,6 +35,8 @@ def declare(name, image="postgres:15", *, source="data", target=PGDATA, node="n1
 
 def list_findings(*specs):
     cluster = ModelCluster.of("n1", "n2")
+    # As before an upgrade, when the scheduler still started second servers.
+    cluster.controllers = Controllers(cluster.store, cluster.id, dataclasses.replace(CONTROL, filters=()))
     for spec in specs:
         cluster.create(spec)
     cluster.settle()

@@ -1,0 +1,107 @@
+"""Names the data directories that a database server opens, so that two tasks can be compared. Pure.
+
+The spec alone decides, because the leader has no images. A container counts as a server in two cases:
+
+1. Its command or the name of its image is in the catalogue.
+2. It runs its image's own command, and mounts a database's usual directory. It is then compared only with
+   images of the same repository, because another one may be a helper, such as a backup tool.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from typing import NamedTuple
+
+from swarm_agent.core.objects.databases import catalogue, servers
+from swarm_agent.core.objects.gotemplate import TemplateError
+from swarm_agent.core.objects.spec import defaults, templates
+from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, NodeSpec, TaskTemplate
+from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task
+from swarm_agent.core.objects.volumes import TEMPLATED
+
+# Other folders below these paths, such as an archive of logs, may be shared on purpose.
+_USUAL = re.compile(rf"({'|'.join(catalogue.list_paths())})(/\d+)?(/data|/docker|/main|/pgdata)*")
+_ANY_NODE = Node(id="", spec=NodeSpec())
+
+
+class ServerDirectory(NamedTuple):
+    program: str  # a product of the catalogue, or the repository of an unknown image
+    place: str  # the same for all mounts that lead to this directory on one node
+
+    def describe(self, mount: Mount) -> str:
+        return f'volume "{mount.source}"' if mount.type == "volume" else f'host path "{self.place}"'
+
+
+def list_directories(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
+    """Return the server's directories in named volumes and host paths, each with its mount."""
+    written = {
+        servers.normalize(one.target or ""): one
+        for one in container.mounts or ()
+        if one.source and not one.read_only and not _is_in_memory(one)
+    }
+    server = servers.recognize(container, None) if written else None
+    if not written or (server is None and (container.command or container.args)):
+        return {}
+    program = catalogue.get_origin(server.product) if server else _get_repository(container)
+    if server is not None and catalogue.PRODUCTS[server.product].option:
+        settings = servers.combine_settings(container, {})
+        source, path = servers.locate(settings.mounts, servers.find_directory(server, settings))
+        if mount := next((one for one in written.values() if one.source == source), None):
+            is_known = not re.search("[$`]", str(path))  # a shell may give each task its own
+            return {ServerDirectory(program, _locate(mount, str(path))): mount} if is_known else {}
+    usual = (mount for target, mount in written.items() if _USUAL.fullmatch(str(target)))
+    return {ServerDirectory(program, _locate(one, str(servers.get_subpath(one)))): one for one in usual}
+
+
+def resolve_directories(
+    template: TaskTemplate, task: Task, node: Node | None
+) -> dict[ServerDirectory, Mount]:
+    """Like ``list_directories``, with the templates expanded for a task on a node."""
+    container = defaults.container(template)
+    found = list_directories(container)
+    if not any(TEMPLATED in one.place for one in found):
+        return found
+    try:
+        return list_directories(templates.expanded(container, templates.context(task, node or _ANY_NODE)))
+    except TemplateError:  # the node rejects the task with this error
+        return {}
+
+
+def is_server(service: Service) -> bool:
+    """Return whether the service is a database server whose data outlives a task."""
+    container = defaults.container(service.spec.task_template)
+    if defaults.is_job(service.spec) or not (container.mounts or service.kept_paths):
+        return False
+    if service.kept_paths and any(map(_USUAL.fullmatch, service.kept_paths)):
+        return True
+    has_data = service.kept_paths or any(one.source and not one.read_only for one in container.mounts or ())
+    return bool(has_data and (servers.recognize(container, None) or list_directories(container)))
+
+
+def list_index_keys(revision: Revision) -> set[str]:
+    """Return the keys under which the store finds a revision. All templates share one."""
+    found = list_directories(defaults.container(revision.template))
+    return {TEMPLATED if TEMPLATED in one.place else one.place for one in found}
+
+
+def _get_repository(container: ContainerSpec) -> str:
+    folder = (container.image or "").partition("@")[0].rpartition("/")[0]
+    return f"{folder}/{servers.get_image_name(container)}"
+
+
+def _get_local_options(mount: Mount) -> dict[str, str]:
+    config = mount.volume_options and mount.volume_options.driver_config
+    return dict(config.options or {}) if config and (config.name or "local") == "local" else {}
+
+
+def _is_in_memory(mount: Mount) -> bool:
+    return _get_local_options(mount).get("type") == "tmpfs"
+
+
+def _locate(mount: Mount, path: str) -> str:
+    """A volume with a device is only a name for that device, and two stacks may name it differently."""
+    options = _get_local_options(mount)
+    address = re.search(r"\baddr=([^,]*)", options.get("o", ""))
+    storage = (address[1] if address else "") + options.get("device", "") or mount.source or ""
+    return posixpath.normpath(f"{storage}/{path}")

@@ -1,0 +1,150 @@
+"""The part of the map that shows which database servers use a data directory. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from itertools import chain
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control.scheduler.feasibility import options_of
+from swarm_agent.core.control.tasks import group_by_slot, live, lost_node, runs_under_lease
+from swarm_agent.core.objects.databases.directories import ServerDirectory, resolve_directories
+from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.constraints import node_matches
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, Labels, Mount, TaskTemplate
+from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task
+from swarm_agent.core.objects.volumes import TEMPLATED, is_shared, needs_several_nodes
+from swarm_agent.core.store import View, slot_index_key
+
+ONE_REPLICA = (
+    "use one replica, or set max_replicas_per_node to 1 if the replicas form a cluster with a copy each"
+)
+OWN_VOLUME = "give the service a volume of its own, or remove the other one"
+
+
+class DirectoryUse(NamedTuple):
+    """A task that has been assigned a data directory."""
+
+    task: Task
+    directory: ServerDirectory
+    mount: Mount
+    node: Node
+
+    def name_task(self, labels: Labels) -> str:
+        """Return the task's name for the service with these labels, whose viewers see only their stack."""
+        stack = labels.get(STACK_LABEL)
+        if stack and self.task.service_labels.get(STACK_LABEL) != stack:
+            return f"a service outside stack {stack}"
+        return f"{self.task.service_name}.{self.task.slot}" if self.task.slot else self.task.service_name
+
+
+def list_own(view: View, task: Task, node: Node | None) -> dict[ServerDirectory, Mount]:
+    """Return the directories that a task opens on a node. A job has none: it may prepare its server's."""
+    revision, service = view.revisions.get(task.revision_id), view.services.get(task.service_id)
+    if revision is None or (service is not None and defaults.is_job(service.spec)):
+        return {}
+    return resolve_directories(revision.template, task, node)
+
+
+def list_revisions(view: View, directories: Collection[ServerDirectory]) -> list[Revision]:
+    """Return the revisions whose tasks may open one of these directories."""
+    keys = sorted({TEMPLATED, *(one.place for one in directories)}) if directories else ()
+    return list({one.id: one for key in keys for one in view.revisions.by("data-directory", key)}.values())
+
+
+def _list_slots(view: View, directories: Collection[ServerDirectory]) -> Iterator[list[Task]]:
+    for service_id in sorted({one.service_id for one in list_revisions(view, directories)}):
+        yield from group_by_slot(view.tasks.by("service", service_id)).values()
+
+
+def _list_uses(view: View, task: Task, directories: Collection[ServerDirectory]) -> list[DirectoryUse]:
+    if (node := view.nodes.get(task.node_id)) is None:
+        return []
+    own = list_own(view, task, node).items()
+    return [DirectoryUse(task, one, mount, node) for one, mount in own if one in directories]
+
+
+def list_open(view: View, directories: Collection[ServerDirectory]) -> Iterator[DirectoryUse]:
+    """Yield the tasks that may have one of these directories open, or are about to.
+
+    A lost node may only be cut off, so its tasks count until it is removed or their lease has expired.
+    """
+    for task in (task for slot in _list_slots(view, directories) for task in slot):
+        for use in () if task.status.state.terminal else _list_uses(view, task, directories):
+            if not (lost_node(use.node) and use.node.status.fenced and runs_under_lease(view, task)):
+                yield use
+
+
+def is_shared_on(view: View, node: Node, mount: Mount) -> bool:
+    """Return whether other nodes reach the same files as this node does through the mount."""
+    return mount.type == "volume" and is_shared(node, mount.source or "", mount)
+
+
+def list_copies(view: View, directories: Collection[ServerDirectory]) -> list[DirectoryUse]:
+    """Return where each present slot has one of these directories, also while its task waits."""
+    found = []
+    for slot in _list_slots(view, directories):
+        for task in [one for one in slot if live(one)][:1]:
+            claims = view.volume_claims.by("slot", (task.service_name, task.slot))
+            ran = (one.node_id for one in slot_volumes.list_ran(slot)[-1:])
+            node_id = next(chain(ran, (claim.current.node_id for claim in claims)), task.node_id)
+            found += _list_uses(view, replace(task, node_id=node_id), directories)
+    return found
+
+
+def has_own_copies(service: Service) -> bool:
+    """Return whether the service's settings state that its replicas each get a copy on their own node."""
+    wanted, placement = options_of(service), service.spec.task_template.placement
+    return (
+        defaults.is_global(service.spec)
+        or needs_several_nodes(service.spec)
+        or wanted.data_placement == "spread"
+        or service.spec.labels.get("swarm-agent.volume-affinity") in ("prefer", "ignore")
+        or bool(placement and placement.preferences)
+    )
+
+
+def find_only_copy(view: View, service: Service, task: Task) -> DirectoryUse | None:
+    """Return the server on the only copy of a directory that a new replica is also given.
+
+    Such a replica would corrupt that copy, or serve an empty one. Replicas that are placed together are
+    members of a cluster, and so is one that joins several copies.
+    """
+    own = resolve_directories(service.spec.task_template, task, None)
+    if not own or has_own_copies(service) or has_run(view, task):
+        return None
+    uses = list_copies(view, own)
+    if len({use.node.id for use in uses}) != 1:
+        return None
+    use = uses[0]
+    has_data = use.task.service_id != service.id or has_run(view, use.task)
+    is_reachable = node_matches(defaults.constraints(service.spec.task_template), use.node)
+    return use if has_data and is_reachable else None
+
+
+def has_run(view: View, task: Task) -> bool:
+    """Return whether the task's slot has run before, and so has a copy of its own."""
+    slot = view.tasks.by("slot", slot_index_key(task.service_id, task.slot_key))
+    return view.volume_claims.has("slot", (task.service_name, task.slot)) or bool(slot_volumes.list_ran(slot))
+
+
+def list_common(service: Service, template: TaskTemplate) -> dict[ServerDirectory, Mount]:
+    """Return the directories that do not depend on a task's slot."""
+    first, second = (
+        resolve_directories(template, replace(slot_volumes.sketch_task(service, slot), id=str(slot)), None)
+        for slot in (1, 2)
+    )
+    return {one: mount for one, mount in first.items() if one in second}
+
+
+def describe_second_server(use: DirectoryUse, service: Service) -> str:
+    """Return why a new replica cannot start, and the remedy."""
+    data, user = use.directory.describe(use.mount), use.name_task(service.spec.labels)
+    cause = (
+        f"the database in {data} is in use by {user} on node {use.node.description.hostname}, and a second "
+        "server would corrupt it or start empty"
+    )
+    return f"{cause}: {ONE_REPLICA if use.task.service_id == service.id else OWN_VOLUME}"

@@ -1,0 +1,122 @@
+"""Finds a database service with a replica that ``one_server`` would never start. Pure.
+
+Our own clients refuse such a change. Docker's get a warning, because Docker Swarm accepts it.
+"""
+
+from __future__ import annotations
+
+from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control.changes import AcceptedService, DeclaredService
+from swarm_agent.core.control.scheduler.feasibility import options_of
+from swarm_agent.core.control.scheduler.start_order import START_FIRST, get_stated_order
+from swarm_agent.core.objects.databases.directories import (
+    ServerDirectory,
+    is_server,
+    list_directories,
+    resolve_directories,
+)
+from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.constraints import node_matches
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
+from swarm_agent.core.objects.stored.records import Node, Service, Task
+from swarm_agent.core.store import View
+from swarm_agent.data.map import homes, servers
+
+_MAX_SLOTS = 100  # that are compared; the scheduler checks all
+
+
+def check_service(view: View, change: DeclaredService) -> None:
+    """Raise FailedPrecondition, unless the change adds neither a replica nor a directory."""
+    before, service = change
+    is_same = before is not None and _list_all(before).keys() >= _list_all(service).keys()
+    if is_same and before is not None and _count(view, service) <= _count(view, before):
+        return
+    if problem := _find_problem(view, service):
+        raise FailedPrecondition(f"service {service.spec.name} cannot start: {problem}")
+
+
+def list_warnings(view: View, accepted: AcceptedService) -> list[str]:
+    service = accepted.service
+    if not is_server(service):
+        return []
+    warnings = [f"a task will not start: {problem}"] if (problem := _find_problem(view, service)) else []
+    if START_FIRST in (get_stated_order(service.spec, back=back) for back in (False, True)):
+        warnings.append(
+            "the order start-first does not apply, because two database servers would corrupt their data: "
+            "each update stops the old task first"
+        )
+    return warnings
+
+
+def _count(view: View, service: Service) -> int:
+    """Return how many servers the service can have at once."""
+    if defaults.is_job(service.spec) or service.stopped_at:
+        return 0
+    if defaults.is_global(service.spec):
+        return len(_list_nodes(view, service))
+    scaling = options_of(service).autoscaling
+    return max(defaults.replicas(service.spec), scaling.maximum if scaling else 0)
+
+
+def _list_nodes(view: View, service: Service) -> list[Node]:
+    constraints = defaults.constraints(service.spec.task_template)
+    return [node for node in view.nodes.all() if node_matches(constraints, node)]
+
+
+def _sketch_tasks(service: Service) -> list[Task]:
+    count = min(max(defaults.replicas(service.spec), 1), _MAX_SLOTS)
+    return [slot_volumes.sketch_task(service, slot) for slot in range(1, count + 1)]
+
+
+def _list_all(service: Service) -> dict[ServerDirectory, Mount]:
+    template = service.spec.task_template
+    if not list_directories(defaults.container(template)):
+        return {}
+    found = (resolve_directories(template, task, None) for task in _sketch_tasks(service))
+    return {directory: mount for one in found for directory, mount in one.items()}
+
+
+def _find_problem(view: View, service: Service) -> str:
+    if not (own := _list_all(service)) or not _count(view, service):
+        return ""
+    return _describe_replicas(view, service) or _describe_other_service(view, service, own)
+
+
+def _describe_replicas(view: View, service: Service) -> str:
+    common = servers.list_common(service, service.spec.task_template)
+    if not common or (count := _count(view, service)) <= 1:
+        return ""
+    directory, mount = min(common.items(), key=lambda item: item[0])
+    nodes, data = _list_nodes(view, service), directory.describe(mount)
+    cause = f"its {count} replicas would be database servers on the same files of {data}, which corrupts them"
+    if any(servers.is_shared_on(view, node, mount) for node in nodes):
+        return f"{cause}: use one replica, or put {{{{.Task.Slot}}}} in the path of each replica's data"
+    if servers.has_own_copies(service):
+        return ""
+    places = {use.node.id for use in servers.list_copies(view, common) if use.task.service_id == service.id}
+    is_together = len(places) == 1 or (not places and homes.is_member(view, service))
+    return f"{cause}: {servers.ONE_REPLICA}" if is_together or 0 < len(nodes) < count else ""
+
+
+def _describe_other_service(view: View, service: Service, own: dict[ServerDirectory, Mount]) -> str:
+    nodes = _list_nodes(view, service)
+    copies = servers.list_copies(view, own)
+    has_own = servers.has_run(view, _sketch_tasks(service)[0]) and not defaults.is_global(service.spec)
+    for revision in servers.list_revisions(view, own):
+        other = view.services.get(revision.service_id)
+        if other is None or other.id == service.id or not _count(view, other):
+            continue
+        used = [use.node for use in copies if use.task.service_id == other.id] or _list_nodes(view, other)
+        for directory in sorted(own.keys() & _list_all(other).keys()):
+            is_shared = any(servers.is_shared_on(view, node, own[directory]) for node in used)
+            is_near = not (has_own or servers.has_own_copies(service)) and any(n in nodes for n in used)
+            if is_shared or is_near:
+                stack = service.spec.labels.get(STACK_LABEL)
+                is_hidden = stack and other.spec.labels.get(STACK_LABEL) != stack
+                user = f"a service outside stack {stack}" if is_hidden else f"service {other.spec.name}"
+                return (
+                    f"{user} already has a database server on {directory.describe(own[directory])}, and a "
+                    f"second one would corrupt it: {servers.OWN_VOLUME}"
+                )
+    return ""

@@ -114,8 +114,8 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         action="append",
         default=[],
         metavar="PATH",
-        help="deploy even if this relative mount, or .env, is missing or empty here but has deployed "
-        "contents; may be repeated",
+        help="deploy even if this relative mount is missing or empty here but has deployed contents; with "
+        ".env, let unset variables replace deployed values; may be repeated",
     )
     command.add_argument(
         "--send-files",
@@ -133,8 +133,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "--resolve-image",
         choices=("always", "changed", "never"),
         help="when to resolve image tags to digests at the registry; changed resolves only tags that "
-        "differ from the deployed ones (default: always; with the recommended defaults, changed for "
-        "services with data)",
+        "differ from the deployed ones (default: always, but changed for databases)",
     )
     command.add_argument(
         "--with-registry-auth", action="store_true", help="send registry credentials to the nodes"
@@ -157,7 +156,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
             "-y",
             "--yes",
             action="store_true",
-            help="on a terminal, do not ask before live files or deployed values are replaced",
+            help="replace files that a service has changed, and ask no questions",
         )
         controls.add_waiting_options(command)
     else:

@@ -122,12 +122,15 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     if arguments.rollback_on_failure and call(path, "GET", "/info")["Swarm"].get("FeatureLevel", 1) < 8:
         raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
     known = list(project["Warnings"])
+    confirmed: list[str] = []
     if not arguments.yes and sys.stdin.isatty() and sys.stderr.isatty():
         asked = time.monotonic()
         if project.get("FallsBack") and not confirm("deploy with the variables' defaults? [y/N] "):
             raise Failed("nothing was changed")
-        known += _confirm_files(path, project, arguments) if _has_writable_files(project) else []
+        confirmed = _confirm_files(path, project, arguments) if _has_writable_files(project) else []
         began += time.monotonic() - asked
+    known += confirmed
+    body["KeepLiveFiles"] = not (arguments.yes or confirmed)
     answer = call(path, "POST", to_stack_path(name, "deploy"), body, STACK_PATIENCE_S)
     brief = is_terminal() and not arguments.verbose
     print_relevant(project["Notes"], answer)
@@ -165,7 +168,7 @@ def _has_writable_files(project: Json) -> bool:
 
 
 def _confirm_files(path: str, project: Json, arguments: argparse.Namespace) -> list[str]:
-    """Ask before live files are replaced or deleted. Return the warnings that were printed."""
+    """Ask before live files are replaced or deleted. Return the warnings that the user has accepted."""
     target = to_stack_path(project["Name"], "plan")
     try:
         planned = call(path, "POST", target, _body(project, arguments), STACK_PATIENCE_S)

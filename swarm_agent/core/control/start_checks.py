@@ -1,15 +1,13 @@
-"""Refuses a service with the recommended defaults if no engine of the swarm would start its tasks.
+"""Finds the settings with which no engine of the swarm would start a service's tasks.
 
-Docker Swarm accepts these specs, so services with its defaults still fail only on their node.
+Our clients have them refused. Docker Swarm accepts these specs, so for its clients they fail only on a node.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
-from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.container_checks import SMALLEST_MEMORY
@@ -28,12 +26,18 @@ _LOG_VALUES = {
 }
 
 
-def check_startable(spec: ServiceSpec, nodes: Iterable[Node]) -> None:
-    """Raise InvalidSpec with the first obstacle and its alternative."""
-    if is_recommended(spec):
-        template = spec.task_template
-        for obstacle in (*_check_engines(template, nodes), *_check_container(template)):
-            raise InvalidSpec(f"no task would start: {obstacle}")
+def describe_obstacle(spec: ServiceSpec, deployed: ServiceSpec | None, nodes: Collection[Node]) -> str:
+    """Return the first new obstacle and its alternative; "" if there is none.
+
+    One that the service is deployed with does not count, so that it can still be scaled or stopped.
+    """
+    known = _list_obstacles(deployed.task_template, nodes) if deployed else []
+    new = [one for one in _list_obstacles(spec.task_template, nodes) if one not in known]
+    return f"no task would start: {new[0]}" if new else ""
+
+
+def _list_obstacles(template: TaskTemplate, nodes: Collection[Node]) -> list[str]:
+    return [*_check_engines(template, nodes), *_check_container(template)]
 
 
 def _check_engines(template: TaskTemplate, nodes: Iterable[Node]) -> Iterator[str]:

@@ -214,6 +214,7 @@ class ApplyStack(Command, frozen=True):
     retry: bool = False  # also recover unchanged services that have failed; feature level 12
     replaces: tuple[str, ...] = ()  # ids of services outside the stack that go; feature level 12
     only: tuple[str, ...] = ()  # the services of ``spec`` to deploy, if not all; feature level 14
+    keep_live_files: bool = False  # refuse to replace a file that a service has changed
 
 
 class RollBackStack(Command, frozen=True):

@@ -32,6 +32,7 @@ class StackRequest(msgspec.Struct, rename="pascal"):
     prune: bool = False
     rollback_on_failure: bool = False
     only: list[str] | None = None  # the services to deploy, if not all; feature level 14
+    keep_live_files: bool = False  # refuse to replace a file that a service has changed
 
 
 class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):

@@ -84,6 +84,8 @@ async def _apply(
 
     draft, index = prepare(), backend.store.index
     live = await survey_live_files(backend, command.name, draft, is_rollback=False)
+    if command.keep_live_files:
+        live.refuse_replacing()
     await run_surveys(backend, command.spec.services)
     changed = [service for service, _ in draft.services]
     probed = await check_new_servers(backend, draft.view, changed, command.registry_auth)

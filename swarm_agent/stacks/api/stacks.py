@@ -43,9 +43,8 @@ from swarm_agent.stacks.compose.sources import FilesNeeded
 from swarm_agent.stacks.deployments import history
 from swarm_agent.stacks.deployments.history import with_network_names
 from swarm_agent.stacks.deployments.recording import refresh
-from swarm_agent.stacks.planning import networks, standbys
+from swarm_agent.stacks.planning import digests, networks, standbys
 from swarm_agent.stacks.planning.change_details import describe_entries
-from swarm_agent.stacks.recommended import digests
 
 T = TypeVar("T")
 
@@ -142,6 +141,7 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     that have failed are tried again, and the response has ``Retried``. Below feature level 12, it lacks that key.
     ``Only`` names the services to deploy, and the response then has the others under ``HeldBack``,
     and those that differ from the spec under ``HeldChanges``.
+    With ``KeepLiveFiles``, the request is refused if it may replace a file that a service has changed.
     """
     command = await _parse_body(request, lambda body: _decode(body, name))
     command = msgspec.structs.replace(command, replaces=list_replaced(request, backend.store.feature_level))
@@ -191,6 +191,7 @@ def _decode(body: bytes, name: str) -> ApplyStack:
         remove=tuple(remove),
         retry=bool(raw.get("Retry")),
         only=_decode_only(raw),
+        keep_live_files=bool(raw.get("KeepLiveFiles")),
     )
 
 

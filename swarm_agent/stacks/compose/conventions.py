@@ -2,8 +2,10 @@
 
 1. ``privileged`` and ``pid: host`` become labels, except in a restricted stack.
 2. A new service without ``restart:`` can finish (``labels.finishing``), unless it has a route, a port or a
-   health check.
-3. A name server at a service's fixed address is refused, because no task gets that address.
+   health check. If the file does not state its meaning, a service with a field that only a swarm reads was
+   written for one, and keeps restarting.
+
+With either meaning, a name server at a service's fixed address is refused, because no task gets that address.
 
 Switching the defaults replaces no task, so a service keeps what it was deployed with.
 """
@@ -22,9 +24,12 @@ from swarm_agent.core.objects.labels.options import DEFAULTS, PID, PRIVILEGED, R
 from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, RestartPolicy, ServiceSpec
+from swarm_agent.core.objects.wording import join_names
 from swarm_agent.stacks.compose.fields import ComposeFields
+from swarm_agent.stacks.compose.sources import Remark
 
 _ON_FAILURE = RestartPolicy(condition="on-failure")
+_SWARM_FIELDS = ("placement", "update_config", "rollback_config", "endpoint_mode")  # of deploy
 
 
 class _HostAccess(NamedTuple):
@@ -54,6 +59,7 @@ def apply_conventions(
         applied[key] = replace(spec, labels={**_grant_host_access(given, spec), **spec.labels})
         if may_finish(spec) and "expose" not in given:
             applied[key] = _let_finish(given, applied[key])
+    _note_finishing(services, specs, applied)
     return applied
 
 
@@ -66,7 +72,7 @@ def _check_name_servers(services: Mapping[str, ComposeFields]) -> None:
     }
     for given in services.values():
         for address in given.texts("dns") or ():
-            if given.reading.is_recommended and address in owners:
+            if address in owners:
                 advice = (
                     "remove the field dns, or publish that service's port 53 and list a host's address "
                     "under dns"
@@ -118,11 +124,40 @@ def _let_finish(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
     stored, reading = _get_stored(given, spec), given.reading
     if stored is None:
         finishes = reading.is_recommended and reading.sources.feature_level >= features.LEVEL_12
+        if finishes and not reading.states_meaning and RESTART not in spec.labels:
+            finishes = not _is_written_for_swarm(given, spec)
     elif _has_earlier_default(stored) and RESTART not in spec.labels:
         return replace(spec, task_template=replace(spec.task_template, restart_policy=_ON_FAILURE))
     else:
         finishes = DEFAULTS in stored.labels and stored.labels.get(RESTART) == UNTIL_FINISHED
     return replace(spec, labels={RESTART: UNTIL_FINISHED, **spec.labels}) if finishes else spec
+
+
+def _is_written_for_swarm(given: ComposeFields, spec: ServiceSpec) -> bool:
+    deploy = given.fields("deploy") or ()
+    return defaults.is_global(spec) or any(field in deploy for field in _SWARM_FIELDS)
+
+
+def _note_finishing(
+    services: Mapping[str, ComposeFields],
+    specs: Mapping[str, ServiceSpec],
+    applied: Mapping[str, ServiceSpec],
+) -> None:
+    """Name the new services that can finish only because of the swarm's setting."""
+    keys = [
+        key
+        for key, given in services.items()
+        if RESTART in applied[key].labels.keys() - specs[key].labels.keys()
+        and not (given.reading.states_meaning or _get_stored(given, specs[key]))
+    ]
+    if keys:
+        first = services[keys[0]]
+        text = (
+            f"as under Compose, an exit with 0 does not restart {join_names(keys)}. For a server or a "
+            "worker, write restart: always"
+        )
+        names = tuple(specs[key].name or "" for key in keys)
+        first.reading.notes[Remark(*first.place, "", text, services=names)] = None
 
 
 def _has_earlier_default(stored: ServiceSpec) -> bool:

@@ -119,7 +119,7 @@ def _check_exists(volume: Declared) -> None:
     """The engine would create a missing volume, so the task would start without its data."""
     reading, name = volume.fields.reading, volume.name
     known = reading.sources.volumes
-    if reading.is_recommended and known is not None and name not in known and TEMPLATED not in name:
+    if known is not None and name not in known and TEMPLATED not in name:
         text = f"no node has the external volume {name}: run docker volume create {name} on a node"
         if not reading.sources.sees_all_volumes:
             text = (

@@ -103,10 +103,16 @@ def _refuse(given: ComposeFields, *, is_built: bool) -> None:
         _ = key in given
     policy, is_recommended = given.text("pull_policy"), given.reading.is_recommended
     if policy != "always" and not (is_recommended and is_built and policy in NEVER_PULLED):
-        how, what = (
-            ("services without data pull", "an image") if is_recommended else ("images are pulled", "one")
+        given.ignore(
+            pull_policy="images are pulled as with `always`, except those of databases; to build one, "
+            "deploy with --build"
         )
-        given.ignore(pull_policy=f"{how} as with `always`; to build {what}, deploy with --build")
+    if given.texts("volumes_from"):
+        given.error(
+            "volumes_from",
+            "a task cannot use the volumes of another container: mount the same named volume in both "
+            "services, and declare it in the top-level section volumes",
+        )
     given.ignore(
         annotations="write labels:",
         blkio_config="Docker supports it only for standalone containers",
@@ -139,8 +145,6 @@ def _refuse(given: ComposeFields, *, is_built: bool) -> None:
         umask="Docker has no such setting for services",
         userns_mode="Docker supports it only for standalone containers",
         uts="Docker supports it only for standalone containers",
-        volumes_from="mount the same named volume in both services, and declare it in the top-level section "
-        "volumes",
     )
 
 
@@ -382,7 +386,7 @@ def _networks(
         if entries:
             given.error("network_mode", "networks and network_mode cannot both be set")
         return (NetworkAttachmentConfig(target=mode),)
-    if mode and ":" in mode and given.reading.is_recommended:
+    if mode and ":" in mode:
         other = mode.partition(":")[2]
         given.error(
             "network_mode",
@@ -391,16 +395,7 @@ def _networks(
             "of localhost",
         )
     elif mode:
-        other = mode.partition(":")[2]
-        instead = (
-            (
-                f"this service's traffic does not pass through {other}. Connect to {other} instead of "
-                "localhost, and publish this service's ports in its own definition"
-            )
-            if other
-            else f"write networks: [{mode}]"
-        )
-        given.warn("network_mode", f"{mode} has no effect on a swarm: {instead}")
+        given.warn("network_mode", f"{mode} has no effect on a swarm: write networks: [{mode}]")
     out = []
     for network, entry in entries.items() or {DEFAULT_NETWORK: given.nothing("networks")}.items():
         declared = names.declared["networks"].get(network)

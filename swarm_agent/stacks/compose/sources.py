@@ -81,7 +81,8 @@ class Reading:
         # By the service's path in the file: its devices, and whether each host path may be created.
         self.devices: dict[str, tuple[DeviceMapping, ...]] = {}
         self.host_paths: dict[str, dict[str, bool]] = {}
-        self.is_recommended = False  # the stack's defaults
+        self.is_recommended = False  # the files mean what they mean to Docker Compose
+        self.states_meaning = False  # they choose that themselves, and not through the swarm's setting
         self.keeps_volumes = False  # backups and standbys name anonymous volumes, whatever the defaults
         self.buildable: set[str] = set()  # images that are built if they turn out to be absent
         self.includes = 0

@@ -166,6 +166,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     project.ignore(models="run the model as a service")
     chosen = stack_defaults.read_choice(project, name)
     reading.is_recommended = chosen == RECOMMENDED
+    reading.states_meaning = stack_defaults.KEY in project
     names = read_names(name, project)
     entries, jobs = project.entries("services"), project.entries("jobs")
     if not entries and not jobs and not has_errors:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
+from swarm_agent.core.control.start_checks import describe_obstacle
 from swarm_agent.core.objects.errors import InvalidSpec, SwarmError, Unimplemented
 from swarm_agent.core.objects.labels.http_routes import list_claims
 from swarm_agent.core.objects.spec import contents, defaults, stack_errors, validate
 from swarm_agent.core.objects.spec.constraints import BadConstraint
 from swarm_agent.core.objects.spec.specs import NetworkCreate, ServiceSpec
 from swarm_agent.core.objects.spec.stack_checks import MemberSpec, assign_ids, list_members
+from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.stacks.compose.budget import MAX_ERRORS
 from swarm_agent.stacks.compose.fields import ComposeFields
 from swarm_agent.stacks.compose.nodes import Place
@@ -49,6 +51,17 @@ def check_project(project: Project) -> None:
             place, path = project.fields[f"{kind} {spec.name}"].locate(_list_fields(spec, error))
             remarks.append(Remark(*place, path, stack_errors.explain_error(spec, error)))
     if remarks := remarks or list(_list_inherited(project)):
+        raise BadProject(tuple(remarks[:MAX_ERRORS]))
+
+
+def check_startable(project: Project, nodes: Collection[Node]) -> None:
+    """Raise BadProject for each service whose tasks no engine would start."""
+    remarks = []
+    for spec in project.spec.services:
+        fields = project.fields[f"service {spec.name}"]
+        if text := describe_obstacle(spec, fields.reading.sources.deployed.get(spec.name or ""), nodes):
+            remarks.append(Remark(*fields.place, fields.path, text))
+    if remarks:
         raise BadProject(tuple(remarks[:MAX_ERRORS]))
 
 

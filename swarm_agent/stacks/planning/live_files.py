@@ -15,7 +15,7 @@ from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.data_surveys import DataQuery, DataReport, SeedTarget
 from swarm_agent.core.objects.enums import NodeState
-from swarm_agent.core.objects.errors import InvalidSpec
+from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import defaults, project_files
 from swarm_agent.core.objects.spec.contents import content_ids
@@ -31,6 +31,10 @@ from swarm_agent.core.store import View
 from swarm_agent.data.map import data_map
 
 MAX_NAMED = 10  # in one warning
+_DECLARE_DATA = (
+    f"if a mount holds live data, list its source under {DATA_KEY} in the Compose file, so that deployments "
+    "leave it alone"
+)
 _EFFECTS = {
     "deleted": "deletes files that are no longer in the project",
     "replaced": "replaces files that the service has written",
@@ -45,11 +49,18 @@ class LiveFiles(NamedTuple):
 
     files: list[Json]
     warnings: list[str]
+    causes: Sequence[str] = ()  # the warnings that a refusal repeats
 
     def add_to(self, response: Json) -> Json:
         if not self.warnings:
             return response
         return {**response, "Warnings": [*response["Warnings"], *self.warnings], "Files": self.files}
+
+    def refuse_replacing(self) -> None:
+        """Raise if a service's changes may be lost. Nodes delete only files that no service has changed."""
+        if any(one["Action"] in ("replaced", "unchecked") for one in self.files):
+            advice = "nothing was changed: to replace these files, use --yes (replace_files: true in Ansible)"
+            raise FailedPrecondition("\n".join([*self.causes, advice]))
 
 
 class _VolumeChange(NamedTuple):
@@ -104,8 +115,8 @@ class LiveFileCheck:
                     preview.fates if preview and not error else _guess_fates(change),
                     error,
                 )
-        found.warnings.extend(self._advise(found.files))
-        return found
+        warnings = [*found.warnings, *self._advise(found.files)]
+        return LiveFiles(found.files, warnings, [*found.warnings, _DECLARE_DATA])
 
     def _advise(self, files: Sequence[Json]) -> Iterator[str]:
         """A rollback cannot return to a volume that the stack does not mount yet, as after ``stack rm``."""
@@ -116,10 +127,7 @@ class LiveFileCheck:
             yield f"replaced and deleted files are kept in the volume's {REPLACED}, and {way}"
         if files and not self._is_rollback:
             first = ". If this change has been deployed, roll it back first" if is_reversible else ""
-            yield (
-                f"if a mount holds live data, list its source under {DATA_KEY} in the Compose file, "
-                f"so that deployments leave it alone{first}"
-            )
+            yield _DECLARE_DATA + first
             if {one["Action"] for one in files} == {"deleted"}:
                 yield "if it is build output that the service only reads, mount it with :ro instead"
 

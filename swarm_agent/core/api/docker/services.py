@@ -13,9 +13,11 @@ from swarm_agent.core.api.query import flag, given_id, list_replaced, version_of
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.api.service_json import ServiceEncoder
 from swarm_agent.core.control.admission import held_everywhere
+from swarm_agent.core.control.start_checks import describe_obstacle
 from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.http.server import HttpError, Request, Response, json_list, json_response
 from swarm_agent.core.objects.commands import CreateService, RemoveService, RollBackService, UpdateService
+from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
 from swarm_agent.core.objects.spec.specs import ServiceSpec
@@ -50,7 +52,7 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
 
 async def parse_create(backend: Reader, request: Request) -> CreateService:
     return CreateService(
-        await parse_spec(backend, request),
+        await _parse_startable(backend, request),
         request.header("x-registry-auth"),
         given_id(request),
         list_replaced(request, backend.store.feature_level),
@@ -71,7 +73,7 @@ async def parse_update(backend: Reader, request: Request, wanted: str) -> Update
     return UpdateService(
         wanted,
         version,
-        await parse_spec(backend, request),
+        await _parse_startable(backend, request),
         request.header("x-registry-auth"),
         list_replaced(request, backend.store.feature_level),
     )
@@ -83,6 +85,18 @@ async def parse_remove(backend: Reader, request: Request, wanted: str) -> Remove
 
 def _decode_spec(body: bytes) -> ServiceSpec:
     return normalise(parse_json(body), ServiceSpec)
+
+
+async def _parse_startable(backend: Reader, request: Request) -> ServiceSpec:
+    """Return the spec. With ``startable``, which Docker's clients never send, refuse one that cannot start."""
+    spec = await parse_spec(backend, request)
+    if flag(request, "startable"):
+        stored = next(
+            (one.spec for one in backend.store.services.by("name", (spec.name or "").lower())), None
+        )
+        if obstacle := describe_obstacle(spec, stored, list(backend.store.nodes.all())):
+            raise InvalidSpec(obstacle)
+    return spec
 
 
 async def parse_spec(backend: Reader, request: Request) -> ServiceSpec:

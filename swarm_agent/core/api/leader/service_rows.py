@@ -21,7 +21,6 @@ from swarm_agent.core.control.references import dealt_with, must_be_kept, resolv
 from swarm_agent.core.control.replica_count import check_scalable, keep_live_count
 from swarm_agent.core.control.revisions import carry_volumes, next_number, revise, revision_of
 from swarm_agent.core.control.service_logins import assign_logins
-from swarm_agent.core.control.start_checks import check_startable
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects import features, ports
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition, InvalidSpec, Unimplemented
@@ -267,8 +266,6 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
         )
     with backend.admission.check_around(backend.store, spec):
         private_ports.check_spec(view, spec, before)
-        if before is None or before.task_template != spec.task_template:
-            check_startable(spec, view.nodes.all())
 
 
 def warnings(backend: Leader, view: View, accepted: AcceptedService) -> list[str]:

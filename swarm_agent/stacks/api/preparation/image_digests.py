@@ -26,7 +26,7 @@ from swarm_agent.images import catalog
 from swarm_agent.images.api import image_views
 from swarm_agent.stacks.compose.sources import Remark
 from swarm_agent.stacks.compose.stack import Project
-from swarm_agent.stacks.recommended import digests
+from swarm_agent.stacks.planning import digests
 
 _NOT_OFFERED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 
@@ -60,7 +60,7 @@ async def pin_images(
                 "To pull the new one, pass --resolve-image always, or set resolve_image: always in Ansible"
             )
             text = (
-                f"{tag} has a new image, but the service keeps its old image, because it stores data. "
+                f"{tag} has a new image, but the service keeps its old image, because it is a database. "
                 f"{advice}"
             )
             notes.append(Remark(*place, path, text))

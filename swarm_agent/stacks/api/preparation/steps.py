@@ -135,6 +135,9 @@ class StackPreparation:
             await asyncio.to_thread(check_spec, project.spec)
         await asyncio.to_thread(stack_checks.check_size, project.name, project.spec, {})
         await asyncio.to_thread(validation.check_project, project)
+        if self._is_managing:
+            nodes = list(self._backend.store.nodes.all())
+            await asyncio.to_thread(validation.check_startable, project, nodes)
 
     def _select(self, project: Project) -> Project:
         """Leave out the builds of held services. Their specs stay, because others may depend on them."""

@@ -9,7 +9,7 @@ from tests.ansible.in_process import Modules
 from tests.unit.core.agent.test_container import PLAIN, TASK
 from tests.unit.core.api.backend_double import replace
 from tests.unit.stacks.api import test_stacks
-from tests.unit.stacks.api.test_stack_defaults import DOCKER, RECOMMENDED, find
+from tests.unit.stacks.api.test_stack_defaults import DOCKER, RECOMMENDED, find, set_label
 
 shop = test_stacks.shop
 
@@ -165,12 +165,53 @@ def test_ipv6_subnet_is_ignored_without_ipv6(shop):
         ("logging: {driver: local, options: {max-size: big}}", "a size such as 10m"),
         ("dns: 10.9.0.2, networks: {default: {ipv4_address: 10.9.0.2}}", "cannot have the fixed address"),
         ("tmpfs: ['/t:bind']", "invalid option 'bind' of tmpfs /t"),
+        ("network_mode: 'service:b'", "cannot share a network namespace"),
+        ("network_mode: 'container:vpn'", "connect to vpn in place"),
+        ("volumes_from: [b]", "mount the same named volume in both services"),
+        ("volumes: ['v:/v']", "no node has the external volume v"),
     ],
 )
-def test_what_cannot_start_is_refused(shop, fields, cause):
+def test_what_cannot_work_is_refused_with_either_meaning(shop, fields, cause):
     async def story(s):
-        assert cause in await deploy(s, fields)
+        for head in (RECOMMENDED, DOCKER):
+            assert cause in await deploy(s, fields, head, "volumes: {v: {external: true}}")
         assert not len(s.home.backend.store.services)
+
+    shop(story)
+
+
+def test_only_our_clients_are_refused_a_service_that_cannot_start(shop, capsys):
+    async def story(s):
+        async def apply(name, **more):
+            options = {"name": name, "image": "a", "limits": {"memory": "5M"}, "resolve_image": False, **more}
+            return await Modules(s.home, capsys).run("swarm_service", wait=False, **options)
+
+        assert "below 6 MiB" in (await apply("ours"))["msg"]
+        template = {"ContainerSpec": {"Image": "a"}, "Resources": {"Limits": {"MemoryBytes": 5 << 20}}}
+        spec = {"Name": "theirs", "TaskTemplate": template}
+        assert (await s.home.ask("POST", "/services/create", spec))[0] == 201
+        assert (await apply("theirs", replicas=0))["changed"]
+
+    shop(story)
+
+
+@pytest.mark.parametrize(
+    ("head", "deploy_fields", "finishes"),
+    [
+        ("", "replicas: 2", True),
+        ("", "mode: global", False),
+        ("", "placement: {constraints: [node.role==manager]}", False),
+        ("", "update_config: {delay: 1s}", False),
+        (RECOMMENDED, "update_config: {delay: 1s}", True),
+    ],
+)
+def test_service_for_a_swarm_finishes_only_if_its_file_states_so(shop, head, deploy_fields, finishes):
+    async def story(s):
+        await set_label(s)
+        output = await deploy(s, f"deploy: {{{deploy_fields}}}", head)
+        assert is_finishing(s) == finishes
+        assert ("an exit with 0 does not restart a." in output) == (finishes and not head)
+        assert await deploy(s, f"deploy: {{{deploy_fields}}}", head) == "nothing has changed"
 
     shop(story)
 
@@ -195,9 +236,9 @@ def test_each_risk_is_reported_once(shop, capsys):
         more = (
             ", healthcheck: {test: x, start_interval: 1s}, deploy: {placement: {constraints: [node.id==x]}}"
         )
-        text = f"services:\n  a: {{image: a, {fields}{more}}}\n  b: {{image: b, {fields}, mem_limit: 5m}}"
+        text = f"services:\n  a: {{image: a, {fields}{more}}}\n  b: {{image: b, {fields}}}"
         s.write("compose.yaml", text)
-        risks = ("UNSET_VARIABLE", "selinux", "/srv/a exists on no node", "start interval", "below 6 MiB")
+        risks = ("UNSET_VARIABLE", "selinux", "/srv/a exists on no node", "start interval")
         planned = await s.ctl("plan", "shop")
         assert planned.count("constraints: scheduling constraints") == 1
         options = {"compose": [str(s.folder / "compose.yaml")], "resolve_image": "never", "detach": True}

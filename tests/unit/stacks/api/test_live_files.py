@@ -65,7 +65,7 @@ async def go_live(shop, top="", count=1):
 def test_changed_and_deleted_files_are_named_and_return_with_a_rollback(run):
     async def story(shop):
         volume = await go_live(shop)
-        for output in (await shop.ctl("plan", "shop"), "\n".join(await shop.deploy("--strict"))):
+        for output in (await shop.ctl("plan", "shop"), "\n".join(await shop.deploy("--strict", "-y"))):
             assert f"replaces files that the service has written, in volume {VOLUME} on host" in output
             for text in (": /data/db.json\n", ": /data/00.jpg\n", "x-swarm-data"):
                 assert text in output
@@ -77,9 +77,44 @@ def test_changed_and_deleted_files_are_named_and_return_with_a_rollback(run):
         assert "brings back the files that the service had before" in output
         await start(shop)
         assert read(volume) == {"db.json": "live", "00.jpg": "photo"}
-        await shop.deploy()
+        await shop.deploy("--yes")
         await start(shop)
         assert read(volume) == {"db.json": "test2"}
+
+    run(story)
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_script_or_play_replaces_no_changed_file_unasked(run, capsys, is_silent):
+    async def story(shop):
+        async def stay_silent(query):
+            return {}
+
+        await go_live(shop)
+        if is_silent:
+            shop.home.backend.survey_data = stay_silent
+        before, modules = shop.service.revision_id, Modules(shop.home, capsys)
+        stack = {"name": "shop", "compose": [str(shop.folder / "compose.yaml")], "resolve_image": "never"}
+        for refusal in (
+            "\n".join(await shop.deploy()),
+            (await modules.run("swarm_stack", **stack))["msg"],
+            (await modules.run("swarm_stack", check=True, **stack))["msg"],
+            (await modules.run("swarm_workloads", owner="inventory", stacks=[{**stack, "adopt": True}]))[
+                "msg"
+            ],
+        ):
+            assert "/data/db.json" in refusal
+            assert "use --yes (replace_files: true in Ansible)" in refusal
+        assert shop.service.revision_id == before
+
+    run(story)
+
+
+def test_script_deletes_a_file_that_no_service_has_changed(run):
+    async def story(shop):
+        volume = await go_live(shop)
+        (volume / "db.json").write_text("test1")
+        assert "service shop_web updated" in await shop.deploy()
 
     run(story)
 
@@ -108,7 +143,7 @@ def test_module_names_the_files_in_check_mode_and_in_its_diff(run, capsys):
         options = {"name": "shop", "compose": [str(shop.folder / "compose.yaml")], "resolve_image": "never"}
         for check in (True, False):
             result = await Modules(shop.home, capsys).run(
-                "swarm_stack", check=check, detach=True, strict=True, **options
+                "swarm_stack", check=check, detach=True, strict=True, replace_files=True, **options
             )
             files = [(one["action"], one["path"]) for one in result["live_files"]]
             assert files == [("deleted", "/data/00.jpg"), ("replaced", "/data/db.json")]
@@ -262,7 +297,7 @@ def test_files_that_are_sent_to_a_data_folder_are_checked_and_rolled_back(run):
         volume = await start_and_survey(shop)
         (volume / "db.json").write_text("live")
         shop.put("data/db.json", b"test1")
-        output = "\n".join(await shop.deploy("--send-files", "./data"))
+        output = "\n".join(await shop.deploy("--send-files", "./data", "--yes"))
         assert "replaces files that the service has written, in volume shop_dir.data on" in output
         await start(shop)
         assert read(volume) == {"db.json": "test1"}
@@ -278,7 +313,10 @@ def test_inventory_names_the_files_in_check_mode_and_in_its_diff(run, capsys):
         await go_live(shop)
         stack = {"name": "shop", "compose": [str(shop.folder / "compose.yaml")], "resolve_image": "never"}
         result = await Modules(shop.home, capsys).run(
-            "swarm_workloads", check=True, owner="inventory", stacks=[{**stack, "adopt": True}]
+            "swarm_workloads",
+            check=True,
+            owner="inventory",
+            stacks=[{**stack, "adopt": True, "replace_files": True}],
         )
         assert "/data/db.json" in str(result["warnings"])
         assert f"replaced /data/db.json in {VOLUME}" in str(result["diff"])

@@ -79,7 +79,8 @@ def test_new_stack_takes_the_setting_and_keeps_it(shop):
     async def story(s):
         await set_label(s)
         s.write("compose.yaml", FILE)
-        assert [line for line in await s.deploy("--strict") if not line.endswith("created")] == []
+        (note,) = (line for line in await s.deploy("--strict") if not line.endswith("created"))
+        assert "an exit with 0 does not restart web" in note
         assert list_labels(s, "db") == {
             "restart": "until-finished",
             "defaults": "recommended",
@@ -180,28 +181,6 @@ def test_invalid_choice_is_rejected(shop, text, error):
     shop(story)
 
 
-@pytest.mark.parametrize(
-    ("text", "error"),
-    [
-        ("services: {a: {image: a}, b: {image: a, network_mode: 'service:a'}}", "in one service"),
-        ("services: {b: {image: a, network_mode: 'container:vpn'}}", "connect to vpn in place"),
-        (
-            "services: {b: {image: a, volumes: ['old:/data']}}\nvolumes: {old: {external: true}}",
-            "run docker volume create old on a node",
-        ),
-    ],
-)
-def test_harmful_omission_is_refused_only_with_recommended(shop, text, error):
-    async def story(s):
-        s.write("compose.yaml", RECOMMENDED + text)
-        assert error in await s.ctl("deploy", "shop", "-d")
-        assert await s.home.get("/services") == []
-        s.write("compose.yaml", text)
-        assert "service shop_b created" in await s.deploy()
-
-    shop(story)
-
-
 def test_external_volume_of_any_node_is_accepted(shop):
     async def story(s):
         node = list(s.home.backend.store.nodes.all())[-1]
@@ -216,7 +195,7 @@ def test_external_volume_of_any_node_is_accepted(shop):
 @pytest.mark.parametrize(
     ("text", "options", "pulled"),
     [
-        (FILE, [], {"web", "db"}),
+        (FILE, [], {"web"}),
         (FILE, ["--resolve-image", "changed"], set()),
         (RECOMMENDED + FILE, [], {"web"}),
         (RECOMMENDED + FILE, ["--resolve-image", "always"], {"web", "db"}),

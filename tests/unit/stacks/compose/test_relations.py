@@ -131,16 +131,11 @@ def test_volume_affinity_is_advised_only_once():
     assert not list_notes(read(read(db=db), db=db))
 
 
-def test_volumes_from_names_its_replacement():
-    (warning,) = read(db={"volumes": ["data:/data"]}, web={"volumes_from": ["db"]}).warnings
-    assert "mount the same named volume in both services" in warning.text
-
-
 def test_minor_fields_share_one_warning():
     minor = {"pull_policy": "missing", "cpu_shares": 2, "expose": [80], "ports": ["0.0.0.0::80", "81"]}
-    first, second = read(db=minor, web={**minor, "network_mode": "service:db"}).warnings
+    first, second = read(db=minor, web={**minor, "network_mode": "back"}).warnings
     assert first.text.endswith("usually harmless: cpu_shares, pull_policy")
-    assert "Connect to db instead of localhost" in second.text
+    assert "write networks: [back]" in second.text
 
 
 def test_deployed_service_gains_no_name_that_would_replace_its_tasks():

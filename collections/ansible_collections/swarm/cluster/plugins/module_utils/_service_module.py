@@ -334,7 +334,7 @@ class ServiceModule:
             return {}
 
     def send(self, path: str, query: Json | None, spec: Json) -> Json:
-        answer = self.request(path, query, spec, self.client.change)
+        answer = self.request(path, {**(query or {}), "startable": "1"}, spec, self.client.change)
         if self.missing:  # in check mode
             self.module.warn(
                 "the swarm has no {} yet, so service {} cannot be checked".format(

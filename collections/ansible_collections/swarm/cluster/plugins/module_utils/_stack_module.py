@@ -277,6 +277,7 @@ class StackModule:
     def build_request(self, spec: Json, project: Json) -> Json:
         body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
         body.update(RollbackOnFailure=self.params["rollback_on_failure"], Retry=True)
+        body["KeepLiveFiles"] = not self.params["replace_files"]
         if self.params["only"]:
             body["Only"] = project["Only"]
         if self.params.get("remove"):  # only an entry of swarm_workloads has it
@@ -486,6 +487,7 @@ def build_argument_spec() -> Json:
         only={"type": "list", "elements": "str"},
         allow_empty={"type": "list", "elements": "str", "default": []},
         send_files={"type": "list", "elements": "str", "default": []},
+        replace_files={"type": "bool", "default": False},
         follow_external={"type": "bool", "default": False},
         resolve_image={"type": "str", "choices": ["always", "changed", "never"]},
         with_registry_auth={"type": "bool", "default": False},

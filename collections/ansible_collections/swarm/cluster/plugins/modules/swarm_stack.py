@@ -17,7 +17,7 @@ description:
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
   - Variables in the files come from O(secret_variables), the task's C(environment) and O(env_files), in this order of precedence.
   - With O(project_dir), services with C(build:) are built on the controller, and their images are uploaded to the managers.
-  - Files and folders that are mounted by a relative path travel with the deployment, read-only. A missing or empty folder becomes a volume.
+  - Files and folders that are mounted by a relative path travel with the deployment, and are writable without C(:ro). A missing or empty folder becomes a volume.
     A path that exists on a node stays a bind mount, so use O(project_dir) for files that all nodes need.
   - A writable mount that the Compose file lists under C(x-swarm-data) receives its files only once.
   - Must run on a manager.
@@ -168,7 +168,7 @@ options:
   allow_empty:
     description:
       - Relative mounts, such as V(./dist), that may be missing or an empty folder although their contents are deployed. The module fails otherwise.
-      - V(.env) allows unset variables to blank deployed values. Without O(env_files), that is refused if the previous deployment read an env file.
+      - V(.env) allows unset variables to replace deployed values, by empty ones or by their defaults. The module fails otherwise.
       - Paths begin at the first Compose file's directory. Needs swarm-agent 0.10.0 on the managers.
     type: list
     elements: str
@@ -182,6 +182,14 @@ options:
     elements: str
     default: []
     version_added: 0.10.0
+  replace_files:
+    description:
+      - Deploy even if that replaces a file which a service has changed in a writable relative mount, or if the node cannot check that.
+        The module fails otherwise, also in check mode.
+      - The volume keeps a copy of each replaced file, and a rollback brings it back.
+    type: bool
+    default: false
+    version_added: 0.13.0
   follow_external:
     description:
       - Give the services the current version of each external secret and config, unless one of their labels selects a version.
@@ -194,7 +202,7 @@ options:
     description:
       - Whether to resolve image tags to digests, so that all nodes run the same image.
       - V(changed) keeps the digest of a service whose image is named as before. It cannot be combined with O(project_dir).
-      - The default is V(always), but with the recommended defaults, a service with data keeps the digest of an unchanged tag.
+      - The default is V(always), but a recognized database server keeps the digest of an unchanged tag.
     type: str
     choices: [always, changed, never]
   with_registry_auth:

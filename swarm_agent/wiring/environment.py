@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from swarm_agent.core.network.host.port_report import Connect, connect
+from swarm_agent.core.system.mounts import read_mounted
 from swarm_agent.data.node.foreign_data.host_files import HostFolders, LocalFolders
 from swarm_agent.data.node.path_check import InspectPath, inspect_path
 from swarm_agent.data.node.pool_monitor import ReadPool, open_pool
@@ -49,6 +50,9 @@ class FeatureEnvironment:
 
     inspect_path: InspectPath = inspect_path
     """Checks a path of this host, and creates the directory on request."""
+
+    read_mounted: Callable[[], dict[str, str]] = read_mounted
+    """Reads the types of the host's file systems, by mount point."""
 
     folders: HostFolders = field(default_factory=LocalFolders)
     """Inspects data folders, and finds those of Compose projects."""

@@ -31,7 +31,9 @@ def list_node_parts(host: FeatureEnvironment) -> tuple[CreateNodePart, ...]:
             member, host.volume_pool, host.volume_tools, host.volume_executor, host.inspect_path
         ),
         lambda member: NodeProjectFiles(member, host.mount_folders),
-        lambda member: NodeData(member, host.inspect_path, host.folders, host.mount_folders),
+        lambda member: NodeData(
+            member, host.inspect_path, host.folders, host.mount_folders, host.read_mounted
+        ),
         lambda member: NodeRoutes(member, host.proxy_directory, host.connect, host.send_request),
         lambda member: SelfCheck(member, host.connect, host.disk_survey(member.node_files.state_dir)),
         lambda member: NodeImages(member, host.listen_on_loopback),

@@ -32,6 +32,7 @@ def build_extensions(host):
         run_certificate_job=lambda job: host.run_certificate_job(job),  # noqa: PLW0108
         disk_survey=lambda _: lambda: asyncio.sleep(0, ()),
         inspect_path=host.inspect_path,
+        read_mounted=lambda: host.mounted,
         folders=host.folders,
         mount_folders=host.files,
         volume_tools=lambda *_: host.volumes.list_tools() if host.volumes else (),

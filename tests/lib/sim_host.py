@@ -109,6 +109,7 @@ class SimHost:
         self.network = FakeNodeNetwork()
         self.files = FakeFiles()
         self.paths = set()  # that exist
+        self.mounted = {"/": "ext4"}  # the types of its file systems, by mount point
         self.unmounted = set()  # of those: their disk is gone
         self.path_delay_s = 0
         self.path_faults = {}  # by path: "hang", or the error of creating it

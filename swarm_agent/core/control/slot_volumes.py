@@ -12,7 +12,7 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import Mount, TaskTemplate
 from swarm_agent.core.objects.stored.records import Service, Task, VolumeClaim
-from swarm_agent.core.objects.volumes import holds_data
+from swarm_agent.core.objects.volumes import holds_data, is_directory, list_directories
 from swarm_agent.core.store import View, slot_index_key
 
 
@@ -34,7 +34,16 @@ def waits_for_data(service: Service, mount: Mount | None = None) -> bool:
     if mount is not None:
         return holds_data(mount)
     kept = (Mount(target=path) for path in service.kept_paths)
-    return is_tracked(service) and any(map(holds_data, (*kept_volumes.list_local_data(service.spec), *kept)))
+    directories = list_directories(service.spec.labels, service.spec.task_template)
+    mounts = (*kept_volumes.list_local_data(service.spec), *kept, *directories)
+    return is_tracked(service) and any(map(holds_data, mounts))
+
+
+def is_claimed(service: Service | None, name: str, mount: Mount) -> bool:
+    """Return whether a slot gets a claim on this data. A host directory has one only if the slot waits."""
+    if is_directory(name):
+        return service is not None and waits_for_data(service, mount)
+    return not mount.read_only
 
 
 def has_one_slot(service: Service) -> bool:
@@ -83,7 +92,8 @@ def is_declared(view: View, claim: VolumeClaim) -> bool:
     if service is None or not is_tracked(service) or is_borrowed(view, service, claim.volume):
         return False
     tasks = (sketch_task(service, claim.slot), *(task for task in list_tasks(view, claim) if task.ready))
-    return any((m := get_mounts(view, task).get(claim.volume)) and not m.read_only for task in tasks)
+    mounts = filter(None, (get_mounts(view, task).get(claim.volume) for task in tasks))
+    return any(is_claimed(service, claim.volume, mount) for mount in mounts)
 
 
 def is_active(view: View, claim: VolumeClaim) -> bool:

@@ -16,7 +16,7 @@ from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import Node, Service, Task, TaskStatus
-from swarm_agent.core.objects.volumes import resolve_mounts, resolve_path_mounts
+from swarm_agent.core.objects.volumes import resolve_directories, resolve_mounts, resolve_path_mounts
 from swarm_agent.core.store import Change, View
 
 
@@ -217,7 +217,9 @@ def get_mounts(view: View, task: Task) -> dict[str, Mount]:
         return {}
     # The present labels decide, because adding a host path to the backups replaces no task.
     service = view.services.get(task.service_id)
-    paths = resolve_path_mounts(service.spec.labels if service else {}, revision.template)
+    labels = service.spec.labels if service else {}
+    paths = resolve_path_mounts(labels, revision.template)
+    paths |= resolve_directories(labels, revision.template, task)
     return resolve_mounts(kept_volumes.complete_template(service, revision.template), task) | paths
 
 

@@ -82,6 +82,7 @@ _DETAIL_LEVELS = {  # from which level on these fields of a description are stor
     "unchanged_files": features.LEVEL_12,
     "pool": features.LEVEL_13,
     "standby_needs": features.LEVEL_14,
+    "network_mounts": features.LEVEL_15,
 }
 
 

@@ -62,6 +62,8 @@ def with_description(store: Store, description: NodeDescription, node: Node) -> 
         taken = msgspec.structs.replace(taken, pool=None)
     if store.feature_level < features.LEVEL_14:
         taken = msgspec.structs.replace(taken, standby_needs={})
+    if store.feature_level < features.LEVEL_15:
+        taken = msgspec.structs.replace(taken, network_mounts={})
     described = msgspec.structs.replace(node, description=taken)
     reported = [one for one in described.conditions if not conditions.get_effect(one).by_leader]
     kept = [one for one in node.conditions if conditions.get_effect(one).by_leader]

@@ -1,7 +1,11 @@
-"""Classifies named volumes: which ones a task mounts, and whether their data is local to a node. Pure."""
+"""Classifies the data that a task mounts, and whether it is local to a node. Pure.
+
+Data has the name of its volume. A host directory has its path as its name, unless it is backed up.
+"""
 
 from __future__ import annotations
 
+import functools
 import json
 import posixpath
 import re
@@ -11,6 +15,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from swarm_agent.core.objects import data_surveys
 from swarm_agent.core.objects.gotemplate import TemplateError, expand
 from swarm_agent.core.objects.labels import backup_scope, host_paths
 from swarm_agent.core.objects.labels.options import options as parse_options
@@ -28,11 +33,11 @@ VOLUME_MOVED = "volume-moved"
 TEMPLATED = "{{"
 """Begins an action in the name of a volume, and stands for all such names in ``list_volume_keys``."""
 
-# tmpfs is not shared, but has no data to leave behind either
-_SHARED_TYPES = frozenset(
-    ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre", "beegfs", "gfs2", "ocfs2", "tmpfs")
-)
+_NETWORK_TYPES = frozenset(
+    ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre", "beegfs", "gfs2", "ocfs2")
+) | {"ceph-fuse", "gpfs", "juicefs", "mfs", "rclone", "s3fs", "seaweedfs", "sshfs"}
 _CACHE = re.compile(r"((/var)?/(tmp|run)|/var/cache|.*/\.cache)(/.*)?")
+_REMOVABLE_DISKS = "/run/media/"
 _ANY_NODE = Node(id="", spec=NodeSpec())
 
 
@@ -45,9 +50,28 @@ def classify(driver: str, options: Mapping[str, str]) -> VolumeDetails:
     """Summarise a volume's driver and options. Options may hold a password, so only a digest is kept."""
     if driver == "local" and not options:
         return VolumeDetails()
-    shared = driver != "local" or options.get("type", "").removeprefix("fuse.") in _SHARED_TYPES
+    # tmpfs is not shared, but has no data to leave behind either
+    shared = driver != "local" or options.get("type") == "tmpfs" or _is_network(options.get("type", ""))
     text = json.dumps([driver.removesuffix(":latest"), sorted(options.items())])
     return VolumeDetails(shared=shared, digest=blake2b(text.encode(), digest_size=4).hexdigest())
+
+
+def _is_network(file_system: str) -> bool:
+    return file_system.removeprefix("fuse.") in _NETWORK_TYPES
+
+
+def select_network_mounts(mounted: Mapping[str, str]) -> dict[str, bool]:
+    """Return ``NodeDescription.network_mounts``. ``mounted``: the types of file systems by mount point."""
+    network = [point for point, kind in mounted.items() if _is_network(kind) and is_data_path(point)]
+    inside = (point for point in sorted(mounted) if any(is_within(point, one) for one in network))
+    return {point: _is_network(mounted[point]) for point in inside}
+
+
+def is_on_network(node: Node | None, path: str) -> bool:
+    """Return whether the node has reported that all of a normalised host path is on network file systems."""
+    mounts = node.description.network_mounts if node else {}
+    above = max((point for point in mounts if is_within(path, point)), key=len, default="")
+    return bool(above) and all(mounts[one] for one in mounts if one == above or is_within(one, path))
 
 
 def classify_mount(mount: Mount) -> VolumeDetails:
@@ -72,8 +96,34 @@ def has_copy(node: Node | None, name: str) -> bool:
 def is_shared(node: Node | None, name: str, mount: Mount | None = None) -> bool:
     """Whether the data is independent of the node. The engine ignores a mount's options if the volume
     exists."""
-    details = find_details(node, name) or (classify_mount(mount) if mount else None)
-    return details is not None and details.shared
+    if is_directory(name):
+        return is_on_network(node, name)
+    wanted = classify_mount(mount) if mount else None
+    details = find_details(node, name) or wanted
+    if details is None or details.shared:
+        return details is not None
+    return mount is not None and details == wanted and is_on_network(node, _get_bound_path(mount))
+
+
+def _get_bound_path(mount: Mount) -> str:
+    """Return the host directory that a volume of the local driver only stands for, or ""."""
+    config = mount.volume_options and mount.volume_options.driver_config
+    options = (config and config.options) or {}
+    is_bound = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+    return _normalise(options.get("device")) if is_bound else ""
+
+
+def is_directory(name: str) -> bool:
+    """Return whether the name of a task's data is the path of a host directory."""
+    return name.startswith("/")
+
+
+def describe_data(name: str) -> str:
+    return f"host path {name}" if is_directory(name) else f'volume "{name}"'
+
+
+def _normalise(path: str | None) -> str:
+    return posixpath.normpath("/" + (path or "").lstrip("/"))
 
 
 def list_mounts(template: TaskTemplate) -> list[Mount]:
@@ -85,12 +135,23 @@ def list_binds(template: TaskTemplate) -> list[Mount]:
     """Return the bind mounts, with normalised sources."""
     mounts = defaults.container(template).mounts or ()
     binds = (m for m in mounts if (m.type or "bind") == "bind" and m.source)
-    return [replace(m, source=posixpath.normpath("/" + (m.source or "").lstrip("/"))) for m in binds]
+    return [replace(m, source=_normalise(m.source)) for m in binds]
 
 
 def is_cache(mount: Mount) -> bool:
-    """Return whether a mount's target is a path whose files the FHS or XDG declares disposable."""
-    return _CACHE.fullmatch(posixpath.normpath("/" + (mount.target or "").lstrip("/"))) is not None
+    """Return whether the FHS or XDG declares the files at a mount's target or host path disposable."""
+    source = mount.source or ""
+    is_on_host = is_directory(source) and not source.startswith(_REMOVABLE_DISKS)
+    paths = (mount.target, source) if is_on_host else (mount.target,)
+    return any(_CACHE.fullmatch(_normalise(path)) for path in paths)
+
+
+@functools.lru_cache(maxsize=1024)
+def is_data_path(path: str) -> bool:
+    """Return whether a normalised host path may have an application's data, unlike the system's paths."""
+    if path.endswith((".sock", ".socket")) or data_surveys.is_system_path(path):
+        return False
+    return path == "/home" or path.startswith(_REMOVABLE_DISKS) or not backup_scope.is_system_path(path)
 
 
 def holds_data(mount: Mount) -> bool:
@@ -116,11 +177,26 @@ def resolve_path_mounts(labels: Mapping[str, str], template: TaskTemplate) -> di
     return found
 
 
+def list_directories(labels: Mapping[str, str], template: TaskTemplate) -> list[Mount]:
+    """Return the writable bind mounts that may have data. Backed-up ones are volumes instead."""
+    if not defaults.container(template).mounts:
+        return []
+    binds = (one for one in list_binds(template) if holds_data(one) and is_data_path(one.source or ""))
+    backed_up = backup_scope.list_path_volumes(labels).values()
+    return [one for one in binds if not any(is_within(one.source, path) for path in backed_up)]
+
+
+def resolve_directories(labels: Mapping[str, str], template: TaskTemplate, task: Task) -> dict[str, Mount]:
+    """Return the host directories of a task's slot by path, except those named after a node or task."""
+    mounts = list_directories(labels, template)
+    return {_normalise(path): one for one in mounts if (path := _expand_source(one.source or "", task))}
+
+
 def uses_volumes(service: Service | None, template: TaskTemplate) -> bool:
-    """Return whether a service's tasks mount named volumes or backed-up host paths."""
+    """Return whether a service's tasks mount named volumes, or host paths with data."""
     if service is not None and (service.kept_paths or host_paths.BACKUP in service.spec.labels):
         return True
-    return bool(list_mounts(template))
+    return bool(list_mounts(template) or list_directories({}, template))
 
 
 def needs_several_nodes(spec: ServiceSpec) -> bool:
@@ -148,20 +224,25 @@ def resolve_mounts(template: TaskTemplate, task: Task) -> dict[str, Mount]:
     """The mounts of a task's slot by volume name, except volumes that are named after a node or a task."""
     found = {}
     for mount in list_mounts(template):
-        name = mount.source or ""
-        if task.slot and name.count("{{") == 1:  # the usual template is expanded without the slow parser
-            name = name.replace("{{.Task.Slot}}", str(task.slot))
-        if "{{" in name:
-            varying = (".Node", ".Task.ID", ".Task.Name") if task.slot else (".Node", ".Task")
-            if any(field in name for field in varying):
-                continue
-            try:
-                name = expand(name, templates.context(task, _ANY_NODE), templates.FUNCTIONS)
-            except TemplateError:
-                continue  # the node rejects the task with this error
+        name = _expand_source(mount.source or "", task)
         if name and "/" not in name:
             found[name] = max(mount, found[name], key=_rank_mount) if name in found else mount
     return found
+
+
+def _expand_source(source: str, task: Task) -> str:
+    """Return the source that all tasks of a slot mount; "" if it depends on the node or the task."""
+    if task.slot and source.count("{{") == 1:  # the usual template is expanded without the slow parser
+        source = source.replace("{{.Task.Slot}}", str(task.slot))
+    if "{{" not in source:
+        return source
+    varying = (".Node", ".Task.ID", ".Task.Name") if task.slot else (".Node", ".Task")
+    if any(field in source for field in varying):
+        return ""
+    try:
+        return expand(source, templates.context(task, _ANY_NODE), templates.FUNCTIONS)
+    except TemplateError:
+        return ""  # the node rejects the task with this error
 
 
 def _rank_mount(mount: Mount) -> tuple[bool, bool]:

@@ -20,11 +20,20 @@ def find_missing_mount(path: Path) -> Path | None:
     return next((one for one in (resolved, *resolved.parents) if str(one) in missing), None)
 
 
+def read_mounted() -> dict[str, str]:
+    """Return the type of the topmost file system at each mount point. It accesses none of them."""
+    return dict(_read_entries(MOUNTED))
+
+
 def _read_table(table: Path) -> Iterator[str]:
-    """Yield the mount points. ``autofs`` only stands in for a file system until that is mounted."""
+    return (point for point, _ in _read_entries(table))
+
+
+def _read_entries(table: Path) -> Iterator[tuple[str, str]]:
+    """Yield mount points and types. ``autofs`` only stands in for a file system until that is mounted."""
     for fields in map(str.split, _read_lines(table)):
         if fields[2:] and not fields[0].startswith("#") and fields[1][0] == "/" and fields[2] != "autofs":
-            yield re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), fields[1])
+            yield re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), fields[1]), fields[2]
 
 
 def _read_units() -> Iterator[str]:

@@ -31,7 +31,7 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeStandby,
 )
 from swarm_agent.core.objects.volume_steps import VolumeReport
-from swarm_agent.core.objects.volumes import is_shared, uses_volumes
+from swarm_agent.core.objects.volumes import is_directory, is_shared, uses_volumes
 from swarm_agent.core.store import Store, View
 from swarm_agent.data.backups.control import backup_results, backups, coverage, migrations, verification
 from swarm_agent.data.backups.control import health as backup_health
@@ -557,11 +557,11 @@ def _list_copies(store: Store, live: LiveVolumes) -> defaultdict[str, list[Volum
 
 
 def _list_path_copies(store: Store, used: list[tuple[str, str]]) -> defaultdict[str, set[str]]:
-    """The backed-up host paths by the id of the node that uses and has them. No engine reports those."""
+    """The host paths by the id of the node that uses and has them. No engine reports those."""
     found: defaultdict[str, set[str]] = defaultdict(set)
     owned = ((volume.id, volume.owner) for volume in store.volumes.all() if volume.epoch)
     for name, node_id in (*used, *owned):
-        if path := managed.find_host_path(store, name):
+        if path := name if is_directory(name) else managed.find_host_path(store, name):
             record = store.tables[HostPath].get(path)
             if record is None or (node_id in record.seen and node_id not in record.absent):
                 found[node_id].add(name)
@@ -577,7 +577,8 @@ def _list_running(store: Store) -> defaultdict[tuple[str, str], set[str]]:
     for service_id in {revision.service_id for revision in revisions}:
         for task in store.tasks.by("service", service_id):
             for name in get_mounts(store, task) if task.ready or task.preset else ():
-                found[name, task.node_id].add(task.service_name)
+                if not is_directory(name):
+                    found[name, task.node_id].add(task.service_name)
     return found
 
 

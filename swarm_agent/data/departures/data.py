@@ -27,7 +27,7 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Node, Service
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
-from swarm_agent.core.objects.volumes import has_copy, is_shared
+from swarm_agent.core.objects.volumes import has_copy, is_directory, is_shared
 from swarm_agent.core.store import View
 from swarm_agent.data.map import claims, data_map, homes, other_copies, task_data
 from swarm_agent.data.map.data_map import PlaceEvidence
@@ -43,7 +43,7 @@ _REMAINS = {
 class NeededVolume(NamedTuple):
     name: str
     services: tuple[Service, ...]
-    is_awaited: bool  # its tasks would wait for the node instead of starting without the data
+    is_awaited: bool  # its tasks would wait for the node even if the departure abandoned the data
 
     @property
     def stacks(self) -> set[str]:
@@ -72,9 +72,8 @@ def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
         return None
     if not services:
         return None
-    mounts = {user.service.id: user.mounts[name] for user in everybody}
-    waits = any(slot_volumes.waits_for_data(service, mounts.get(service.id)) for service in services)
-    is_awaited = is_pinned or waits or any(claim.pending for claim in own)
+    requires = any(options_of(service).volume_affinity == "require" for service in services)
+    is_awaited = is_pinned or requires or any(claim.pending for claim in own)
     return NeededVolume(name, tuple({one.id: one for one in services}.values()), is_awaited)
 
 
@@ -97,7 +96,8 @@ def find_new_data(view: View, node: Node) -> str:
             continue
         mounts = get_mounts(view, task) if slot_volumes.is_tracked(service) else {}
         for name in claims.list_owned(view, task) if mounts else ():
-            is_local = not is_shared(node, name, mounts[name]) and not backup_scope.is_path_volume(name)
+            is_path = is_directory(name) or backup_scope.is_path_volume(name)
+            is_local = not is_path and not is_shared(node, name, mounts[name])
             is_known = data_map.list_owners(view, name, PlaceEvidence.STORED)
             if is_local and not (is_known and has_copy(node, name)) and not task.failures:
                 return f"{task.service_name}.{task.slot}"

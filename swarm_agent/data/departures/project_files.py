@@ -5,7 +5,7 @@ A volume leaves a node that is down or drained if all of these hold (feature lev
 1. Every service that mounts it also carries its files, and none declares it as data.
 2. Its node last reported that it equals those files. Without a report, it counts as changed.
 3. It has no standbys, no operation, and no label that moves it, and the swarm was not restored since.
-4. A node suits its tasks, and has the other volumes that they mount.
+4. A node suits its tasks, and has the other volumes that they mount. They wait for no host directory.
 
 A task may write between the last report and its end. The claim therefore remembers the old copy, and warns
 of it, as of any copy that was left behind, once that node reports a change.
@@ -23,7 +23,7 @@ from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.spec import project_files
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim, VolumeCopy
-from swarm_agent.core.objects.volumes import has_copy, is_shared
+from swarm_agent.core.objects.volumes import has_copy, is_directory, is_shared
 from swarm_agent.core.store import View
 from swarm_agent.data.map import claims, data_map, managed, node_ranking
 from swarm_agent.data.map.data_map import PlaceEvidence
@@ -77,7 +77,7 @@ def _leave(tx: Transaction, name: str) -> bool:
         return False
     records = filter(None, map(store.volumes.get, (*names, *needed)))
     is_busy = any(volume.operation and (volume.id in names or volume.operation.holds) for volume in records)
-    target = None if is_busy else _choose_target(tx, names, needed)
+    target = None if is_busy or _awaits_directory(store, names) else _choose_target(tx, names, needed)
     if target is None:
         tx.wake(Key(KeyKind.VOLUME, name), tx.now + RETRY)
         return False
@@ -87,6 +87,15 @@ def _leave(tx: Transaction, name: str) -> bool:
         ):
             tx.put(_note_left(store, row, source) if isinstance(row, VolumeClaim) else row)
     return True
+
+
+def _awaits_directory(view: View, names: Iterable[str]) -> bool:
+    for user in data_map.list_group_users(view, names):
+        task = slot_volumes.sketch_task(user.service, user.slot)
+        awaited = claims.list_awaited(view, user.service, task)
+        if any(is_directory(c.volume) and invalid_node(view.nodes.get(c.current.node_id)) for c in awaited):
+            return True
+    return False
 
 
 def _note_left(view: View, claim: VolumeClaim, source: Node) -> VolumeClaim:

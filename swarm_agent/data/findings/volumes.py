@@ -34,7 +34,7 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
             continue
         slot = f"{claim.service}.{claim.slot}"
         nodes = (node for node in other_copies.list_left(view, claim) if node.id != claim.current.node_id)
-        left = [node for node in nodes if volumes.has_copy(node, claim.volume)]
+        left = [node for node in nodes if claims.may_have_data(node, claim)]
         former = map(view.nodes.get, reversed(other_copies.map_former(view.volumes.get(claim.volume))))
         older = [] if left else [node for node in former if node and volumes.has_copy(node, claim.volume)]
         hosts = ", ".join(node.description.hostname for node in older)

@@ -9,7 +9,14 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control.slot_volumes import has_one_slot, is_borrowed, list_ran, waits_for_data
+from swarm_agent.core.control.scheduler.feasibility import options_of
+from swarm_agent.core.control.slot_volumes import (
+    has_one_slot,
+    is_borrowed,
+    is_claimed,
+    list_ran,
+    waits_for_data,
+)
 from swarm_agent.core.control.tasks import get_mounts, stores_causes
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.causes import decoder
@@ -18,7 +25,7 @@ from swarm_agent.core.objects.labels.options import DEFAULTS
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task, VolumeClaim, VolumeCopy
-from swarm_agent.core.objects.volumes import VOLUME_MOVED, has_copy, is_shared
+from swarm_agent.core.objects.volumes import VOLUME_MOVED, describe_data, has_copy, is_directory, is_shared
 from swarm_agent.core.store import View, slot_index_key
 
 MAX_PREVIOUS = 8  # copies per claim
@@ -31,14 +38,33 @@ def is_enabled(view: View) -> bool:
 def list_owned(view: View, task: Task) -> list[str]:
     """The volumes on which a task's slot has claims of its own."""
     service = view.services.get(task.service_id)
-    writable = (name for name, mount in get_mounts(view, task).items() if not mount.read_only)
+    writable = (name for name, mount in get_mounts(view, task).items() if is_claimed(service, name, mount))
     return [name for name in writable if not is_borrowed(view, service, name)]
 
 
 def is_awaited(view: View, service: Service, task: Task, claim: VolumeClaim) -> bool:
     """Return whether a task waits for a claim's copy, however long that is unavailable."""
     mount = get_mounts(view, task).get(claim.volume)
-    return mount is not None and waits_for_data(service, mount)
+    if mount is None or not waits_for_data(service, mount):
+        return False
+    if options_of(service).volume_affinity == "require" and not is_directory(claim.volume):
+        return True
+    node = view.nodes.get(claim.current.node_id)
+    return not (claim.abandoned or _is_abandoned(node, claim.volume) or is_shared(node, claim.volume, mount))
+
+
+def _is_abandoned(node: Node | None, name: str) -> bool:
+    return node is not None and node.departure is not None and name in node.departure.abandoned
+
+
+def may_have_data(node: Node | None, claim: VolumeClaim) -> bool:
+    """Return whether a node has a copy of the claim's data, of any age.
+
+    No node reports its directories, so a host counts if the slot has used a directory under its name.
+    """
+    if node is None or not is_directory(claim.volume):
+        return has_copy(node, claim.volume)
+    return any(copy.hostname == node.description.hostname for copy in (claim.current, *claim.previous))
 
 
 def list_awaited(view: View, service: Service, task: Task) -> list[VolumeClaim]:
@@ -140,7 +166,9 @@ def _record_use(view: View, claim: VolumeClaim, task: Task) -> VolumeClaim:
         c for c in dict.fromkeys((*claim.previous, claim.current)) if replace(c, untracked=False) != current
     ]
     del left[1 : 1 - MAX_PREVIOUS]  # the first one has the original data
-    return replace(claim, current=current, previous=tuple(left), confirmed=False, used_at=used_at)
+    return replace(
+        claim, current=current, previous=tuple(left), confirmed=False, abandoned=False, used_at=used_at
+    )
 
 
 def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
@@ -155,7 +183,11 @@ def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
     # stays set when the name reappears: preparing the next task creates an empty volume
     deleted = claim.current.deleted or (claim.confirmed and not exists)
     current = replace(make_copy(view, node.id), deleted=deleted)
-    return replace(claim, current=current, confirmed=claim.confirmed or exists)
+    # The claim outlasts the node's record, and with it the departure.
+    abandoned = _is_abandoned(node, name) and features.LEVEL_15 <= (
+        view.cluster.feature_level if view.cluster else 0
+    )
+    return replace(claim, current=current, confirmed=claim.confirmed or exists, abandoned=abandoned)
 
 
 def mark_restored(claim: VolumeClaim) -> VolumeClaim:
@@ -217,7 +249,7 @@ def format_warning(claims: Iterable[VolumeClaim]) -> str:
     """The warning for claims with an unresolved move; "" if there are none."""
     parts = []
     for claim in claims:
-        used = f'copy of volume "{claim.volume}" in use on {claim.current.hostname}'
+        used = f"copy of {describe_data(claim.volume)} in use on {claim.current.hostname}"
         if left := [_format_previous(copy) for copy in claim.previous if not copy.untracked]:
             parts.append(f"empty or older {used}: earlier data {' and '.join(left)}")
         if hosts := " or ".join(sorted({copy.hostname for copy in claim.previous if copy.untracked})):

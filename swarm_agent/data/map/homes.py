@@ -18,13 +18,15 @@ from swarm_agent.core.control.scheduler.feasibility import local_volumes, option
 from swarm_agent.core.control.tasks import at_work, group_by_slot
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import list_local_data, shares_local_data
-from swarm_agent.core.objects.labels.backup_scope import is_path_volume, is_system_path
+from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import DATA_INFIX
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.records import Revision, Service, VolumeCopy
 from swarm_agent.core.objects.volumes import (
+    is_data_path,
+    is_directory,
     is_shared,
     is_within,
     list_binds,
@@ -103,10 +105,17 @@ def locate_data(view: View, service: Service) -> Iterator[PlacedData]:
 def list_path_uses(view: View, node_id: str) -> Iterator[WrittenHostPath]:
     """Yield the host paths in which a node has or may have data, except system paths and backed-up ones.
 
-    Only paths with labels have a record. Of the others, nothing is known once a service's tasks are deleted.
+    Without a claim or a record, nothing is known of a path once a service's tasks are deleted.
     """
+    node = view.nodes.get(node_id)
     for service in sorted(view.services.all(), key=lambda one: one.spec.name or ""):
+        own = view.volume_claims.by("service", service.spec.name)
+        claimed = [c for c in own if is_directory(c.volume) and slot_volumes.is_active(view, c)]
+        current = sorted({claim.volume for claim in claimed if claim.current.node_id == node_id})
+        yield from (WrittenHostPath(path, service, is_current=True) for path in current)
         for path in _list_plain_paths(service):
+            if path in current or is_shared(node, path):
+                continue
             record = view.tables[HostPath].get(path) or HostPath(id=path)
             ran = [
                 t
@@ -115,7 +124,7 @@ def list_path_uses(view: View, node_id: str) -> Iterator[WrittenHostPath]:
             ]
             last = {max(tasks, key=lambda t: t.created_at).node_id for tasks in group_by_slot(ran).values()}
             earlier = {task.node_id for task in ran} or record.seen.keys()
-            if node_id in (last or record.present):
+            if not claimed and node_id in (last or record.present):
                 yield WrittenHostPath(path, service, is_current=True)
             elif node_id not in record.absent and (node_id in earlier or not earlier):
                 yield WrittenHostPath(path, service, is_current=False)
@@ -123,8 +132,9 @@ def list_path_uses(view: View, node_id: str) -> Iterator[WrittenHostPath]:
 
 def _list_plain_paths(service: Service) -> Iterator[str]:
     for path in _list_written_paths(service) if service.one_off is None else ():
-        is_data = path == "/home" or not is_system_path(path)
-        if is_data and not any(is_within(path, one) for one in options_of(service).backed_up_paths):
+        if is_data_path(path) and not any(
+            is_within(path, one) for one in options_of(service).backed_up_paths
+        ):
             yield path
 
 

@@ -19,6 +19,7 @@ from swarm_agent.core.objects.volumes import (
     MAINTENANCE_LABEL,
     TEMPLATED,
     has_copy,
+    is_directory,
     list_volume_keys,
 )
 from swarm_agent.core.store import View
@@ -298,7 +299,8 @@ def is_backed_up(view: View, user: VolumeUser, name: str) -> bool:
 
 def list_names(view: View) -> set[str]:
     """The volumes that a record, a node or a service has."""
-    names = {*(volume.id for volume in view.volumes.all()), *(c.volume for c in view.volume_claims.all())}
+    names = {claim.volume for claim in view.volume_claims.all() if not is_directory(claim.volume)}
+    names.update(volume.id for volume in view.volumes.all())
     names.update(name for node in view.nodes.all() for name in node.description.volumes)
     return names.union(*map(list_volume_keys, view.services.all())) - {TEMPLATED}
 

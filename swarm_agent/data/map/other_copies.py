@@ -22,7 +22,7 @@ from typing import Literal, NamedTuple
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import KeptCopy, ManagedVolume
-from swarm_agent.core.objects.volumes import is_shared
+from swarm_agent.core.objects.volumes import is_directory, is_shared
 from swarm_agent.core.store import View
 from swarm_agent.data.map import data_map
 from swarm_agent.data.map.data_map import PlaceEvidence
@@ -90,7 +90,7 @@ def list_on_node(view: View, node: Node) -> list[str]:
     for one in view.volumes.all():
         if node.id in (one.owner, *(c.node_id for c in one.copies), *(s.node_id for s in one.standbys)):
             names.add(one.id)
-    return sorted(name for name in names if not is_shared(node, name))
+    return sorted(name for name in names if not is_directory(name) and not is_shared(node, name))
 
 
 def is_absent(view: View, name: str, copy: KeptCopy) -> bool:

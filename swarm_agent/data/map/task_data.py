@@ -24,7 +24,7 @@ from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
-from swarm_agent.core.objects.volumes import has_copy
+from swarm_agent.core.objects.volumes import has_copy, is_directory
 from swarm_agent.core.store import PendingView, View
 from swarm_agent.data.map import claims, data_map, managed, other_copies
 from swarm_agent.data.map.data_map import PlaceEvidence
@@ -34,6 +34,8 @@ def locate_volumes(view: View, service: Service, task: Task) -> dict[str, str]:
     """Apply the rules above. Return a node's id for each volume to which one applies."""
     owners = {volume.id: volume.owner for volume in list_binding(view, service, task)}
     found = claims.derive_claims(view, task) or ([] if owners else list_inherited(view, service, task))
+    # A volume that moves or fails over leaves its task's host directories behind, with a warning.
+    found = [claim for claim in found if not (owners and is_directory(claim.volume))]
     return {claim.volume: claim.current.node_id for claim in found} | owners
 
 
@@ -62,7 +64,10 @@ def _is_binding(view: View, service: Service, task: Task, volume: ManagedVolume)
 def list_agreed(view: View, task: Task) -> list[VolumeClaim]:
     """Return the claims of the present, or else the former, writers of a task's volumes, if they agree."""
     found = [c for name in get_mounts(view, task) for c in view.volume_claims.by("volume", name)]
-    found = [c for c in found if slot_volumes.is_active(view, c)] or found
+    if volumes := [c for c in found if not is_directory(c.volume)]:
+        found = [c for c in volumes if slot_volumes.is_active(view, c)] or volumes
+    elif any(slot_volumes.find_service(view, c) for c in found):
+        return []  # services may each have a directory of one name, on nodes of their own
     return found if len({c.current for c in found}) == 1 else []
 
 
@@ -80,6 +85,7 @@ def _reads_only_copy(view: View, task: Task) -> bool:
     return view.stacks.get(task.service_labels.get(STACK_LABEL, "")) is not None and all(
         mount.read_only and len(data_map.locate(view, name, PlaceEvidence.REPORT)) <= 1
         for name, mount in get_mounts(view, task).items()
+        if not is_directory(name)
     )
 
 

@@ -16,6 +16,7 @@ from swarm_agent.core.objects.examination import Trouble
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.core.objects.stored.records import NodeDescription, Revision, Task
+from swarm_agent.core.objects.volumes import select_network_mounts
 from swarm_agent.core.rpc.messages import DataChecked, DataWanted, PathsWanted, VolumeSteps
 from swarm_agent.core.system.supervision import LoopFunction
 from swarm_agent.data.node.foreign_data.checker import DataChecker
@@ -37,8 +38,14 @@ class NodeData(NodePart):
     """Keeps a task from starting without its data, or beside another writer."""
 
     def __init__(
-        self, member: LocalMember, inspect_path: InspectPath, folders: HostFolders, mounts: MountFolders
+        self,
+        member: LocalMember,
+        inspect_path: InspectPath,
+        folders: HostFolders,
+        mounts: MountFolders,
+        read_mounted: Callable[[], dict[str, str]],
     ) -> None:
+        self._read_mounted = read_mounted
         self._member = member
         self._paths = PathChecker(inspect_path, member.session.report_paths, member.node_files.state_dir)
         self.checker = DataChecker(member.workload.containers, folders, mounts)
@@ -48,6 +55,9 @@ class NodeData(NodePart):
 
     def list_loops(self) -> dict[str, LoopFunction]:
         return {"host path checks": self._paths.run}
+
+    def describe(self, description: NodeDescription) -> NodeDescription:
+        return replace(description, network_mounts=select_network_mounts(self._read_mounted()))
 
     def handle_order(self, order: PartOrder) -> None:
         if isinstance(order, PathsWanted):

@@ -15,8 +15,8 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec.project_files import is_seeded
 from swarm_agent.core.objects.stored.records import Cluster, Node, Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
-from swarm_agent.core.objects.volumes import VOLUME_MOVED, list_volume_keys, uses_volumes
-from swarm_agent.core.store import Change
+from swarm_agent.core.objects.volumes import VOLUME_MOVED, is_directory, list_volume_keys, uses_volumes
+from swarm_agent.core.store import Change, View
 from swarm_agent.data.departures import project_files
 from swarm_agent.data.map import claims, managed, task_data
 
@@ -50,13 +50,14 @@ class VolumeClaimController(PerServiceController):
         if isinstance(old, VolumeClaim):
             if service := slot_volumes.find_service(self.store, old):
                 yield Key(self.kind, service.id, old.slot)
-            if new is None or new.pending or new.current != old.current:
+            if new is None or new.pending or (new.current, new.unwritten) != (old.current, old.unwritten):
                 yield RESCHEDULE
         elif isinstance(new, Cluster) and old.feature_level != new.feature_level:
             yield from self.everything()
         elif isinstance(new, Service) and (
             slot_volumes.is_tracked(old) != slot_volumes.is_tracked(new)
             or old.kept_paths != new.kept_paths
+            or slot_volumes.waits_for_data(old) != slot_volumes.waits_for_data(new)
             or list_volume_keys(old) != list_volume_keys(new)
         ):
             yield from self._list_keys(new.id)
@@ -152,6 +153,8 @@ class VolumeController(Controller):
             names = {name for name, _ in _list_reported(change.old) ^ _list_reported(change.new)}
             if managed.is_ready(change.new) and not managed.is_ready(change.old):
                 names |= {c.volume for c in table.all() if any(copy.untracked for copy in c.previous)}
+            if _get_claim_state(change.old) != _get_claim_state(change.new):
+                names.update(c.volume for c in table.all() if c.current.node_id == row.id)
             if _get_files_state(change.old) != _get_files_state(change.new):
                 names.update(filter(is_seeded, table.keys("volume")))
         return [Key(self.kind, name) for name in sorted(names) if table.has("volume", name)]
@@ -179,6 +182,11 @@ def _get_files_state(node: Node | None) -> tuple[object, ...]:
     return (invalid_node(node), managed.is_ready(node), node and node.description.unchanged_files)
 
 
+def _get_claim_state(node: Node | None) -> tuple[object, ...]:
+    """Return what ``claims.refresh`` reads of a node, besides its volumes."""
+    return (node and node.description.network_mounts, node and node.departure and node.departure.abandoned)
+
+
 def _list_reported(node: Node | None) -> set[tuple[str, bool]]:
     """The names of a node's volumes, and whether each has details."""
     if node is None:
@@ -194,6 +202,8 @@ def _is_obsolete(tx: Transaction, claim: VolumeClaim) -> bool:
         return not (claim.pending and not claim.confirmed and managed.find_backup(tx.view, claim.volume))
     if slot_volumes.is_borrowed(tx.view, service, claim.volume):
         return True
+    if is_directory(claim.volume):
+        return claim.current.deleted if service is None else not _may_mount(tx.view, service, claim)
     if service is None and tx.view.nodes.get(claim.current.node_id) is None and not claim.current.deleted:
         return False  # the data may still exist, and a redeployed service would start without it
     if (volume := tx.view.volumes.get(claim.volume)) and (
@@ -201,3 +211,10 @@ def _is_obsolete(tx: Transaction, claim: VolumeClaim) -> bool:
     ):
         return False  # the data can be recovered, so the next deployment must notice that it is missing
     return claim.volume not in tx.usage.volumes and not slot_volumes.is_declared(tx.view, claim)
+
+
+def _may_mount(view: View, service: Service, claim: VolumeClaim) -> bool:
+    """Return whether the slot claims a host directory, or would after a rollback."""
+    task = slot_volumes.sketch_task(service, claim.slot)
+    tasks = (replace(task, revision_id=one.id) for one in view.revisions.by("service", service.id))
+    return any(claim.volume in claims.list_owned(view, one) for one in tasks)

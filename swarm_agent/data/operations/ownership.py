@@ -21,7 +21,7 @@ from swarm_agent.core.objects.spec.defaults import MINUTE, is_replicated
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.records import Cluster, Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
-from swarm_agent.core.objects.volumes import has_copy, uses_volumes
+from swarm_agent.core.objects.volumes import has_copy, is_directory, uses_volumes
 from swarm_agent.core.store import Change, Store
 from swarm_agent.data.backups.control import backups, verification
 from swarm_agent.data.failover import leasing, owners, replication, returns, standby_pools, writes
@@ -359,7 +359,8 @@ def _gather_readers(tx: Transaction, volume: ManagedVolume) -> bool:
         if (is_new or task.created_at <= left_at.get(task.node_id, 0))
         and (revision := view.revisions.get(task.revision_id))
         and task.service_id not in tx.quarantined
-        and not claims.list_owned(view, task)  # its own data would keep the next task from starting
+        # its own volumes would keep the next task from starting
+        and all(map(is_directory, claims.list_owned(view, task)))
         and not static_refusal(demand_of(revision, view), owner)
     ]
     changed = volume

@@ -14,7 +14,7 @@ from swarm_agent.core.objects.labels.backup_scope import name_path_volume
 from swarm_agent.core.objects.stored.pool_records import NO_DATA
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
-from swarm_agent.core.objects.volumes import has_copy
+from swarm_agent.core.objects.volumes import has_copy, is_directory
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups
@@ -60,7 +60,9 @@ def accept_copies(store: Store, selected: list[VolumeClaim]) -> list[ManagedVolu
         changed.append(lookups.accept(volume))
     for claim in selected:
         accepted = replace(claim, previous=(), restored=False)
-        if slot_volumes.find_service(store, claim) is None and store.nodes.get(claim.current.node_id) is None:
+        # No node reports that a host directory was deleted.
+        is_gone = is_directory(claim.volume) or store.nodes.get(claim.current.node_id) is None
+        if slot_volumes.find_service(store, claim) is None and is_gone:
             changed.append(replace(accepted, current=replace(claim.current, deleted=True)))  # accept the loss
         elif claim.previous or displaces:
             changed.append(accepted)
@@ -125,7 +127,7 @@ def _find_holder(store: Store, claim: VolumeClaim) -> Node | None:
     if lost_node(node) or (volume and lookups.is_waiting(volume)):
         return None
     is_missing = managed.is_missing(store, volume) if volume else claim.current.deleted
-    return None if is_missing or not has_copy(node, claim.volume) else node
+    return None if is_missing or not claims.may_have_data(node, claim) else node
 
 
 def _check_siblings_keep_data(
@@ -133,9 +135,9 @@ def _check_siblings_keep_data(
 ) -> None:
     """Giving up a lost volume must not take the task off the data of its other volumes."""
     for other in () if _find_holder(store, claim) else siblings:
-        if (holder := _find_holder(store, other)) and not has_copy(node, other.volume):
+        if (holder := _find_holder(store, other)) and not claims.may_have_data(node, other):
             raise FailedPrecondition(
-                f"{claim.service} also writes to volume {other.volume}, which would start empty on "
+                f"{claim.service} also writes to {_name_data(other.volume)}, which would start empty on "
                 f"{node.description.hostname}: choose {holder.description.hostname}, which has its data"
             )
 
@@ -168,6 +170,7 @@ def switch_claims(
         volume = None
     replaced = volume is not None and (volume.owner != node.id or managed.is_missing(store, volume))
     rows: list[ManagedVolume | VolumeClaim] = []
+    is_known = exists or all(claims.may_have_data(node, claim) for claim in chosen)
     chosen = [replace(claim, previous=(), restored=False) for claim in chosen]
     if volume and volume.lookup and not volume.epoch:  # no data is replaced
         rows.append(lookups.accept(replace(volume, owner=node.id, hostname=target.hostname)))
@@ -184,15 +187,20 @@ def switch_claims(
     for claim in chosen:
         if claim.current == target and not replaced:
             rows.append(claim)
-        elif exists or allow_empty:
+        elif is_known or allow_empty:
             rows.append(replace(claim, current=target, confirmed=exists, pending=True, used_at=store.now))
         else:
             raise FailedPrecondition(
-                f"node {target.hostname} has no copy of volume {name}, which {claim.service} uses, and this "
+                f"node {target.hostname} has no {'known ' * is_directory(name)}copy of {_name_data(name)}, "
+                f"which {claim.service} uses, and this "
                 "command transfers no data. Copy the data there first. With --allow-empty, each of the "
                 "task's volumes that the node lacks starts empty"
             )
     return rows
+
+
+def _name_data(name: str) -> str:
+    return f"{'host path' if is_directory(name) else 'volume'} {name}"
 
 
 def _check_node(store: Store, usage: ClusterUsage, claim: VolumeClaim, node: Node) -> None:

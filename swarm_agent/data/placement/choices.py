@@ -2,45 +2,71 @@
 
 from __future__ import annotations
 
+import shlex
+
 from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirements
 from swarm_agent.core.control.scheduler.rejections import refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim
+from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.core.store import View
 from swarm_agent.data.map import claims, data_map
-from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.operations import advice
+from swarm_agent.data.placement.host_paths import replace_filter
 
 
 def format_choices(
     view: View, usage: ClusterUsage, claim: VolumeClaim, requirements: Requirements, preferences: Preferences
 ) -> str:
     """Return the remedy that loses nothing, if there is one, and the command that gives up the data."""
-    name, node = claim.volume, usage.rows.get(claim.current.node_id)
-    used = data_map.list_claimed(view, name)
+    node, used = usage.rows.get(claim.current.node_id), data_map.list_claimed(view, claim.volume)
     scope = "" if lost_node(node) and len(used) == 1 else claims.format_scope(view, claim)
-    copies, preferences = data_map.locate(view, name, PlaceEvidence.REPORT), preferences._replace(held=())
-
-    def rank(other: Node) -> tuple[bool, bool, bool, str]:
-        """An older copy is better than none, and none is better than that of another replica."""
-        is_own = other.id == claim.current.node_id
-        is_taken = other.id in used and not is_own
-        return is_taken, is_own or other.id not in copies, not is_own, other.description.hostname
-
-    others = (one for one in usage.rows.values() if claim.current.deleted or one.id != claim.current.node_id)
-    suitable = (
-        one for one in sorted(others, key=rank) if not refusal_of(usage, requirements, preferences, one)
-    )
-    target = next(suitable, None)
+    target = _choose_target(usage, claim, used, requirements, preferences)
     host = advice.name_node(view, target.id) if target else "NODE"
-    command = f"swarmctl volume use {name} {host}{scope}"
-    if target is None or target.id not in copies or target.id == claim.current.node_id:
-        without = f"to start empty, run {command} --allow-empty"
-    else:
-        copy = "another replica's copy" if target.id in used else "the older copy"
+    command = f"swarmctl volume use {shlex.quote(claim.volume)} {host}{scope}"
+    has_copy = target is not None and target is not node and claims.may_have_data(target, claim)
+    if (
+        is_directory(claim.volume)
+        and has_copy
+        and target
+        and target.description.hostname == claim.current.hostname
+    ):
+        return f"a host of that name has joined again. To continue with its directory as it is, run {command}"
+    if has_copy:
+        copy = "another task's copy" if target and target.id in used else "the older copy"
         without = f"to continue from {copy} on {host}, run {command}"
+    elif is_directory(claim.volume):
+        without = (
+            f"to start without it, make sure that {host} has the directory, and run {command} --allow-empty"
+        )
+    else:
+        without = f"to start empty, run {command} --allow-empty"
     return without if claim.current.deleted else f"{_format_return(claim, node)}; {without}"
+
+
+def _choose_target(
+    usage: ClusterUsage,
+    claim: VolumeClaim,
+    used: set[str],
+    requirements: Requirements,
+    preferences: Preferences,
+) -> Node | None:
+    """Return a node that accepts the task. An older copy is better than none, and none than another task's."""
+
+    def rank(node: Node) -> tuple[bool, bool, bool, str]:
+        is_own = node.id == claim.current.node_id
+        is_empty = is_own or not claims.may_have_data(node, claim)
+        is_other_host = node.description.hostname != claim.current.hostname
+        return node.id in used and not is_own, is_empty, is_other_host, node.description.hostname
+
+    others = [one for one in usage.rows.values() if claim.current.deleted or one.id != claim.current.node_id]
+    preferences = preferences._replace(held=())
+    for wishes in (preferences, replace_filter(preferences, None)):  # a user can create a host directory
+        for node in sorted(others, key=rank):
+            if not refusal_of(usage, requirements, wishes, node):
+                return node
+    return None
 
 
 def _format_return(claim: VolumeClaim, node: Node | None) -> str:

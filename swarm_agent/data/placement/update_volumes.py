@@ -12,7 +12,7 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.core.objects.volumes import list_mounts
+from swarm_agent.core.objects.volumes import is_directory, uses_volumes
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.map import data_map, managed
@@ -22,9 +22,10 @@ from swarm_agent.data.placement.host_paths import lacks_path
 def lacks_volume(view: View, service: Service) -> bool:
     """Whether a volume that a slot needs is lost, missing or held, or a host path is unavailable."""
     for user in data_map.list_slots(view, service):
-        own = view.volume_claims.by("slot", (service.spec.name, user.slot))
+        own = list(view.volume_claims.by("slot", (service.spec.name, user.slot)))
         copies = {claim.volume: claim.current for claim in own}
-        for name in user.mounts:
+        directories = (c.volume for c in own if is_directory(c.volume) and slot_volumes.is_declared(view, c))
+        for name in (*user.mounts, *directories):
             volume = view.volumes.get(name)
             if volume is None or not data_map.is_pinned(view, volume):
                 copy = copies.get(name) if slot_volumes.is_tracked(service) else None
@@ -58,7 +59,7 @@ def may_resume(view: View, service: Service) -> bool:
     status = service.update_status
     if _was_rejected_for_path(view, service):
         return not lacks_volume(view, service)
-    if status is None or not list_mounts(service.spec.task_template):
+    if status is None or not uses_volumes(service, service.spec.task_template):
         return False
     names = (name for user in data_map.list_slots(view, service) for name in user.mounts)
     unrecorded = dependencies.is_unplaceable(service) and any(map(view.volumes.get, names))

@@ -36,7 +36,7 @@ from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.path_records import HOST_PATH
 from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
-from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL, has_copy
+from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL, describe_data, is_directory
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.failover import owners
@@ -228,13 +228,11 @@ def _choose_claimed(
     if not candidates:
         return TaskBinding(choose_common_node(view, usage, task, requirements, preferences))
     awaited = [c for c in candidates if (own and c.pending) or claims.is_awaited(view, service, task, c)]
-    claim = max(awaited or candidates, key=lambda c: (c.pending, c.used_at, c.current.deleted))
+    claim = max(awaited or candidates, key=_rank_claim)
     node, strict = usage.rows.get(claim.current.node_id), bool(own and awaited)
-    if strict and not claim.pending:
-        claim = next((c for c in awaited if c.current.deleted), claim)
-    if strict and (node is None or claim.current.deleted):
-        ways = choices.format_choices(view, usage, claim, requirements, preferences)
-        return _wait(usage, f"{_locate(view, claim)}: {ways}")
+    if strict and (missing := _find_missing(usage, claim, awaited)):
+        ways = choices.format_choices(view, usage, missing, requirements, preferences)
+        return _wait(usage, f"{_locate(view, missing)}: {ways}")
     if node is None:
         return TaskBinding()
     if strict and not claim.pending and len({c.current.node_id for c in awaited}) > 1:
@@ -245,6 +243,19 @@ def _choose_claimed(
     return _follow_claim(
         view, usage, task, claim, requirements, preferences, is_own=bool(own), is_awaited=bool(awaited)
     )
+
+
+def _rank_claim(claim: VolumeClaim) -> tuple[bool, int, bool, bool]:
+    return claim.pending, claim.used_at, claim.current.deleted, not is_directory(claim.volume)
+
+
+def _find_missing(usage: ClusterUsage, latest: VolumeClaim, awaited: list[VolumeClaim]) -> VolumeClaim | None:
+    """Return a claim whose data the node of the slot's latest claim cannot get without an operator."""
+    for claim in (latest,) if latest.pending else (latest, *awaited):
+        is_elsewhere = is_directory(claim.volume) and claim.current.node_id != latest.current.node_id
+        if claim.current.deleted or claim.current.node_id not in usage.rows or is_elsewhere:
+            return claim
+    return None
 
 
 def _follow_claim(
@@ -261,8 +272,10 @@ def _follow_claim(
     """Bind the task to the claim's node. If that refuses it, the task waits or is scheduled as usual."""
     node, text = usage.rows[claim.current.node_id], _locate(view, claim)
     if claim.awaits_host and node.status.state != NodeState.READY:
-        text += " after a restore: join its host, or remove the node to start without the data"
-        return _wait(usage, text)
+        ways = "join its host, or remove the node to start without the data"
+        if is_awaited:
+            ways = choices.format_choices(view, usage, claim, requirements, preferences)
+        return _wait(usage, f"{text} after a restore: {ways}")
     code = refusal_of(usage, requirements, preferences, node)
     if not code and is_own and any(_is_stopping(t, task) for t in _list_predecessors(view, task, node)):
         return _wait(usage, f"{text}, where the previous task is still stopping")  # never two writers
@@ -311,7 +324,7 @@ def _locate(view: View, claim: VolumeClaim) -> str:
     suffix = f", which is {state}" if state else ""
     if node is not None and node.spec.labels.get(MAINTENANCE_LABEL) == "true":
         suffix += f" (label {MAINTENANCE_LABEL})"
-    return f'volume "{claim.volume}" is on node {claim.current.hostname}{suffix}'
+    return f"{describe_data(claim.volume)} is on node {claim.current.hostname}{suffix}"
 
 
 def list_warnings(view: View, task: Task, node: Node) -> dict[str, str]:
@@ -324,7 +337,8 @@ def list_warnings(view: View, task: Task, node: Node) -> dict[str, str]:
     for claim in own or task_data.list_inherited(view, service, task):
         text = claims.format_warning([claim]) if own else ""
         if claim.current.node_id != node.id or claim.current.deleted:
-            copy = "an older copy" if has_copy(node, claim.volume) else "an empty volume"
+            copy = "an older copy" if claims.may_have_data(node, claim) else "an empty volume"
+            copy = "another directory of that name" if is_directory(claim.volume) else copy
             text = f"{_locate(view, claim)}, so the task starts with {copy} on {node.description.hostname}"
         found[claim.volume] = text
     return found

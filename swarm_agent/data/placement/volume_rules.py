@@ -10,6 +10,7 @@ from swarm_agent.core.control.extensions import TaskHold, UpdateRule
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.scheduler.pipeline import PlacementFilter, PlacementRequest, TaskBinding
 from swarm_agent.core.control.scheduler.rejections import where
+from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.stored.records import Node, Reason, Revision, Service, Task
 from swarm_agent.core.objects.volumes import list_mounts, uses_volumes
@@ -44,7 +45,7 @@ class VolumeFilter(PlacementFilter):
 
     def complete(self, tx: Transaction, request: PlacementRequest, assigned: Task) -> Task:
         """Add the warnings, the lease and the host name that come with the task's data."""
-        if list_mounts(request.revision.template):
+        if get_mounts(tx.view, assigned) or list_mounts(request.revision.template):
             assigned = replace(assigned, reasons=_warn_of_move(tx, request, tx.usage.rows[assigned.node_id]))
         return name_task(tx, leasing.grant(tx, assigned), request.revision)
 

@@ -202,6 +202,8 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     pool: PoolState | None = None  # feature level 13
     # Feature level 14. Whether a standby has each image and host path that it was asked to check.
     standby_needs: dict[str, bool] = {}
+    # Feature level 15. True for the mount point of each network file system, False for local ones in those.
+    network_mounts: dict[str, bool] = {}
 
 
 class NodeStatus(Part, frozen=True, kw_only=True):
@@ -380,6 +382,9 @@ class TaskStatus(Part, frozen=True, kw_only=True):
     message_code: str = ""  # level 11; whoever changes ``message`` or ``err`` also sets its code
     err_code: str = ""
     lease: int = 0  # level 12: the ``Task.lease`` that its node enforces
+    # Level 15. Digests of the files in the local data that it may write, by name, as far as they are known.
+    digests_before: dict[str, str] = {}  # before it started
+    digests_after: dict[str, str] = {}  # after it was shut down
 
     @property
     def cause(self) -> str:
@@ -577,7 +582,7 @@ class VolumeCopy(Part, frozen=True, kw_only=True):
 
 
 class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
-    """The copy of a local volume that a slot last used (feature level 4).
+    """The copy of a local volume or host directory that a slot last used (feature level 4).
 
     ``id`` is ``<service>/<slot>/<volume>``, by names, so that the claim outlives its service.
     """
@@ -595,6 +600,9 @@ class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
     awaits_host: bool = False  # from a backup, and no task has started since
     given_up: bool = False  # level 11: an operator chose to continue without its lost data
     unchanged: tuple[VolumeCopy, ...] = ()  # level 12: left behind while they equalled the project's files
+    abandoned: bool = False  # level 15: an operator removes the node, and leaves this data on it
+    first_digest: str = ""  # level 15: of the copy's files before the slot's first task started there
+    unwritten: bool = False  # level 15: the slot's last task has stopped, and left the files as they were
 
 
 class GroupPart(Record, frozen=True, kw_only=True, tag="grouppart"):

@@ -25,7 +25,7 @@ from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.spec.project_files import DATA_INFIX
 from swarm_agent.core.objects.stored.path_records import HostPath
 from swarm_agent.core.objects.stored.records import VolumeClaim
-from swarm_agent.core.objects.volumes import has_copy, is_within
+from swarm_agent.core.objects.volumes import has_copy, is_directory, is_within
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.restore import lookups
@@ -48,7 +48,7 @@ class DataItem(NamedTuple):
 
 
 def list_data(view: View) -> list[DataItem]:
-    volumes = list(_list_volumes(view))
+    volumes = [*_list_volumes(view), *_list_lost_directories(view)]
     covered = [item.name for item in volumes if item.kind == "host path"]
     return [*volumes, *(one for one in _list_paths(view) if not any(is_within(one.name, c) for c in covered))]
 
@@ -75,6 +75,13 @@ def _list_volumes(view: View) -> Iterator[DataItem]:
             yield item._replace(volume=name, is_excluded=is_excluded and not managed.find_backup(view, name))
         elif not services:
             yield from _list_unused(view, name)
+
+
+def _list_lost_directories(view: View) -> Iterator[DataItem]:
+    for path in sorted(filter(is_directory, view.volume_claims.keys("volume"))):
+        if waiting := {claim.service for claim in list_lost_claims(view, path)}:
+            users = waiting.union(one.spec.name or "" for one in host_paths.list_users(view, path))
+            yield DataItem("host path", path, "missing", tuple(sorted(users)), volume=path)
 
 
 def _list_unused(view: View, name: str) -> Iterator[DataItem]:

@@ -180,7 +180,8 @@ groups:
           or swarm:findings{code=~"NAMES_AWAY|FIREWALL_CLOSED|VOLUME_OPERATION_STUCK"} > 0
           or swarm:findings{code=~"VOLUME_BACKUP_DAMAGED|STATE_BACKUP_DAMAGED|IMAGE_UNAVAILABLE"} > 0
           or swarm:findings{code=~"VOLUME_BACKUP_UNLOADABLE|ROOT_CA_EXPIRED"} > 0
-          or swarm:findings{code=~"VOLUME_HAS_BACKUPS|VOLUME_BACKUPS_UNMOUNTED|DATABASE_SHARED|VOLUME_SECOND_SERVER"} > 0
+          or swarm:findings{code=~"VOLUME_HAS_BACKUPS|VOLUME_BACKUPS_UNMOUNTED|VOLUME_BACKUPS_UNREADABLE"} > 0
+          or swarm:findings{code=~"DATABASE_SHARED|VOLUME_SECOND_SERVER"} > 0
           or swarm:findings{code="VOLUME_POOL_UNUSABLE"} > 0
         for: 1m
         labels: {severity: critical}

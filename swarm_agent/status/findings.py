@@ -620,6 +620,12 @@ CODES: Final[dict[str, Code]] = {
         "the volume's task waits, because the directory may have backups of earlier data",
         "mount the backup directory on the node",
     ),
+    "VOLUME_BACKUPS_UNREADABLE": Code(
+        CRITICAL,
+        "The repository of a new, empty volume cannot be read",
+        "the volume's task waits, because the repository may have backups of earlier data",
+        "make the backup storage available",
+    ),
     "VOLUME_BACKUP_FAILED": Code(
         WARNING,
         "The last backup of a volume failed",

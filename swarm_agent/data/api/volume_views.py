@@ -299,7 +299,8 @@ class LiveVolumes(msgspec.Struct, frozen=True):
 class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     """``Owner`` is empty unless the volume is managed. ``OnDrain`` is empty unless labels manage it.
 
-    ``Lookup``: of a new volume's earlier backups: due, found, none, failed, or late (found after its start).
+    ``Lookup``: of a new volume's earlier backups: due, found, unmounted, unreadable, none, failed, or late
+    (found after its start).
     ``NewerCopy``: only of a lost volume; null unless a reachable copy may be newer than its last backup.
     ``Switchover``: only of a volume that switches to a standby before its owner's maintenance.
     ``Group``: the other volumes that are on the same node as a managed one, and move or fail over with it.

@@ -134,6 +134,7 @@ _CODES_BY_SECTION: Final = {
         "VOLUME_HAS_BACKUPS",
         "VOLUME_BACKUPS_UNKNOWN",
         "VOLUME_BACKUPS_UNMOUNTED",
+        "VOLUME_BACKUPS_UNREADABLE",
     ],
     "docs/reference/backup-rules.md#two-swarms-in-one-repository": ["BACKUP_SECOND_WRITER"],
     "docs/reference/backup-rules.md#a-backup-that-suddenly-shrinks": ["VOLUME_BACKUP_SHRUNK"],

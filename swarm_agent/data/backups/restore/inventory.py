@@ -95,7 +95,7 @@ def _judge_volume(view: View, name: str) -> DataState | None:
     volume, own = view.volumes.get(name), list(view.volume_claims.by("volume", name))
     evidence = PlaceEvidence.IN_USE if data_map.find_binding(view, name) else PlaceEvidence.CLAIM
     is_lost = any(lost_node(view.nodes.get(node_id)) for node_id in data_map.locate(view, name, evidence))
-    if is_lost or (volume and lookups.get_state(volume) in ("found", "unmounted")):
+    if is_lost or (volume and lookups.get_state(volume) in lookups.MAY_HAVE_BACKUPS):
         return "restorable" if managed.find_backup(view, name) else "missing"
     result = volume and volume.results.get("restore")
     if volume and result and not result.error and result.target == volume.owner:

@@ -8,10 +8,12 @@ A new volume with backup labels gets its record before its first task. Its ``loo
     It has backups, or rejects the password. The task waits for a restore or for ``swarmctl volume use``.
 ``unmounted``
     Its directory is not mounted (feature level 12). The task waits, and the lookup is repeated.
+``unreadable``
+    It could not be read. The task waits, and the lookup is repeated.
 ``none``
     It has none, or an operator chose to start empty.
 ``failed``
-    It could not be read. The task starts, and the first backup repeats the lookup.
+    It could not be read, and an earlier release has started the task. The first backup repeats the lookup.
 ``late``
     That lookup found backups. Backups fail until a restore or ``swarmctl volume accept``.
 
@@ -42,6 +44,9 @@ from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.core.objects.volumes import is_shared
 from swarm_agent.core.store import View
 from swarm_agent.data.map import claims, data_map, managed, sharing
+
+MAY_HAVE_BACKUPS = ("found", "unmounted", "unreadable")
+"""The states in which a new volume waits for a restore, or for the decision to start empty."""
 
 
 def is_supported(node: Node | None) -> bool:
@@ -90,7 +95,7 @@ def accept(volume: ManagedVolume) -> ManagedVolume:
 
 
 def is_waiting(volume: ManagedVolume) -> bool:
-    return get_state(volume) in ("due", "found", "unmounted")
+    return get_state(volume) in ("due", *MAY_HAVE_BACKUPS)
 
 
 def has_placed_writer(view: View, name: str) -> bool:
@@ -175,6 +180,11 @@ def describe(volume: ManagedVolume) -> str:
             f'volume "{name}" is new and may have backups, but {lookup.error}. Mount it on node '
             f"{volume.hostname}, and the check is repeated within a minute. Or, {start_empty}"
         )
+    if lookup.state == "unreadable":
+        return (
+            f'volume "{name}" is new and may have backups, but its repository cannot be read '
+            f"({lookup.error}). Correct that, and the check is repeated within a minute. Or, {start_empty}"
+        )
     repository = f"its repository {locate_repository(lookup.location, lookup.backup_of or name)}"
     found = f"{repository} exists ({lookup.error})" if lookup.error else f"{repository} has backups"
     restore = f"to continue from the last backup, run swarmctl volume restore {name}"
@@ -196,7 +206,11 @@ def describe(volume: ManagedVolume) -> str:
 def list_problems(volume: ManagedVolume) -> Iterator[tuple[str, str]]:
     """Finding codes and texts."""
     if text := describe(volume):
-        codes = {"failed": "VOLUME_BACKUPS_UNKNOWN", "unmounted": "VOLUME_BACKUPS_UNMOUNTED"}
+        codes = {
+            "failed": "VOLUME_BACKUPS_UNKNOWN",
+            "unmounted": "VOLUME_BACKUPS_UNMOUNTED",
+            "unreadable": "VOLUME_BACKUPS_UNREADABLE",
+        }
         yield codes.get(get_state(volume), "VOLUME_HAS_BACKUPS"), text
 
 
@@ -229,6 +243,11 @@ def apply_report(
 
 def note_failure(view: View, volume: ManagedVolume, error: str) -> ManagedVolume:
     """The record after the operation ``lookup`` has failed. One whose node was lost is repeated."""
-    if get_state(volume) != "due" or lost_node(view.nodes.get(volume.owner)):
+    if get_state(volume) not in ("due", "unreadable") or lost_node(view.nodes.get(volume.owner)):
         return volume
-    return set_state(volume, "failed", error)
+    return set_unreadable(volume, error)
+
+
+def set_unreadable(volume: ManagedVolume, error: str) -> ManagedVolume:
+    """Below feature level 12, no retry is planned, so the task would wait forever."""
+    return set_state(volume, "unreadable" if volume.lookup and volume.lookup.retry_at else "failed", error)

@@ -19,7 +19,7 @@ from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.operations import operations
 from swarm_agent.data.operations.planning import ENABLE, VolumePlanner, check_secrets
 
-RETRY = 30 * SECOND  # while the backup directory is not mounted
+RETRY = 30 * SECOND  # while the repository cannot be read
 
 
 def create(tx: Transaction, planner: VolumePlanner, name: str, owner: str = "") -> None:
@@ -88,7 +88,7 @@ def _was_backed_up_first(tx: Transaction, volume: ManagedVolume) -> bool:
 def _look_up_if_due(
     tx: Transaction, volume: ManagedVolume, lookup: BackupLookup, backup: BackupPolicy
 ) -> None:
-    if lookup.state == "unmounted" and tx.now < lookup.retry_at:
+    if lookup.state in ("unmounted", "unreadable") and tx.now < lookup.retry_at:
         tx.wake(Key(KeyKind.MANAGED_VOLUME, volume.id), lookup.retry_at)
     elif lookup.state != "found":
         if tx.view.cluster is not None and tx.view.cluster.feature_level >= features.LEVEL_12:
@@ -98,11 +98,11 @@ def _look_up_if_due(
 
 def _begin(tx: Transaction, volume: ManagedVolume, backup: BackupPolicy) -> ManagedVolume:
     if not lookups.is_supported(tx.view.nodes.get(volume.owner)):
-        return lookups.set_state(volume, "failed", f"no node with this agent version has restic: {ENABLE}")
+        return lookups.set_unreadable(volume, f"no node with this agent version has restic: {ENABLE}")
     try:
         check_secrets(tx.view, backup)
     except UserError as error:
-        return lookups.set_state(volume, "failed", str(error))
+        return lookups.set_unreadable(volume, str(error))
     operation = VolumeOperation(
         id=tx.new_id(), kind="lookup", target=volume.owner, backup=backup, automatic=True
     )

@@ -93,7 +93,7 @@ def describe_present(view: View, name: str) -> ReplacedData:
     if not (places := data_map.locate(view, name)):
         return ReplacedData("none")
     volume, is_node_lost = view.volumes.get(name), any(lost_node(view.nodes.get(one)) for one in places)
-    if _get_lookup(view, name) in ("found", "unmounted"):
+    if _get_lookup(view, name) in lookups.MAY_HAVE_BACKUPS:
         is_lost = True
     elif volume and volume.epoch:
         is_lost = managed.is_lost(view, volume)

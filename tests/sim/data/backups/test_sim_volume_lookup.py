@@ -8,6 +8,7 @@ import pytest
 
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.diagnostics.metrics.manager_metrics import collect_backups
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_host import ApiError
@@ -205,7 +206,13 @@ def test_first_deployment_waits_only_for_the_lookup(labels):
     ("fault", "decision"),
     [("error", "accept"), pytest.param("hang", "restore", marks=slow), pytest.param("error", "", marks=slow)],
 )
-def test_failed_lookup_is_repeated_before_the_first_backup(fault, decision):
+def test_lookup_that_an_earlier_release_gave_up_is_repeated_before_the_first_backup(
+    fault, decision, monkeypatch
+):
+    monkeypatch.setattr(
+        lookups, "set_unreadable", lambda volume, error: lookups.set_state(volume, "failed", error)
+    )
+
     async def scenario(world):
         await start(world, *["data"] * bool(decision))
         for storage in world.storages.values():
@@ -229,6 +236,34 @@ def test_failed_lookup_is_repeated_before_the_first_backup(fault, decision):
             assert await world.cluster.api("POST", "/swarm-agent/volumes/data/accept", {})
         assert await world.run("backup") == ""
         assert await world.list_findings() == {}
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    ("fault", "outcome"),
+    [("error", "backups"), pytest.param("hang", "none", marks=slow), pytest.param("error", "", marks=slow)],
+)
+def test_task_waits_while_the_repository_cannot_be_read(fault, outcome):
+    async def scenario(world):
+        await start(world, *["data"] * (outcome == "backups"))
+        for storage in world.storages.values():
+            storage.errors |= {"lookup": "connection refused"} if fault == "error" else {}
+            storage.hangs |= {"lookup"} if fault == "hang" else set()
+        await world.create(STOP)
+        await world.until("it fails", lambda: world.record and world.record.lookup.state == "unreadable")
+        await asyncio.sleep(70)
+        assert not world.owner
+        assert "--allow-empty" in (await world.list_findings())["VOLUME_BACKUPS_UNREADABLE"]
+        for storage in world.storages.values() if outcome else ():
+            storage.errors.clear()
+            storage.hangs.clear()
+        if outcome == "backups":
+            await expect_wait(world)
+        elif outcome == "none":
+            await world.settle()
+        else:
+            await start_empty(world, world.record.hostname)
 
     simulate(scenario)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Any
 
 Json = dict[str, Any]
+MAY_HAVE_BACKUPS = ("found", "unmounted", "unreadable")  # the states of a new volume that waits
 
 
 def list_up(nodes: list[Json]) -> set[str]:
@@ -19,7 +20,7 @@ def list_up(nodes: list[Json]) -> set[str]:
 
 def is_lost(volume: Json, up: set[str]) -> bool:
     """Return whether the data is missing or on a lost node, or the volume is new and may have backups."""
-    if volume.get("Lookup") in ("found", "unmounted"):
+    if volume.get("Lookup") in MAY_HAVE_BACKUPS:
         return True
     if volume["Epoch"]:
         return not volume["OwnerAvailable"]
@@ -28,7 +29,7 @@ def is_lost(volume: Json, up: set[str]) -> bool:
 
 def describe_newer_copy(volume: Json, up: set[str]) -> str:
     """Name a reachable copy of a lost volume that may be newer than its backup; "" if there is none."""
-    if volume.get("Lookup") in ("found", "unmounted") or not volume["Epoch"] or volume["OwnerAvailable"]:
+    if volume.get("Lookup") in MAY_HAVE_BACKUPS or not volume["Epoch"] or volume["OwnerAvailable"]:
         return ""
     if "NewerCopy" in volume:
         return volume["NewerCopy"]["Message"] if volume["NewerCopy"] else ""

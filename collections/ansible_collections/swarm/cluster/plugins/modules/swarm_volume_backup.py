@@ -152,7 +152,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._units import Invali
 def has_data(volume: _volumes.Json) -> bool:
     """A new volume is listed before its first task has created it."""
     lookup = volume.get("Lookup")
-    return not lookup or (bool(volume["Epoch"]) and lookup not in ("due", "found", "unmounted"))
+    return not lookup or (bool(volume["Epoch"]) and lookup not in ("due", "found", "unmounted", "unreadable"))
 
 
 def back_up(volumes: _volumes.VolumeClient, name: str) -> None:

@@ -27,7 +27,7 @@ from swarm_agent.core.agent.tasks.task_networks import left, local_addresses
 from swarm_agent.core.network.host.engine_networks import name_of
 from swarm_agent.core.network.model import gateway_networks
 from swarm_agent.core.network.model.contract import NODE_NETWORK_ID
-from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects import kept_volumes, lasting_data
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import SwarmError
@@ -94,7 +94,8 @@ class ContainerController:
         self._lease_lost = False
         self._verdict = HealthVerdict(shared.health.is_runtime_suspect)
         is_first_start = task.cause in ("create", "scale")
-        self._early = EarlyChecks(shared.engine, self._news, is_first_start=is_first_start)
+        start_interval = (spec.healthcheck and spec.healthcheck.start_interval) or 0
+        self._early = EarlyChecks(shared.engine, self._news, start_interval, is_first_start=is_first_start)
         self._can_finish = can_finish(task.service_labels, revision.template)
         self.has_finished = False  # it exited with 0 by itself, and need not be restarted
         self._gates = [gate for hook in shared.hooks if (gate := hook.create_gate(task, revision))]
@@ -245,7 +246,7 @@ class ContainerController:
         self._release_lease(step.container.state.id)
 
     async def _wait_until_ready(self, reporter: _HealthReporter) -> None:
-        soon, timeout = False, StartTimeout(self.task.service_labels)
+        soon, timeout = False, StartTimeout(self.task.service_labels, has_data=self._has_data())
         while True:
             self._news.clear()
             state = await self._supervise_run()
@@ -266,6 +267,14 @@ class ContainerController:
                 await closed.wait(state.pid, self._news, self.report_not_listening)
             else:
                 soon = await wait_for_event(self._news, RESULT_S if soon else left_s)
+
+    def _has_data(self) -> bool:
+        """Include the volumes of the image, which the leader does not know before a service's first task."""
+        template, are_kept = self.revision.template, self._setup.context.image_paths is not None
+        labels, of_image = self.task.service_labels, self.container.image_paths
+        return lasting_data.has_data(
+            template, kept_volumes.list_unkept(labels, template, of_image) if are_kept else ()
+        )
 
     def _is_healthy(self, state: ContainerState) -> bool:
         """Return whether a starting container has passed its check, and have it checked early if not."""

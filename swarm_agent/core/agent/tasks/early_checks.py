@@ -6,6 +6,9 @@ Engine 20.10 lacks it, and it needs a start period. So the agent runs the same c
 A slot's first task ends no outage, and is first checked after ``FIRST_START_S``. With a writable mount it
 gets the engine's default interval, because database images set up their data with a temporary server that
 passes many checks.
+
+A failed early check never counts towards the check's retries, and a stated start interval is the least time
+between two of them.
 """
 
 from __future__ import annotations
@@ -31,9 +34,15 @@ ENGINE_DEFAULT = 30 * SECOND  # of the interval and the timeout
 
 
 class EarlyChecks:
-    """Of one container. Sets ``changed`` when ``has_passed`` or ``keeps_failing`` becomes true."""
+    """Of one container. Sets ``changed`` when ``has_passed`` or ``keeps_failing`` becomes true.
 
-    def __init__(self, engine: Engine, changed: asyncio.Event, *, is_first_start: bool) -> None:
+    ``start_interval``: that of the spec, which the container lacks on an engine before 25.
+    """
+
+    def __init__(
+        self, engine: Engine, changed: asyncio.Event, start_interval: int, *, is_first_start: bool
+    ) -> None:
+        self._start_interval = start_interval
         self._engine = engine
         self._changed = changed
         self._is_first_start = is_first_start
@@ -62,10 +71,12 @@ class EarlyChecks:
     async def _check_until_passed(
         self, container_id: str, command: list[str], check: Json, first_s: float
     ) -> None:
-        now, delays = asyncio.get_running_loop().time, generate_backoff(*DELAY_S)
+        now = asyncio.get_running_loop().time
+        least_s = (self._start_interval or check.get("StartInterval") or 0) / SECOND
+        delays = (max(least_s, delay_s) for delay_s in generate_backoff(*DELAY_S))
         failing_at = now() + (check.get("StartPeriod") or 0) / SECOND + FAILING_S
         timeout_s = (check.get("Timeout") or ENGINE_DEFAULT) / SECOND
-        await asyncio.sleep(first_s or next(delays))
+        await asyncio.sleep(max(first_s, least_s) if first_s else next(delays))
         while not (passed := await self._check(container_id, command, timeout_s)):
             if passed is not None and now() >= failing_at and not self.keeps_failing:
                 self.keeps_failing = True

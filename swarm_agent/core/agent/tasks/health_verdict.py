@@ -8,16 +8,29 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from swarm_agent.core.objects.durations import duration_text, parse_duration
-from swarm_agent.core.objects.labels.options import START_TIMEOUT
-from swarm_agent.core.objects.spec.defaults import SECOND
+from swarm_agent.core.objects.labels.options import DEFAULTS, START_TIMEOUT
+from swarm_agent.core.objects.spec.defaults import MINUTE, SECOND
+from swarm_agent.core.objects.spec.specs import STACK_LABEL
+
+DEFAULT_START_TIMEOUT = 5 * MINUTE
 
 
 class StartTimeout:
-    """The time during which a new container may be unhealthy, as under Compose. It begins now."""
+    """The time during which a new container may be unhealthy. It begins now. The first rule decides:
 
-    def __init__(self, service_labels: Mapping[str, str]) -> None:
+    1. The task's label states it. The leader sets that label for an upgrade of data.
+    2. A task with data gets the default, because a stop can leave a recovery or a first setup half done.
+    3. So does one of a file with Compose's meaning, because Compose stops no unhealthy container.
+    4. Any other task gets none, as in Docker Swarm.
+    """
+
+    def __init__(self, service_labels: Mapping[str, str], *, has_data: bool) -> None:
         # Only this label is parsed, because a newer manager may have accepted others.
-        timeout = parse_duration(service_labels.get(START_TIMEOUT, "0"))
+        if START_TIMEOUT in service_labels:
+            timeout = parse_duration(service_labels[START_TIMEOUT])
+        else:
+            is_compose = service_labels.get(DEFAULTS) == "recommended" and STACK_LABEL in service_labels
+            timeout = DEFAULT_START_TIMEOUT if has_data or is_compose else 0
         self.error = f"not healthy within {duration_text(timeout)}" if timeout else ""
         self._end = asyncio.get_running_loop().time() + timeout / SECOND
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import group_by_slot, live, lost_node, runs_under_lease
-from swarm_agent.core.objects.databases.directories import ServerDirectory, resolve_directories
+from swarm_agent.core.objects.databases.directories import OWN_VOLUME, ServerDirectory, resolve_opened
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Labels, Mount, TaskTemplate
@@ -22,7 +22,6 @@ from swarm_agent.core.store import View, slot_index_key
 ONE_REPLICA = (
     "use one replica, or set max_replicas_per_node to 1 if the replicas form a cluster with a copy each"
 )
-OWN_VOLUME = "give the service a volume of its own, or remove the other one"
 
 
 class DirectoryUse(NamedTuple):
@@ -46,7 +45,7 @@ def list_own(view: View, task: Task, node: Node | None) -> dict[ServerDirectory,
     revision, service = view.revisions.get(task.revision_id), view.services.get(task.service_id)
     if revision is None or (service is not None and defaults.is_job(service.spec)):
         return {}
-    return resolve_directories(revision.template, task, node)
+    return resolve_opened(revision.template, task, node)
 
 
 def list_revisions(view: View, directories: Collection[ServerDirectory]) -> list[Revision]:
@@ -78,9 +77,9 @@ def list_open(view: View, directories: Collection[ServerDirectory]) -> Iterator[
                 yield use
 
 
-def is_shared_on(view: View, node: Node, mount: Mount) -> bool:
+def is_shared_on(node: Node, directory: ServerDirectory, mount: Mount) -> bool:
     """Return whether other nodes reach the same files as this node does through the mount."""
-    return mount.type == "volume" and is_shared(node, mount.source or "", mount)
+    return is_shared(node, (mount.source or "") if mount.type == "volume" else directory.place, mount)
 
 
 def list_copies(view: View, directories: Collection[ServerDirectory]) -> list[DirectoryUse]:
@@ -102,7 +101,7 @@ def has_own_copies(service: Service) -> bool:
         defaults.is_global(service.spec)
         or needs_several_nodes(service.spec)
         or wanted.data_placement == "spread"
-        or service.spec.labels.get("swarm-agent.volume-affinity") in ("prefer", "ignore")
+        or wanted.volume_affinity in ("prefer", "ignore")
         or bool(placement and placement.preferences)
     )
 
@@ -113,7 +112,7 @@ def find_only_copy(view: View, service: Service, task: Task) -> DirectoryUse | N
     Such a replica would corrupt that copy, or serve an empty one. Replicas that are placed together are
     members of a cluster, and so is one that joins several copies.
     """
-    own = resolve_directories(service.spec.task_template, task, None)
+    own = resolve_opened(service.spec.task_template, task, None)
     if not own or has_own_copies(service) or has_run(view, task):
         return None
     uses = list_copies(view, own)
@@ -134,7 +133,7 @@ def has_run(view: View, task: Task) -> bool:
 def list_common(service: Service, template: TaskTemplate) -> dict[ServerDirectory, Mount]:
     """Return the directories that do not depend on a task's slot."""
     first, second = (
-        resolve_directories(template, replace(slot_volumes.sketch_task(service, slot), id=str(slot)), None)
+        resolve_opened(template, replace(slot_volumes.sketch_task(service, slot), id=str(slot)), None)
         for slot in (1, 2)
     )
     return {one: mount for one, mount in first.items() if one in second}

@@ -10,10 +10,11 @@ from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.scheduler.start_order import START_FIRST, get_stated_order
 from swarm_agent.core.objects.databases.directories import (
+    OWN_VOLUME,
     ServerDirectory,
     is_server,
-    list_directories,
-    resolve_directories,
+    list_opened,
+    resolve_opened,
 )
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec import defaults
@@ -71,9 +72,9 @@ def _sketch_tasks(service: Service) -> list[Task]:
 
 def _list_all(service: Service) -> dict[ServerDirectory, Mount]:
     template = service.spec.task_template
-    if not list_directories(defaults.container(template)):
+    if not list_opened(defaults.container(template)):
         return {}
-    found = (resolve_directories(template, task, None) for task in _sketch_tasks(service))
+    found = (resolve_opened(template, task, None) for task in _sketch_tasks(service))
     return {directory: mount for one in found for directory, mount in one.items()}
 
 
@@ -90,7 +91,7 @@ def _describe_replicas(view: View, service: Service) -> str:
     directory, mount = min(common.items(), key=lambda item: item[0])
     nodes, data = _list_nodes(view, service), directory.describe(mount)
     cause = f"its {count} replicas would be database servers on the same files of {data}, which corrupts them"
-    if any(servers.is_shared_on(view, node, mount) for node in nodes):
+    if any(servers.is_shared_on(node, directory, mount) for node in nodes):
         return f"{cause}: use one replica, or put {{{{.Task.Slot}}}} in the path of each replica's data"
     if servers.has_own_copies(service):
         return ""
@@ -109,7 +110,7 @@ def _describe_other_service(view: View, service: Service, own: dict[ServerDirect
             continue
         used = [use.node for use in copies if use.task.service_id == other.id] or _list_nodes(view, other)
         for directory in sorted(own.keys() & _list_all(other).keys()):
-            is_shared = any(servers.is_shared_on(view, node, own[directory]) for node in used)
+            is_shared = any(servers.is_shared_on(node, directory, own[directory]) for node in used)
             is_near = not (has_own or servers.has_own_copies(service)) and any(n in nodes for n in used)
             if is_shared or is_near:
                 stack = service.spec.labels.get(STACK_LABEL)
@@ -117,6 +118,6 @@ def _describe_other_service(view: View, service: Service, own: dict[ServerDirect
                 user = f"a service outside stack {stack}" if is_hidden else f"service {other.spec.name}"
                 return (
                     f"{user} already has a database server on {directory.describe(own[directory])}, and a "
-                    f"second one would corrupt it: {servers.OWN_VOLUME}"
+                    f"second one would corrupt it: {OWN_VOLUME}"
                 )
     return ""

@@ -23,7 +23,7 @@ from swarm_agent.core.control.scheduler.pipeline import (
 from swarm_agent.core.control.scheduler.usage import NodeUsage
 from swarm_agent.core.control.tasks import live, lost_node
 from swarm_agent.core.control.transaction import Transaction
-from swarm_agent.core.objects.databases.directories import list_directories
+from swarm_agent.core.objects.databases.directories import list_opened
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Node, Reason, Revision, Service, Task
@@ -52,7 +52,7 @@ class ServerFilter(PlacementFilter):
     def may_bind(self, view: View, service: Service | None, revision: Revision) -> bool:  # noqa: ARG002
         if service is None or defaults.is_job(service.spec):
             return False
-        return bool(list_directories(defaults.container(revision.template)))
+        return bool(list_opened(defaults.container(revision.template)))
 
     def bind(self, tx: Transaction, request: PlacementRequest) -> TaskBinding:
         service = tx.view.services.get(request.task.service_id)
@@ -92,8 +92,8 @@ class ServerHold(TaskHold):
 
     def delays_orphaning(self, view: View, task: Task) -> bool:
         node = view.nodes.get(task.node_id)
-        mounts = servers.list_own(view, task, node).values()
-        return node is not None and any(servers.is_shared_on(view, node, one) for one in mounts)
+        own = servers.list_own(view, task, node).items()
+        return node is not None and any(servers.is_shared_on(node, *one) for one in own)
 
 
 def _is_same_slot(one: Task, other: Task) -> bool:
@@ -105,7 +105,11 @@ def _list_blocking(view: View, task: Task, node: Node) -> list[DirectoryUse]:
     uses = (
         use for use in servers.list_open(view, servers.list_own(view, task, node)) if use.task.id != task.id
     )
-    return [use for use in uses if use.node.id == node.id or servers.is_shared_on(view, use.node, use.mount)]
+    return [
+        use
+        for use in uses
+        if use.node.id == node.id or servers.is_shared_on(use.node, use.directory, use.mount)
+    ]
 
 
 def _wait(tx: Transaction, text: str) -> Reason:

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.changes import DeclaredService
 from swarm_agent.core.control.node_removal import list_removal
-from swarm_agent.core.objects.databases.directories import list_directories
+from swarm_agent.core.objects.databases.directories import list_opened
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.specs import (
@@ -91,7 +91,7 @@ def get_reason(cluster, service_id):
     ],
 )
 def test_directory_of_a_container(image, mount, more, place):
-    found = list_directories(ContainerSpec(image=image, mounts=(mount,), **more))
+    found = list_opened(ContainerSpec(image=image, mounts=(mount,), **more))
     assert [one.place for one in found] == ([place] if place else [])
 
 
@@ -203,8 +203,10 @@ def test_global_database_runs_once_on_shared_storage():
     assert len(list_nodes(cluster)) == 1
 
 
-def cut_off():
-    cluster, db = start(database(mount=on_nfs()))
+def cut_off(mount):
+    cluster, db = start(database(mount=mount))
+    for node in list(cluster.store.nodes.all()):
+        cluster.write(replace(node, description=replace(node.description, network_mounts={"/srv": True})))
     (node,) = list_nodes(cluster)
     status = replace(cluster.node(node).status, state=NodeState.DOWN, since=cluster.now)
     cluster.write(replace(cluster.node(node), status=status))
@@ -214,8 +216,9 @@ def cut_off():
     return cluster, db, node
 
 
-def test_database_on_shared_storage_continues_when_its_node_returns():
-    cluster, db, node = cut_off()
+@pytest.mark.parametrize("mount", [on_nfs(), PATH])
+def test_database_on_shared_storage_continues_when_its_node_returns(mount):
+    cluster, db, node = cut_off(mount)
     cluster.stop_s = 20
     cluster.set_node(node, state=NodeState.READY)
     for _ in range(12):
@@ -225,7 +228,7 @@ def test_database_on_shared_storage_continues_when_its_node_returns():
 
 
 def test_database_on_shared_storage_moves_when_its_node_is_removed():
-    cluster, db, node = cut_off()
+    cluster, db, node = cut_off(on_nfs())
     writes = list_removal(cluster.store, cluster.node(node), cluster.now, CONTROL)
     assert cluster.commit((Group(node, tuple(writes)),)) == (True,)
     cluster.advance(60)

@@ -20,6 +20,7 @@ from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, NodeSpec, 
 from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task
 from swarm_agent.core.objects.volumes import TEMPLATED
 
+OWN_VOLUME = "give the service a volume of its own, or remove the other one"
 # Other folders below these paths, such as an archive of logs, may be shared on purpose.
 _USUAL = re.compile(rf"({'|'.join(catalogue.list_paths())})(/\d+)?(/data|/docker|/main|/pgdata)*")
 _ANY_NODE = Node(id="", spec=NodeSpec())
@@ -33,7 +34,7 @@ class ServerDirectory(NamedTuple):
         return f'volume "{mount.source}"' if mount.type == "volume" else f'host path "{self.place}"'
 
 
-def list_directories(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
+def list_opened(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
     """Return the server's directories in named volumes and host paths, each with its mount."""
     written = {
         servers.normalize(one.target or ""): one
@@ -54,16 +55,14 @@ def list_directories(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
     return {ServerDirectory(program, _locate(one, str(servers.get_subpath(one)))): one for one in usual}
 
 
-def resolve_directories(
-    template: TaskTemplate, task: Task, node: Node | None
-) -> dict[ServerDirectory, Mount]:
-    """Like ``list_directories``, with the templates expanded for a task on a node."""
+def resolve_opened(template: TaskTemplate, task: Task, node: Node | None) -> dict[ServerDirectory, Mount]:
+    """Like ``list_opened``, with the templates expanded for a task on a node."""
     container = defaults.container(template)
-    found = list_directories(container)
+    found = list_opened(container)
     if not any(TEMPLATED in one.place for one in found):
         return found
     try:
-        return list_directories(templates.expanded(container, templates.context(task, node or _ANY_NODE)))
+        return list_opened(templates.expanded(container, templates.context(task, node or _ANY_NODE)))
     except TemplateError:  # the node rejects the task with this error
         return {}
 
@@ -76,12 +75,12 @@ def is_server(service: Service) -> bool:
     if service.kept_paths and any(map(_USUAL.fullmatch, service.kept_paths)):
         return True
     has_data = service.kept_paths or any(one.source and not one.read_only for one in container.mounts or ())
-    return bool(has_data and (servers.recognize(container, None) or list_directories(container)))
+    return bool(has_data and (servers.recognize(container, None) or list_opened(container)))
 
 
 def list_index_keys(revision: Revision) -> set[str]:
     """Return the keys under which the store finds a revision. All templates share one."""
-    found = list_directories(defaults.container(revision.template))
+    found = list_opened(defaults.container(revision.template))
     return {TEMPLATED if TEMPLATED in one.place else one.place for one in found}
 
 

@@ -8,6 +8,8 @@ import posixpath
 from collections import deque
 from collections.abc import Iterable, Sequence
 
+from msgspec.structs import replace
+
 from swarm_agent.core.agent.containers.host_containers import HostContainers
 from swarm_agent.core.agent.engine.engine_client import EngineError
 from swarm_agent.core.agent.engine.images import read_local_facts
@@ -24,6 +26,7 @@ from swarm_agent.core.objects.data_surveys import (
     is_system_path,
     list_writable,
 )
+from swarm_agent.core.objects.databases.directories import OWN_VOLUME
 from swarm_agent.core.objects.errors import SwarmError, Unavailable
 from swarm_agent.core.objects.examination import Trouble
 from swarm_agent.core.objects.json_types import Json
@@ -73,6 +76,7 @@ class DataChecker:
                 writers = await self._find_writers(mounts, containers) if mounts and containers else []
                 if starting:
                     writers += [one for _, one in await self._find_running_servers(listed, [starting])]
+                    writers += await self._find_other_tasks(listed, starting)
                 folders = await self._find_folders(query, containers) if query.paths else []
         except TimeoutError:
             return DataReport(error="the Docker Engine or a file system does not respond")
@@ -93,7 +97,10 @@ class DataChecker:
             raise Unavailable(f"cannot check whether another container uses the task's data: {report.error}")
         for writer in report.writers:
             if writer.relation == "database":
-                raise Unavailable(f"the task waits, because {writer.describe('its node')}")
+                other = f"another task runs PostgreSQL on the same files of {writer.source}: {OWN_VOLUME}"
+                raise Unavailable(
+                    f"the task waits, because {writer.describe('its node') if writer.container else other}"
+                )
 
     async def examine(self, runners: Iterable[Runner]) -> Sequence[Trouble]:
         """Return the related containers of these tasks. A check that fails keeps the last results."""
@@ -143,6 +150,17 @@ class DataChecker:
         own = [task for task in tasks if task.id in ids]
         outside = [parse_container(one) for one in servers if _get_task_id(one) is None]
         return [pair for one in outside if one.is_running for pair in await self._match_server(one.name, own)]
+
+    async def _find_other_tasks(self, listed: Sequence[Json], task: Task) -> list[OtherWriter]:
+        """Return the tasks that run PostgreSQL on this task's directory, where only their images show that.
+
+        They get no name, because they may belong to a stack that this task's viewers cannot see.
+        """
+        servers = {_get_task_id(one): one for one in listed if find_server_command(one.get("Command", ""))}
+        others = [parse_container(one) for id_, one in servers.items() if id_ not in (None, task.id)]
+        running = [one.name for one in others if one.is_running and task.id in servers]
+        found = [writer for name in running for _, writer in await self._match_server(name, [task])]
+        return [replace(one, container="") for one in found]
 
     async def _match_server(self, container: str, tasks: Sequence[Task]) -> list[tuple[Task, OtherWriter]]:
         """Return the tasks that are PostgreSQL servers with the same data directory as this container."""

@@ -176,6 +176,31 @@ def test_only_a_second_server_waits_under_other_names(tmp_path, more, ours, thei
     assert may_start(open_checker(engine, LocalFolders(tmp_path)), tmp_path) == starts
 
 
+@pytest.mark.parametrize(
+    ("state", "folder", "starts"), [("running", "a", False), ("running", "b", True), ("exited", "a", True)]
+)
+def test_server_waits_for_another_task_on_its_files(tmp_path, state, folder, starts):
+    def inspect(name, directory):
+        config = {"Cmd": ["postgres"], "Env": [f"PGDATA=/d/{directory}"]}
+        mounts = [{"Source": str(tmp_path), "Destination": "/d", "RW": True}]
+        return {
+            "Name": name,
+            "Config": config,
+            "HostConfig": {},
+            "Mounts": mounts,
+            "State": {"Status": state},
+        }
+
+    tasks = [
+        container(str(tmp_path), Command=SERVER, State=status, Labels={"com.docker.swarm.task.id": id_})
+        for id_, status in (("t", "created"), ("other", state))
+    ]
+    engine = ListingEngine(tasks)
+    engine.responses["/containers/old/json"] = inspect("/old", folder)
+    engine.responses["/containers/new_db..t/json"] = inspect("/new", "a")
+    assert may_start(open_checker(engine, LocalFolders(tmp_path)), tmp_path) == starts
+
+
 @pytest.mark.parametrize("error", [TimeoutError(), Unavailable("broken")])
 @pytest.mark.parametrize(("file", "starts"), [("upload", True), ("PG_VERSION", False)])
 def test_failed_listing_delays_only_databases(tmp_path, error, file, starts):

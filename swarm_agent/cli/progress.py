@@ -9,7 +9,15 @@ from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import EXIT_FAILED, Failed, call
 from swarm_agent.cli.terminal import ProgressRow, escape_controls, is_terminal
-from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_ROLLED_BACK, MOST_ROWS, Sight, poll, watch
+from swarm_agent.cli.watching import (
+    EXIT_INTERRUPTED,
+    EXIT_ROLLED_BACK,
+    MOST_ROWS,
+    DefaultTimeout,
+    Sight,
+    poll,
+    watch,
+)
 from swarm_agent.core.objects.json_types import Json
 
 SETTLED_S = 5.0  # so long all services must stay as declared before a change has succeeded
@@ -58,9 +66,13 @@ class _ChangeWatcher:
         self.response = poll(lambda: look(""), timeout)
         self.warnings: list[str] = []
         self.log: list[str] = []
+        self._elapsed = self._extension_s = 0.0
         self._logged = ("", 0.0)  # the task whose log was read last, and when
 
     def see(self, elapsed: float) -> Sight:
+        if self.response["Outcome"].get("Upgrading") and isinstance(self._timeout, DefaultTimeout):
+            self._extension_s += elapsed - self._elapsed
+        self._elapsed = elapsed
         if self.response["Outcome"]["State"] == "pending":
             self._refresh(elapsed)
         result, services = self.response["Outcome"], self.response["Services"]
@@ -91,13 +103,15 @@ class _ChangeWatcher:
             hint = f"{escape_controls(reason)}; {hint}"
         hint += "" if self._done else "; the swarm still rolls the deployment back if it fails"
         steps = {service["Name"]: step_of(service) for service in own}
-        return Sight(rows_of(own, elapsed), steps, hint, ended, _EXIT_CODES.get(state, EXIT_FAILED), outages)
+        code = _EXIT_CODES.get(state, EXIT_FAILED)
+        return Sight(rows_of(own, elapsed), steps, hint, ended, code, outages, round(self._extension_s))
 
     def _refresh(self, elapsed: float) -> None:
         task_id, (logged_id, logged_at) = self.response["Outcome"]["TaskID"], self._logged
-        wants_log = task_id != logged_id or elapsed - logged_at >= LOG_EVERY_S or elapsed > self._timeout
+        is_last = elapsed > self._timeout + round(self._extension_s)
+        wants_log = task_id != logged_id or elapsed - logged_at >= LOG_EVERY_S or is_last
         # The retry of a service that is not part of the change must not cause a timeout.
-        last = "&retries=own" if elapsed > self._timeout else ""
+        last = "&retries=own" if is_last else ""
         response = self._look(f"&log=1{last}" if wants_log else "")
         if not response.get("Outcome"):
             raise Failed("the agent no longer reports the result; the operation continues, see swarmctl top")

@@ -16,9 +16,14 @@ from typing import Any, Final, NamedTuple, TypeVar
 from swarm_agent.cli.client import EXIT_TIMED_OUT, NEEDS_LEADER, AgentUnavailable, ConnectionLost, Failed
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, draw, is_terminal, plain, wrap
 
+
+class DefaultTimeout(float):
+    """Seconds that the user has not chosen, so an upgrade of data may extend them."""
+
+
 MOST_ROWS: Final = 20
 EVERY_S: Final = 0.5
-TIMEOUT_S: Final = 600.0
+TIMEOUT_S: Final = DefaultTimeout(600)
 UNAVAILABLE_S: Final = 20.0
 EXIT_ROLLED_BACK: Final = 3
 EXIT_INTERRUPTED: Final = 128 + signal.SIGINT
@@ -39,6 +44,7 @@ class Sight(NamedTuple):
     ended: str = ""
     code: int = 0
     alerts: Sequence[str] = ()
+    extension_s: float = 0.0  # that the timeout does not count
 
 
 class ProgressDisplay:
@@ -158,7 +164,7 @@ def watch(
         Failed: it has ended badly, took longer than ``timeout`` seconds, or Control-C was pressed.
     """
     display = ProgressDisplay()
-    began = time.monotonic()
+    began, limit = time.monotonic(), timeout
 
     def see() -> tuple[Sight, float]:
         elapsed = time.monotonic() - began
@@ -166,14 +172,15 @@ def watch(
 
     try:
         while True:
-            remaining = began + timeout - time.monotonic()
+            remaining = began + limit - time.monotonic()
             sight, elapsed = poll(see, remaining, display.show_loss)
             display.warn(sight.alerts)
             display.show(sight.rows, sight.steps)
             if sight.ended:
                 break
-            if elapsed > timeout:
-                raise Failed(f"not {goal} after {timeout:g} s: {sight.hint}", EXIT_TIMED_OUT)
+            limit = timeout + sight.extension_s
+            if elapsed > limit:
+                raise Failed(f"not {goal} after {limit:g} s: {sight.hint}", EXIT_TIMED_OUT)
             pause(EVERY_S)
     except KeyboardInterrupt:
         display.interrupted()

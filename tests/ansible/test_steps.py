@@ -14,7 +14,9 @@ from tests.unit.core.api.backend_double import House, play
 from tests.unit.core.api.test_swarmctl_calls import create, with_nodes
 
 
-def steps(results: list[dict[str, Any]], timeout: int) -> tuple[dict[str, Any], list[int], list[str]]:
+def steps(
+    results: list[dict[str, Any]], timeout: int, **more: bool
+) -> tuple[dict[str, Any], list[int], list[str]]:
     """The result, how long each run might wait, and what was said. Each run waits as long as it may."""
     now, given, said = [0.0], list[int](), list[str]()
 
@@ -24,7 +26,7 @@ def steps(results: list[dict[str, Any]], timeout: int) -> tuple[dict[str, Any], 
         given.append(seconds)
         return results.pop(0)
 
-    return in_steps(run, timeout, said.append, lambda: now[0]), given, said
+    return in_steps(run, timeout, said.append, lambda: now[0], **more), given, said
 
 
 def test_each_change_is_said_once() -> None:
@@ -39,6 +41,12 @@ def test_each_change_is_said_once() -> None:
 def test_the_time_is_that_of_all_steps() -> None:
     done, given, said = steps([{"failed": True, "awaited": "a"} for _ in range(3)], 25)
     assert (done["failed"], given, said) == (True, [10, 10, 5], ["a"])
+
+
+@pytest.mark.parametrize(("extends", "expected"), [(True, [10, 10, 10, 10, 5]), (False, [10, 5])])
+def test_only_the_default_timeout_waits_for_an_upgrade_of_data(extends: bool, expected: list[int]) -> None:
+    results = [{"awaited": "a", "resume": {"upgrading": number < 3}} for number in range(5)]
+    assert steps(results, 15, extends=extends)[1] == expected
 
 
 def test_a_service_is_changed_once_and_awaited_in_steps(

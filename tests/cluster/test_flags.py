@@ -393,8 +393,8 @@ def rejection(lab: Lab, name: str, container: dict[str, Any]) -> str:
     return why
 
 
-def list_warnings(lab: Lab, name: str, container: dict[str, Any]) -> str:
-    spec = {"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": SHELL, **container}}}
+def list_warnings(lab: Lab, name: str, container: dict[str, Any], labels: dict[str, str]) -> str:
+    spec = {"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": SHELL, **container}}}
     _, answer = lab[1].call_api("POST", "/services/create", spec)
     gone(lab, name)
     return "\n".join(answer["Warnings"])
@@ -408,7 +408,8 @@ def test_what_this_engine_is_too_old_for(lab: Lab) -> None:
         text = refused(lab, "service", "create", "-d", *BRIEF, f"{flag}={given}", SHELL)
         assert f'"{flag}" requires API version' in text
     check = {"Healthcheck": {"Test": ["CMD", "true"], "StartInterval": SECOND}}
-    assert "start interval has no effect" in list_warnings(lab, "old1", check)
+    without_early_checks = {"swarm-agent.health.start-timeout": "0"}
+    assert "start interval has no effect" in list_warnings(lab, "old1", check, without_early_checks)
     volume = {"Type": "volume", "Source": "vol", "Target": "/v", "VolumeOptions": {"Subpath": "a"}}
     assert "engine too old for the task's mounts" in rejection(lab, "old2", {"Mounts": [volume]})
 

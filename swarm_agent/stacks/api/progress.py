@@ -11,7 +11,7 @@ from swarm_agent.core.api import views
 from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control import route_errors
-from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control.orchestrator import dependencies, upgrades
 from swarm_agent.core.control.orchestrator.restart import has_failed
 from swarm_agent.core.control.revisions import up_to_date
 from swarm_agent.core.control.scheduler.start_order import choose_settings
@@ -136,6 +136,8 @@ def describe_results(deployment: Deployment) -> list[Json]:
 async def describe_outcome(backend: Reader, request: Request, outcome: ChangeOutcome) -> Json:
     task = outcome.task
     wants_log = outcome.state != "pending" or request.query.get("log") == "1"
+    store, names = backend.store, outcome.services if outcome.state == "pending" else ()
+    awaited = (service for name in names for service in store.services.by("name", name.lower()))
     return {
         "State": outcome.state,
         "Reason": outcome.reason,
@@ -145,6 +147,7 @@ async def describe_outcome(backend: Reader, request: Request, outcome: ChangeOut
         "Cause": outcome.cause,
         "Route": outcome.route,
         "Results": [],
+        "Upgrading": any(upgrades.has_open_upgrade(store, service, backend.now()) for service in awaited),
         "TaskID": task.id if task is not None else "",
         "Log": await describe_log(backend, task) if wants_log and task and task.status.container else None,
     }

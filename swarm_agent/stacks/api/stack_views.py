@@ -146,6 +146,9 @@ class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
     cause: str  # the code of a failure
     route: str  # the URL whose requests fail
     results: list[ServiceResultView]  # of a deployment, from feature level 12
+    upgrading: (
+        bool  # a new task may be upgrading its data; a client's default timeout does not count that time
+    )
 
 
 class ProgressView(ApiAnswer, frozen=True, kw_only=True):

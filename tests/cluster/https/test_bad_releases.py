@@ -1,4 +1,4 @@
-"""Bad releases behind a real proxy, with the recommended defaults and with Docker's."""
+"""Bad releases behind a real proxy."""
 
 import collections
 import json
@@ -26,20 +26,20 @@ class Shop:
         self._client = threading.Thread(target=self._browse)
         self.statuses = collections.Counter()
 
-    def deploy(self, defaults, *options, labels=(), **service):
+    def deploy(self, *options, labels=(), **service):
         labels = {"http.hosts": self._host, "http.port": "8000", **dict(labels)}
         settings = {
             "labels": {f"swarm-agent.{key}": value for key, value in labels.items()},
             "placement": {"constraints": [f"node.id == {self._lab.node_id(2)}"]},
         }
         web = {"image": WEB, "command": "/web 8000 0", "deploy": settings, **service}
-        project = {"x-swarm-defaults": defaults, "services": {"web": web}, "volumes": {"data": {}}}
+        project = {"services": {"web": web}, "volumes": {"data": {}}}
         self._file.write_text(json.dumps(project))
         words = "stack", "deploy", "-c", str(self._file), "--resolve-image=never", *options, self._name
         return self._lab[1].run_ctl(*words)
 
-    def start(self, defaults, **service):
-        done = self.deploy(defaults, **service)
+    def start(self, **service):
+        done = self.deploy(**service)
         assert done.returncode == 0, done
         self.wait_until_served()
         self._client.start()
@@ -84,20 +84,20 @@ def shop(lab, tmp_path, request):
 
 
 def test_bad_release_costs_no_request(shop):
-    shop.start("recommended")
-    done = shop.deploy("recommended", command="/web 0 0")
+    shop.start()
+    done = shop.deploy(command="/web 0 0")
     assert (done.returncode, "non-zero exit (3)" in done.stderr) == (2, True), done
-    done = shop.deploy("recommended", labels={"update.progress-deadline": "30s"}, environment={"FAILS": "/"})
+    done = shop.deploy(labels={"update.progress-deadline": "30s"}, environment={"FAILS": "/"})
     assert (done.returncode, "GET / gets status 500" in done.stderr) == (2, True), done
-    done = shop.deploy("recommended", environment={"RELEASE": "2"})
+    done = shop.deploy(environment={"RELEASE": "2"})
     assert done.returncode == 0, done
     assert set(shop.statuses) == {"200"}
 
 
 def test_stateful_release_that_fails_is_rolled_back(shop):
     stateful = {"volumes": ["data:/data"], "labels": {"update.progress-deadline": "30s"}}
-    shop.start("recommended", **stateful)
-    done = shop.deploy("recommended", ROLLBACK, environment={"FAILS": "/"}, **stateful)
+    shop.start(**stateful)
+    done = shop.deploy(ROLLBACK, environment={"FAILS": "/"}, **stateful)
     assert (done.returncode, "GET / gets status 500" in done.stderr) == (3, True), done
     shop.wait_until_served()
     assert "500" not in shop.statuses
@@ -106,20 +106,20 @@ def test_stateful_release_that_fails_is_rolled_back(shop):
 def test_requests_that_fail_decide_the_deployment(shop):
     """The first page works, so only the clients' requests show the fault."""
     cause, broken = "requests to https://requests.internal failed", {"environment": {"FAILS": "/cart"}}
-    shop.start("docker")
-    for defaults, options, code in (("docker", [ROLLBACK], 3), ("docker", [], 0), ("recommended", [], 2)):
-        done = shop.deploy(defaults, *options, **broken)
+    shop.start()
+    for labels, options, code in (({}, [ROLLBACK], 3), ({"update.route-errors": "warn"}, [], 0), ({}, [], 2)):
+        done = shop.deploy(*options, labels=labels, **broken)
         assert (done.returncode, cause in done.stderr) == (code, True), done
         assert cause in "".join(shop.read_history().splitlines()[-2:])
         if code != 3:
-            assert shop.deploy(defaults).returncode == 0
+            assert shop.deploy().returncode == 0
         served = shop.statuses["200"]
         until(lambda: shop.statuses["200"] > served + 5, "requests to the good release", 60)  # noqa: B023
 
 
 def test_dying_release_is_rolled_back(shop, lab):
-    shop.start("recommended")
-    done = shop.deploy("recommended", ROLLBACK, environment={"DIES": "/cart"})
+    shop.start()
+    done = shop.deploy(ROLLBACK, environment={"DIES": "/cart"})
     assert (done.returncode, "requests to https://dying.internal failed" in done.stderr) == (3, True), done
     shop.wait_until_served()
     errors = lab[1].ctl("route", "logs", "--errors", "dying.internal")

@@ -100,3 +100,12 @@ def test_service_without_replicas_is_not_reported_for_its_earlier_tasks(project)
     assert (list_exited(project.run("doctor").err), project.list_findings()) == ([], [])
     project.up({name: {"image": "web:1", "scale": 0} for name in services}, **RECOMMENDED)
     project.succeed("scale worker=1 web=1")
+
+
+@pytest.mark.parametrize(("options", "code"), [("", 0), ("--timeout 60", 4)])
+def test_only_the_default_timeout_waits_for_an_upgrade_of_data(project, options, code):
+    project.cluster["m1"].engine.registry["upgrade:1"] = Program(listens_after_s=630)
+    app = {"volumes": ["data:/data"], "deploy": {"labels": ROUTE}}
+    project.up({"app": {"image": "web:1", **app}}, volumes={"data": {}})
+    project.write({"app": {"image": "upgrade:1", **app}}, volumes={"data": {}})
+    assert project.run(f"{DEPLOY} {options}").code == code

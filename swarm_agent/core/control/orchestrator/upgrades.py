@@ -42,6 +42,12 @@ def get_upgrade_deadline(task: Task) -> int:
     return max(task.created_at, task.start_after) + UPGRADE_DEADLINE
 
 
+def has_open_upgrade(view: View, service: Service, now: int) -> bool:
+    """Return whether a task of the service is within its time to upgrade the data."""
+    tasks = view.tasks.by("service", service.id)
+    return any(is_upgrading(task) and now < get_upgrade_deadline(task) for task in tasks)
+
+
 def find_stack_upgrade(view: View, service: Service, now: int) -> int:
     """Return until when another service of the stack was upgrading, at most ``now``; 0 if none was."""
     stack = service.spec.labels.get(STACK_LABEL)

@@ -189,7 +189,7 @@ class StackModule:
 
     def resumed(self) -> Json:
         """An earlier run has made the change, and this one goes on waiting."""
-        if set(self.params["resume"]) - {"deployment", "change", "log", "retry"} != {"changed"}:
+        if set(self.params["resume"]) - {"deployment", "change", "log", "retry", "upgrading"} != {"changed"}:
             raise Invalid("resume", "must be a value that an earlier run of this module has returned")
         result = {"changed": False, "changes": []}
         # Before 2.22, ansible-core has masked the parts of these names that equal a secret.
@@ -391,7 +391,9 @@ class StackModule:
             progress = _change.format_progress(
                 [service for service in own if service["State"] != "converged"]
             )
-            resume = dict(build_resume(changed, deployment, change), log=log)
+            resume = dict(
+                build_resume(changed, deployment, change), log=log, upgrading=bool(outcome.get("Upgrading"))
+            )
             self.time_out(result, progress or "its new tasks are being monitored", resume, log)
         self.warn(
             [

@@ -234,7 +234,7 @@ options:
     version_added: 0.9.0
   wait_timeout:
     description:
-      - Timeout in seconds.
+      - Timeout in seconds. The default does not count the time in which a new image may be upgrading its data.
     type: int
     default: 600
   resume:

@@ -13,16 +13,19 @@ from ansible.utils.display import Display
 STEP_S = 10
 
 
-def in_steps(run, timeout, say, clock=time.monotonic):
+def in_steps(run, timeout, say, clock=time.monotonic, extends=False):
     """The result of a module that is run again and again until it awaits nothing more, or ``timeout`` seconds are over.
 
     ``run(seconds, before)`` runs it, for so long at most; ``before``: the result of the run before this one, or None. ``say(text)`` is called whenever
-    something else is awaited.
+    something else is awaited. With ``extends``, a run that ends during an upgrade of data does not count.
     """
     deadline = clock() + timeout
     first, told, done = None, None, None
     while True:
-        done = run(max(0, min(STEP_S, math.ceil(deadline - clock()))), done)
+        began = clock()
+        done = run(max(0, min(STEP_S, math.ceil(deadline - began))), done)
+        if extends and (done.get("resume") or {}).get("upgrading"):
+            deadline += clock() - began
         first = first or done
         awaited = done.get("awaited")
         if not awaited or clock() >= deadline:
@@ -60,7 +63,7 @@ class Stepwise(normal.ActionModule):
         if wrap_async or not self.waits(arguments):
             return run()
         host = task_vars["inventory_hostname"]
-        return in_steps(run, timeout, lambda awaited: Display().display("waiting: [%s] until %s" % (host, awaited)))
+        return in_steps(run, timeout, lambda awaited: Display().display("waiting: [%s] until %s" % (host, awaited)), extends="wait_timeout" not in arguments)
 
 
 def switch(arguments, name, default):

@@ -10,9 +10,6 @@ web_image: "{{ image_registry }}/nginx:1"
 db_image: "{{ image_registry }}/postgres:15"
 db_password: "{{ vault_db_password | default(undef('create the vault of this environment: see README.md')) }}"
 
-# Tasks wait for their data, and logs rotate.
-swarm_defaults: recommended
-
 # Remove whatever is deleted from the lists below. Volumes always stay.
 swarm_prune_workloads: true
 

@@ -3,7 +3,6 @@
 # Set swarm_agent_metrics_addr: 0.0.0.0:9323 for all hosts, then run: swarmctl stack deploy
 # IMAGE_PREFIX selects a registry other than Docker Hub.
 name: monitoring
-x-swarm-defaults: recommended
 
 services:
   prometheus:

@@ -1,6 +1,5 @@
 ---
 # The project of docs/getting-started.md. IMAGE_PREFIX selects a registry other than Docker Hub.
-x-swarm-defaults: recommended
 
 x-app: &app
   build:
@@ -54,9 +53,6 @@ services:
       test: pg_isready -h 127.0.0.1 -U postgres
       interval: 5s
       start_period: 2m
-    deploy:
-      labels:
-        swarm-agent.volume-affinity: require
 
 volumes:
   data:

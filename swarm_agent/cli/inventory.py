@@ -85,6 +85,7 @@ def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool, workers:
         "ansible_pipelining=true",
         f"ansible_ssh_extra_args={_KEEP_ALIVE}",
         "swarm_agent_open_ports=true",
+        "# A Compose file means what it means to docker compose. For files of Docker Swarm, write docker.",
         "swarm_defaults=recommended",
     ]
     if lets_encrypt:

@@ -19,7 +19,6 @@ from swarm_agent.images import catalog
 from swarm_agent.images.api import image_writes
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.planning import standbys, update_forecast
-from swarm_agent.stacks.recommended import defaulted
 from swarm_agent.takeover import guard as takeover_guard
 
 ADMISSION = Admission(
@@ -41,7 +40,6 @@ ADMISSION = Admission(
     ),
     secret_uses=(backups.uses_secret, route_secrets.uses_secret),
     probes=(check_new_servers,),
-    defaults=(defaulted,),
     amendments=(record_predecessors,),
     policies=(stack_policies,),
     surveys=(SharedDataCheck,),

@@ -1,9 +1,11 @@
-"""The modules apply the recommended defaults, and a second run changes nothing, in a simulated swarm."""
+"""The modules write no default into a spec, and a second run changes nothing, in a simulated swarm."""
 
 import re
 
 import pytest
 
+from swarm_agent.core.control.scheduler.start_order import choose_order
+from swarm_agent.core.objects import features
 from tests.ansible import test_outcomes
 from tests.ansible.test_workloads import Lists, service, stack
 from tests.lib.fake_engine import Program
@@ -11,8 +13,7 @@ from tests.lib.sim_images import MadeImage, make_layer, push
 from tests.sim.stacks.test_sim_outcomes import ROUTE
 
 DATA = [{"type": "volume", "source": "data", "target": "/data"}]
-FILLED = {"defaults": "recommended", "logs": "rotate", "volume-affinity": "require"}
-IN_STACK = {**FILLED, "names": "compose", "health.start-timeout": "5m", "restart": "until-finished"}
+IN_STACK = {"defaults": "recommended", "names": "compose", "restart": "until-finished"}
 
 started = test_outcomes.swarm
 
@@ -20,7 +21,11 @@ started = test_outcomes.swarm
 @pytest.fixture
 def swarm(started):
     store = started.cluster.store
-    started.sim.run(started.cluster.until("level 11", lambda: "" if store.feature_level >= 11 else "lower"))
+    started.sim.run(
+        started.cluster.until(
+            "the level", lambda: "" if store.feature_level >= features.LEVEL_15 else "lower"
+        )
+    )
     assert started.run("swarm_settings", defaults="recommended")["changed"]
     return started
 
@@ -31,9 +36,7 @@ def list_labels(swarm, name="web"):
 
 
 def list_orders(swarm):
-    spec = swarm.cluster.service("web").spec
-    configs = spec.update_config, spec.rollback_config
-    return [(config and config.order) or "stop-first" for config in configs]
+    return [choose_order(swarm.cluster.service("web"), back=back) for back in (False, True)]
 
 
 def declare_twice(swarm, image, **options):
@@ -58,27 +61,22 @@ def test_setting_is_idempotent(swarm, options):
 
 
 @pytest.mark.parametrize("options", [{}, {"labels": {"team": "a"}}, {"exclusive": True}])
-def test_new_service_gets_the_defaults_and_keeps_them(swarm, options):
+def test_setting_changes_no_service(swarm, options):
     assert swarm.declare("web:1", mounts=DATA, check=True, **options)["changed"]
     declare_twice(swarm, "web:1", mounts=DATA, **options)
-    assert list_labels(swarm) == FILLED
+    assert list_labels(swarm) == {}
     swarm.run("swarm_settings", defaults="docker")
-    assert declare_twice(swarm, "web:2", mounts=DATA, **options)["reset"] == []
-    assert list_labels(swarm) == FILLED
+    assert not swarm.declare("web:1", mounts=DATA, **options)["changed"]
 
 
 @pytest.mark.parametrize("exclusive", [False, True])
-def test_service_of_the_docker_api_is_switched_only_by_its_label(swarm, exclusive):
-    swarm.sim.run(swarm.cluster.create("web"))
+def test_label_of_the_choice_adds_nothing(swarm, exclusive):
     declare_twice(swarm, "web:1", mounts=DATA, exclusive=exclusive)
-    assert list_labels(swarm) == {}
     task = swarm.cluster.running("web")[0].id
-    for choice, labels in (("recommended", FILLED), ("docker", {"volume-affinity": "require"})):
-        declare_twice(
-            swarm, "web:1", mounts=DATA, exclusive=exclusive, labels={"swarm-agent.defaults": choice}
-        )
-        assert list_labels(swarm) == {**labels, "defaults": choice}
-        assert swarm.cluster.running("web")[0].id == task
+    for choice in ("recommended", "docker"):
+        labels = {"swarm-agent.defaults": choice}
+        declare_twice(swarm, "web:1", mounts=DATA, exclusive=exclusive, labels=labels)
+        assert (list_labels(swarm), swarm.cluster.running("web")[0].id) == ({"defaults": choice}, task)
 
 
 @pytest.mark.parametrize("exclusive", [False, True])
@@ -88,8 +86,7 @@ def test_service_of_the_docker_api_is_switched_only_by_its_label(swarm, exclusiv
 def test_start_first_ends_with_a_writable_mount(swarm, exclusive, policy):
     image, options = upload(swarm), {"labels": ROUTE, "exclusive": exclusive, **policy}
     declare_twice(swarm, image, **options)
-    assert list_orders(swarm) == ["start-first", "start-first" if policy else "stop-first"]
-    assert swarm.cluster.service("web").spec.update_config.parallelism == 1
+    assert list_orders(swarm) == ["start-first", "start-first"]
     declare_twice(swarm, image, mounts=DATA, **options)
     assert list_orders(swarm) == ["stop-first", "stop-first"]
     declare_twice(swarm, image, mounts=[], **options)
@@ -106,8 +103,6 @@ def test_partial_update_keeps_a_stated_order(swarm, order):
 
 @pytest.mark.parametrize(("options", "writers"), [({}, 1), ({"update_config": {"order": "start-first"}}, 2)])
 def test_only_a_stated_order_survives_a_volume_from_docker(swarm, options, writers):
-    store = swarm.cluster.store
-    swarm.sim.run(swarm.cluster.until("level 12", lambda: "" if store.feature_level >= 12 else "lower"))
     declare_twice(swarm, upload(swarm), labels=ROUTE, **options)
 
     def update(**fields):
@@ -117,8 +112,7 @@ def test_only_a_stated_order_survives_a_volume_from_docker(swarm, options, write
         query = f"version={found['Version']['Index']}"
         return swarm.sim.run(swarm.cluster.api("POST", "/services/web/update", found["Spec"], query))
 
-    warnings = update(Mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}])["Warnings"] or ()
-    assert any("start-first was only a default" in text for text in warnings) == (writers == 1)
+    update(Mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}])
     swarm.sleep(30)
     update(Env=["A=1"])
     counts = []
@@ -128,7 +122,7 @@ def test_only_a_stated_order_survives_a_volume_from_docker(swarm, options, write
     assert max(counts) == writers
 
 
-def test_stack_gets_the_defaults(swarm):
+def test_stack_gets_the_meaning_of_compose(swarm):
     compose = {"services": {"db": {"image": "web:1", "volumes": ["data:/data"]}}, "volumes": {"data": {}}}
     results = [swarm.run("swarm_stack", name="shop", compose=[compose], resolve_image="never") for _ in "12"]
     assert [result["changed"] for result in results] == [True, False]
@@ -146,10 +140,10 @@ def test_missing_external_volume_fails_only_a_real_run(swarm):
     assert "no node has the external volume old" in swarm.run("swarm_stack", **options)["msg"]
 
 
-def test_lists_get_the_defaults_and_converge(swarm):
+def test_setting_changes_only_the_stacks_of_the_lists(swarm):
     stacks = [stack({"db": {"image": "web:1", "volumes": ["data:/data"]}}, volumes={"data": {}})]
     Lists(swarm).converge(services=[service(mounts=DATA)], stacks=stacks)
-    assert [list_labels(swarm, name) for name in ("web", "shop_db")] == [FILLED, IN_STACK]
+    assert [list_labels(swarm, name) for name in ("web", "shop_db")] == [{}, IN_STACK]
 
 
 def test_lists_refuse_a_missing_external_volume_before_any_change(swarm):
@@ -163,13 +157,13 @@ def test_lists_refuse_a_missing_external_volume_before_any_change(swarm):
 def test_volume_of_an_image_is_kept(swarm, options):
     engine = swarm.cluster["m1"].engine
     engine.registry = {**engine.registry, "db:1": Program(config={"Volumes": {"/uploads": {}}})}
-    swarm.declare("later:1", wait=False, **options)
-    assert list_labels(swarm)["unread-image"] == "later:1"
-    for labels in ({}, {"labels": {"swarm-agent.defaults": "docker"}}):
-        declare_twice(swarm, "db:1", **options, **labels)
-        mount = swarm.cluster.service("web").spec.task_template.container_spec.mounts[-1]
-        assert (mount.target, mount.source[:12]) == ("/uploads", "web_uploads-")
-        assert "unread-image" not in list_labels(swarm)
+    for env in ({}, {"RELEASE": "2"}):
+        declare_twice(swarm, "db:1", env=env, **options)
+        (container,) = engine.running()
+        assert [one["Source"][:12] for one in container.mounts if one["Target"] == "/uploads"] == [
+            "web_uploads-"
+        ]
+    assert (len(list_volumes(swarm)), list_labels(swarm)) == (1, {})
 
 
 @pytest.fixture

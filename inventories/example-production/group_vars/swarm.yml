@@ -3,7 +3,6 @@ ansible_user: admin
 ansible_become: true
 
 # All variables are optional; docs/reference/variables.md lists them.
-swarm_defaults: recommended
 swarm_engine_settings:
   log-driver: local
 

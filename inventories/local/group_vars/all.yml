@@ -1,6 +1,4 @@
 ---
-swarm_defaults: recommended
-
 # The demo's sample. Change it, and run ./run demo again.
 swarm_prune_workloads: true
 swarm_services:

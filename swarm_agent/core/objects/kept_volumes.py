@@ -207,23 +207,8 @@ def shares_local_data(spec: ServiceSpec) -> bool:
     return common == names and not (placement and placement.preferences)
 
 
-def keep_waiting(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
-    """Keep ``require`` through scaling and a switch back, or a waiting task would start without its data.
-
-    The label of the defaults stays too, so that the next deployment does the same.
-    """
-    was_waiting = DEFAULTS in stored.labels and stored.labels.get(AFFINITY) == "require"
-    if not was_waiting or AFFINITY in spec.labels or defaults.is_global(spec) or not list_local_data(spec):
-        return spec
-    return replace(spec, labels={DEFAULTS: "docker", **spec.labels, AFFINITY: "require"})
-
-
 def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
     """Return the spec for a rollback. One from before a switch would start on empty volumes."""
-    return keep_waiting(_carry_mounts(earlier, present), present)
-
-
-def _carry_mounts(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
     if earlier.labels.get(DEFAULTS) == "recommended" or list_kept(earlier.name, earlier.task_template):
         return earlier
     covered = list_covered(earlier.task_template)
@@ -232,10 +217,7 @@ def _carry_mounts(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
         for path, one in list_kept(present.name, present.task_template).items()
         if path not in covered
     }
-    if not kept:
-        return earlier
-    affinity = {AFFINITY: present.labels.get(AFFINITY, "require")}
-    return add_kept(replace(earlier, labels=affinity | earlier.labels), kept)
+    return add_kept(earlier, kept) if kept else earlier
 
 
 def list_warnings(before: ServiceSpec | None, after: ServiceSpec) -> list[str]:

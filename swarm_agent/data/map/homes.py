@@ -2,7 +2,7 @@
 
 The data of a stack belongs on one node, its *home*, so that the loss of any other node does not stop it.
 Nothing is stored: the home is where the data is. Its *members* are the stack's services that have data and
-the recommended defaults. A service without a stack has the members with which it shares a network. Replicas
+the meaning of Compose. A service without a stack has the members with which it shares a network. Replicas
 with volumes of their own are no members.
 """
 
@@ -17,13 +17,21 @@ from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.scheduler.feasibility import local_volumes, options_of
 from swarm_agent.core.control.tasks import at_work, group_by_slot
 from swarm_agent.core.objects import features
-from swarm_agent.core.objects.kept_volumes import list_local_data, shares_local_data
+from swarm_agent.core.objects.kept_volumes import (
+    complete_spec,
+    list_local_data,
+    list_local_mounts,
+    shares_local_data,
+)
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
+from swarm_agent.core.objects.labels.options import DATA_PLACEMENT
+from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
+from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.project_files import DATA_INFIX
-from swarm_agent.core.objects.spec.specs import STACK_LABEL
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, Reservations, ServiceSpec
 from swarm_agent.core.objects.stored.path_records import HostPath
-from swarm_agent.core.objects.stored.records import Revision, Service, VolumeCopy
+from swarm_agent.core.objects.stored.records import Node, Revision, Service, VolumeCopy
 from swarm_agent.core.objects.volumes import (
     is_data_path,
     is_directory,
@@ -57,13 +65,46 @@ class WrittenHostPath(NamedTuple):
 
 
 def is_member(view: View, service: Service) -> bool:
-    wanted = options_of(service)
-    default = "together" if wanted.defaults == "recommended" else "spread"
-    return (wanted.data_placement or default) == "together" and has_common_data(view, service)
+    return wants_one_node(service.spec) and has_common_data(view, service)
+
+
+def wants_one_node(spec: ServiceSpec) -> bool:
+    stated = spec.labels.get(DATA_PLACEMENT)
+    return stated == "together" if stated else is_recommended(spec)
+
+
+def shares_one_copy(spec: ServiceSpec) -> bool:
+    """Return whether a service's replicas belong on one node, to share its volumes as under Compose."""
+    placement = spec.task_template.placement
+    is_limited = not defaults.is_replicated(spec) or (placement and placement.max_replicas)
+    return not is_limited and wants_one_node(spec) and shares_local_data(spec)
+
+
+def suits_all_replicas(spec: ServiceSpec, node: Node) -> bool:
+    """Return whether a node could run them all. Other tasks do not count, so the moment does not matter."""
+    resources, replicas = spec.task_template.resources, defaults.replicas(spec)
+    reserved = (resources and resources.reservations) or Reservations()
+    return (
+        node_matches(defaults.constraints(spec.task_template), node)
+        and replicas * (reserved.nano_cpus or 0) <= node.description.nano_cpus
+        and replicas * (reserved.memory_bytes or 0) <= node.description.memory_bytes
+        and not reserved.generic_resources
+    )
+
+
+def is_scattered(view: View, spec: ServiceSpec) -> bool:
+    """Return whether several nodes have the replicas' volumes, or no single node can run all on them."""
+    if defaults.replicas(spec) <= 1 or not shares_one_copy(spec):
+        return False
+    if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
+        return True
+    names = {mount.source for mount in list_local_mounts(spec)}  # read-only ones bind too
+    holders = [node for node in view.nodes.all() if not names.isdisjoint(node.description.volumes)]
+    return len(holders) > 1 or not any(suits_all_replicas(spec, one) for one in holders or view.nodes.all())
 
 
 def has_data(view: View, service: Service) -> bool:
-    return bool(list_local_data(service.spec) or _list_paths(view, service))
+    return bool(list_local_data(complete_spec(service)) or _list_paths(view, service))
 
 
 def has_common_data(view: View, service: Service) -> bool:

@@ -6,6 +6,8 @@ The first rule that applies decides:
 2. The task's slot has a claim: it uses that copy.
 3. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
    So do the replicas in a ``swarmctl`` stack that read a volume's only copy.
+4. A new replica of a service with the meaning of Compose follows the other replicas, if they use one copy.
+   The first ones follow other services' claims, if that node is large enough for all of them.
 
 Besides operations and ``swarmctl volume use``, only these events change the owner, in this order:
 
@@ -26,7 +28,7 @@ from swarm_agent.core.objects.stored.records import Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy, is_directory
 from swarm_agent.core.store import PendingView, View
-from swarm_agent.data.map import claims, data_map, managed, other_copies
+from swarm_agent.data.map import claims, data_map, homes, managed, other_copies
 from swarm_agent.data.map.data_map import PlaceEvidence
 
 
@@ -73,11 +75,13 @@ def list_agreed(view: View, task: Task) -> list[VolumeClaim]:
 
 def list_inherited(view: View, service: Service, task: Task) -> list[VolumeClaim]:
     """Return the claims that a slot without its own follows. It may be a renamed service, or a backup job."""
-    found = (
-        list_agreed(view, task) if slot_volumes.has_one_slot(service) or _reads_only_copy(view, task) else []
-    )
+    follows = slot_volumes.has_one_slot(service) or _reads_only_copy(view, task)
+    found = list_agreed(view, task) if follows or homes.shares_one_copy(service.spec) else []
     node = view.nodes.get(found[0].current.node_id) if found and not found[0].current.deleted else None
-    return found if node and node_matches(defaults.constraints(service.spec.task_template), node) else []
+    if node is None or not node_matches(defaults.constraints(service.spec.task_template), node):
+        return []
+    has_replica = any(claim.service == service.spec.name for claim in found)
+    return found if follows or has_replica or homes.suits_all_replicas(service.spec, node) else []
 
 
 def _reads_only_copy(view: View, task: Task) -> bool:

@@ -7,22 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from msgspec.structs import replace
-
 from swarm_agent.core.api.leader.service_rows import with_known_digest
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.references import dealt_with
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.kept_volumes import UNREAD_IMAGE
 from swarm_agent.core.objects.spec import contents
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.core.objects.stored.records import Config, Secret, Service
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.control import stack_labels
 from swarm_agent.data.failover import stack_standbys
-from swarm_agent.stacks.api.recommended_defaults import fill_held
 from swarm_agent.stacks.api.stack_draft import find_named, with_ids
 from swarm_agent.stacks.deployments.history import with_network_names
 from swarm_agent.stacks.deployments.restoration import specs_differ
@@ -34,7 +30,7 @@ def describe_held(view: View, name: str, files: StackSpec, only: Collection[str]
     if not only:
         return {}
     try:
-        stack = stack_standbys.fill_labels(name, stack_labels.fill_labels(fill_held(view, name, files, only)))
+        stack = stack_standbys.fill_labels(name, stack_labels.fill_labels(files))
         return {"HeldChanges": dict(sorted(_list_changes(view, name, stack, only)))}
     except UserError:  # a fault in what is held back must not fail this deployment
         return {}
@@ -56,12 +52,8 @@ def _list_changes(
 
 
 def _has_other_spec(view: View, service: Service, spec: ServiceSpec) -> bool:
-    def normalise(one: ServiceSpec) -> ServiceSpec:
-        labels = {key: value for key, value in one.labels.items() if key != UNREAD_IMAGE}
-        return with_network_names(view, replace(one, labels=labels))
-
     spec = keep_stored_spelling(with_ids(view, with_known_digest(spec, service.spec)[0]), service.spec)
-    return specs_differ(normalise(service.spec), normalise(spec))
+    return specs_differ(with_network_names(view, service.spec), with_network_names(view, spec))
 
 
 def _has_other_contents(view: View, name: str, service: Service, stack: StackSpec) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.core.api.routes import LOGIN, LOGS, REPLACE, STREAM
+from swarm_agent.core.api.routes import LOGS, REPLACE, STREAM
 from swarm_agent.core.api.routing import ADMIN, DEPLOYER, LEADER, MANAGER, NODE, VIEWER, ManagerModule, route
 from swarm_agent.core.objects.spec import specs
 
@@ -14,7 +14,7 @@ plans = ManagerModule("stacks.api.plans")
 progress = ManagerModule("stacks.api.progress")
 recovery_writes = ManagerModule("stacks.api.recovery_writes")
 service_control = ManagerModule("stacks.api.service_control.requests")
-service_defaults = ManagerModule("stacks.api.service_defaults")
+filled_services = ManagerModule("stacks.api.filled_services")
 services_plan = ManagerModule("stacks.api.services_plan")
 stack_views = ManagerModule("stacks.api.stack_views")
 stack_volumes = ManagerModule("stacks.api.service_control.stack_volumes")
@@ -39,10 +39,9 @@ ROUTES = (
     route(MANAGER, VIEWER, "GET /swarm-agent/progress", progress.of_services,
           "Get the convergence progress of services", [stack_views.ProgressView],
           query=("services", "revision", "run", "log")),
-    route(MANAGER, DEPLOYER, "POST /swarm-agent/service-defaults", service_defaults.fill,
-          "Fill the recommended defaults into a service's spec", specs.ServiceSpec,
-          takes=specs.ServiceSpec, query=("partial",),
-          headers=LOGIN),
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/service-defaults", filled_services.complete_service,
+          "Add the defaults that 0.12 or earlier stored in a service to its new spec", specs.ServiceSpec,
+          takes=specs.ServiceSpec, query=("partial",)),
     route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
           "Convert Compose files to a stack spec", stack_views.ComposeReadView,
           takes=compose_inputs.ComposeRequest,

@@ -14,9 +14,10 @@ from swarm_agent.core.api.leader import network_writes, registry_auth, service_r
 from swarm_agent.core.api.leader.secret_writes import version_of
 from swarm_agent.core.api.leader.writes import check_policies, get_author
 from swarm_agent.core.api.resolve import content_of
-from swarm_agent.core.control import private_ports
+from swarm_agent.core.control import kept_paths, private_ports
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
+from swarm_agent.core.control.filled_values import list_filled
 from swarm_agent.core.control.orchestrator import dependencies
 from swarm_agent.core.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.core.control.replica_count import keep_live_count
@@ -77,7 +78,6 @@ from swarm_agent.stacks.deployments.restoration import RestoredService, StackRes
 from swarm_agent.stacks.deployments.service_state import has_rolled_itself_back
 from swarm_agent.stacks.planning import change_details, databases, selection, stack_warnings, standbys
 from swarm_agent.stacks.planning.second_writers import check_second_writers
-from swarm_agent.stacks.recommended.defaulted import list_defaults
 from swarm_agent.stacks.recommended.successors import check_successors
 from swarm_agent.status import labels
 
@@ -98,9 +98,17 @@ class StackDraft:
     """The store as it would be after one call of ``deploy`` or ``restore``, and what is different.
 
     ``before``: the stack's services before the change, if a part of it has been written already.
+    ``image_paths``: the ``VOLUME`` paths of services' images, by service name.
     """
 
-    def __init__(self, backend: Leader, name: str, before: history.States | None = None) -> None:
+    def __init__(
+        self,
+        backend: Leader,
+        name: str,
+        before: history.States | None = None,
+        image_paths: Mapping[str | None, Iterable[str]] | None = None,
+    ) -> None:
+        self._image_paths = image_paths or {}
         self._backend = backend
         self._name = name
         self.before = history.capture(backend.store, name) if before is None else before
@@ -153,7 +161,7 @@ class StackDraft:
                 given.append(self._deploy_service(one, command, awaited, after_rollback=after_rollback))
         self.warnings += stack_warnings.list_unmet(self.view, spec)
         self.warnings += stack_warnings.list_traefik_hints(store, spec)
-        self.warnings += databases.list_warnings(self.view, spec) + databases.list_renamed_brokers(spec)
+        self.warnings += databases.list_renamed_brokers(spec)
         self.warnings += unsaved_data.list_stack_warnings(self.view, list_services(self.view, self._name))
         for service, _ in self.services:
             self._backend.admission.check(self.view, DeclaredService(store.services.get(service.id), service))
@@ -533,6 +541,7 @@ class StackDraft:
             service, revision = service_rows.created(
                 backend, view, backend.new_id(), spec, auth, versions=versions
             )
+            service = kept_paths.record(view, service, self._image_paths.get(spec.name, ()))
             self._note("create", "service", spec.name, ID=service.id)
         else:
             force = there.spec.task_template.force_update
@@ -550,7 +559,7 @@ class StackDraft:
                 if registry_auth.is_new(auth, there):
                     there = msgspec.structs.replace(there, registry_auth=auth)
                     self._note("update", "credentials", spec.name)
-                if list_defaults(service.spec) != list_defaults(there.spec):  # a default is now stated
+                if list_filled(service.spec) != list_filled(there.spec):  # a default is now stated
                     recorded = msgspec.structs.replace(there.spec, defaulted=service.spec.defaulted)
                     there = msgspec.structs.replace(there, spec=recorded)
                 view.put(

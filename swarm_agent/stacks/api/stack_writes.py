@@ -32,11 +32,12 @@ from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.data.backups.control import coverage, stack_labels
 from swarm_agent.data.failover import stack_standbys, standby_needs
 from swarm_agent.images import catalog
+from swarm_agent.stacks.api.filled_services import complete_stack
 from swarm_agent.stacks.api.held_changes import describe_held
 from swarm_agent.stacks.api.plans import MAX_TASKS, shown_step
-from swarm_agent.stacks.api.recommended_defaults import fill_stack
 from swarm_agent.stacks.api.service_images import hidden_files
 from swarm_agent.stacks.api.service_images.discards import list_discards
+from swarm_agent.stacks.api.service_images.image_paths import read_image_paths
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.api.stack_draft import StackDraft, find_named, list_of_stack
 from swarm_agent.stacks.planning import selection
@@ -52,7 +53,7 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
         names = (name.removeprefix(f"{command.name}_") for name in command.only)  # a short one is tried first
         only = selection.select_services(command.name, command.spec, names)
         command = msgspec.structs.replace(command, only=only)
-        spec = await fill_stack(backend, command)
+        spec = complete_stack(backend.store, command.spec)
         labelled = stack_standbys.fill_labels(command.name, stack_labels.fill_labels(spec))
         # The entries may name volumes of images, which are not read for held services.
         warnings = [] if only else stack_labels.list_unused(spec) + stack_standbys.list_unused(spec)
@@ -69,9 +70,10 @@ async def _apply(
     is_divided = size > MAX_CONTENTS and backend.store.feature_level < features.LEVEL_10
     done: list[Json] = []
     before = None
+    image_paths = await read_image_paths(backend, command)
 
     def prepare() -> StackDraft:
-        draft = StackDraft(backend, command.name, before)
+        draft = StackDraft(backend, command.name, before, image_paths)
         draft.warnings += warnings
         draft.deploy(command, done, held)
         draft.check(without_contents=is_divided)

@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
-import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.core.objects import kept_volumes
-from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.kept_volumes import list_local_mounts
-from swarm_agent.core.objects.labels.options import PREFIX, SOCKET_LABEL, options
+from swarm_agent.core.objects.labels.options import PREFIX, SOCKET_LABEL
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.socket_mounts import USUAL_SOCKETS, normalise_path
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.wording import join_names
+from swarm_agent.data.map.homes import shares_one_copy
 from swarm_agent.stacks.compose.fields import ComposeFields
 from swarm_agent.stacks.compose.sources import Remark
-from swarm_agent.stacks.recommended import table
 
 # The ends of the paths of fields that applications work without.
 _MINOR = (
@@ -63,10 +59,8 @@ def _drop_repeats(warnings: Iterable[Remark]) -> Iterable[Remark]:
 
 
 def add_advice(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> None:
-    """Note anonymous volumes and the Docker socket. Both mappings have the services' keys."""
+    """Note mounts of the Docker socket. Both mappings have the services' keys."""
     for key, spec in specs.items():
-        with contextlib.suppress(InvalidSpec):  # the validation reports an invalid label, with its line
-            _note_anonymous_volumes(services[key], key, spec)
         _note_docker_socket(services[key], spec)
 
 
@@ -74,13 +68,11 @@ def list_volume_notes(
     stack: str,
     specs: Iterable[ServiceSpec],
     fields: Mapping[str, ComposeFields],
-    warned: Container[str | None] = (),
     scattered: Container[str | None] = (),
 ) -> Iterator[Remark]:
     """Yield the advice on named volumes. Call it once relative folders have become volumes.
 
-    ``warned``: the services for which the deployment itself warns of an empty volume.
-    ``scattered``: those whose replicas the swarm cannot keep on one copy.
+    ``scattered``: the services whose replicas the swarm cannot keep on one copy.
     """
 
     def note(keys: list[str], text: str) -> Remark:
@@ -89,18 +81,14 @@ def list_volume_notes(
 
     free = {(one.name or "").removeprefix(f"{stack}_"): one for one in specs if not _has_placement(one)}
     users: dict[str, list[str]] = defaultdict(list)
-    unprotected, together = [], set()
     for key, spec in free.items():
-        stored = fields[f"service {spec.name}"].reading.sources.deployed.get(spec.name or "")
-        local = list_local_mounts(spec)
-        for name in {mount.source or "" for mount in local}:
+        for name in {mount.source or "" for mount in list_local_mounts(spec)}:
             users[name].append(key)
-        facts = table.ServiceFacts(stored, is_scattered=spec.name in scattered)
-        if _stays_together(spec, facts):
-            together.add(key)
-        needs_note = stored is None and spec.name not in warned
-        if needs_note and not all(mount.read_only for mount in local) and not _will_wait(spec, facts):
-            unprotected.append(key)
+    together = {
+        key
+        for key, spec in free.items()
+        if spec.name not in scattered and _stays_together(spec, fields[f"service {spec.name}"])
+    }
     for name, keys in sorted(users.items()):
         is_spread = not together.issuperset(keys) and all(defaults.replicas(free[key]) > 1 for key in keys)
         if "{{" not in name and is_spread:
@@ -110,49 +98,22 @@ def list_volume_notes(
                 f"files, pin {join_names(keys)} to one node with deploy.placement.constraints: "
                 "[node.hostname == HOST]",
             )
-    if unprotected:
-        yield note(
-            unprotected,
-            "if a node fails, its tasks start elsewhere with empty volumes. To wait for the data instead, "
-            f"set the label {PREFIX}volume-affinity to require in the deploy.labels of "
-            f"{join_names(unprotected)}",
-        )
 
 
-def _stays_together(spec: ServiceSpec, facts: table.ServiceFacts) -> bool:
+def _stays_together(spec: ServiceSpec, given: ComposeFields) -> bool:
     """Until the volume exists, a replica whose reservation does not fit starts on another node."""
     resources = spec.task_template.resources
     reserved = resources and resources.reservations
-    if facts.stored is None and reserved and (reserved.nano_cpus or reserved.memory_bytes):
+    is_new = spec.name not in given.reading.sources.deployed
+    if is_new and reserved and (reserved.nano_cpus or reserved.memory_bytes):
         return False
-    return not facts.is_scattered and table.starts_together(spec) and _will_wait(spec, facts)
-
-
-def _will_wait(spec: ServiceSpec, facts: table.ServiceFacts) -> bool:
-    return options(table.fill(spec, facts).labels).volume_affinity == "require"
+    return shares_one_copy(spec)
 
 
 def _has_placement(spec: ServiceSpec) -> bool:
     """Return whether the file already decides where the service's data is."""
     has_label = any(label.startswith((f"{PREFIX}volume", f"{PREFIX}standby-group")) for label in spec.labels)
     return has_label or bool(defaults.constraints(spec.task_template)) or not defaults.is_replicated(spec)
-
-
-def _note_anonymous_volumes(given: ComposeFields, key: str, spec: ServiceSpec) -> None:
-    """Note only new ones, because the plan of an update names the others."""
-    if given.reading.is_recommended or given.reading.keeps_volumes:
-        return
-    deployed = given.reading.sources.deployed.get(spec.name or "")
-    mounts = (deployed and defaults.container(deployed.task_template).mounts) or ()
-    known = {kept_volumes.normalize(mount.target) for mount in mounts}
-    for path in kept_volumes.list_unkept(spec.labels, spec.task_template):
-        if path not in known:
-            folder = posixpath.basename(path)
-            given.note(
-                "volumes",
-                f"{path} loses its data whenever the task is replaced. To keep the data, write "
-                f"{key}-{folder}:{path}, and declare {key}-{folder} in the top-level section volumes",
-            )
 
 
 def _note_docker_socket(given: ComposeFields, spec: ServiceSpec) -> None:

@@ -1,9 +1,10 @@
-"""What the recommended defaults take over from ``docker compose`` for a service's containers.
+"""What a file with the meaning of ``docker compose`` gives a service's containers.
 
 1. ``privileged`` and ``pid: host`` become labels, except in a restricted stack.
 2. A new service without ``restart:`` can finish (``labels.finishing``), unless it has a route, a port or a
    health check. If the file does not state its meaning, a service with a field that only a swarm reads was
    written for one, and keeps restarting.
+3. A service's name leads to its tasks before they are healthy.
 
 With either meaning, a name server at a service's fixed address is refused, because no task gets that address.
 
@@ -20,7 +21,7 @@ from msgspec.structs import replace
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.finishing import UNTIL_FINISHED
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
-from swarm_agent.core.objects.labels.options import DEFAULTS, PID, PRIVILEGED, RESTART
+from swarm_agent.core.objects.labels.options import DEFAULTS, NAMES, PID, PRIVILEGED, RESTART
 from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, RestartPolicy, ServiceSpec
@@ -56,7 +57,8 @@ def apply_conventions(
     applied = {}
     for key, spec in specs.items():
         given = services[key]
-        applied[key] = replace(spec, labels={**_grant_host_access(given, spec), **spec.labels})
+        names = {NAMES: "compose"} if given.reading.is_recommended and not defaults.is_job(spec) else {}
+        applied[key] = replace(spec, labels={**_grant_host_access(given, spec), **names, **spec.labels})
         if may_finish(spec) and "expose" not in given:
             applied[key] = _let_finish(given, applied[key])
     _note_finishing(services, specs, applied)
@@ -105,7 +107,7 @@ def _choose_value(given: ComposeFields, spec: ServiceSpec, access: _HostAccess) 
     if not value and given.reading.is_recommended:
         value = access.on if stored is None or is_recommended(stored) else access.off
     if not value:
-        given.ignore(**{access.field: f"{access.alternative}, or use the recommended defaults"})
+        given.ignore(**{access.field: f"{access.alternative}, or write x-swarm-defaults: recommended"})
     elif value == access.off:
         advice = f'write {access.label}: "{access.on}" in deploy.labels, which replaces its tasks'
         given.warn(access.field, f"the service already runs without it: {advice}")

@@ -15,8 +15,9 @@ from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.finishing import can_finish
-from swarm_agent.core.objects.labels.options import DEFAULTS, RESTART
+from swarm_agent.core.objects.labels.options import DEFAULTS, NAMES, RESTART
 from swarm_agent.core.objects.labels.recommended import RECOMMENDED, is_recommended
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import (
     IMAGE_LABEL,
     STACK_LABEL,
@@ -37,8 +38,8 @@ from swarm_agent.core.objects.spec.specs import (
 )
 from swarm_agent.stacks.compose import stack_defaults
 from swarm_agent.stacks.compose.conventions import may_finish
+from swarm_agent.stacks.compose.filled_specs import omit_filled
 from swarm_agent.stacks.compose.nodes import unquoted_value
-from swarm_agent.stacks.recommended.defaulted import remove_defaults
 
 _PREDEFINED = ("host", "none", "bridge")
 _RECURSIVE = {
@@ -51,7 +52,7 @@ _RECURSIVE = {
 def compose_file(stack: str, services: Iterable[ServiceSpec], networks: Iterable[NetworkCreate]) -> str:
     """YAML of a stack. ``services`` refer to networks by name. Secrets and configs exist already, and are declared as such."""
     project = _Project(stack, {network.name or "": network for network in networks})
-    services = [_omit_restart_label(remove_defaults(spec)) for spec in services]
+    services = [_omit_conventions(omit_filled(spec)) for spec in services]
     shown = {project.short("services", spec.name): project.service(spec) for spec in services}
     sections = {
         "networks": project.networks,
@@ -71,11 +72,14 @@ def compose_file(stack: str, services: Iterable[ServiceSpec], networks: Iterable
     return text
 
 
-def _omit_restart_label(spec: ServiceSpec) -> ServiceSpec:
-    """A deployment of the file adds it again."""
-    if not (is_recommended(spec) and may_finish(spec) and can_finish(spec.labels, spec.task_template)):
+def _omit_conventions(spec: ServiceSpec) -> ServiceSpec:
+    """Remove the labels that a deployment of the file adds again."""
+    if not is_recommended(spec):
         return spec
-    return replace(spec, labels={key: value for key, value in spec.labels.items() if key != RESTART})
+    added = {RESTART} if may_finish(spec) and can_finish(spec.labels, spec.task_template) else set()
+    if spec.labels.get(NAMES) == "compose" and not defaults.is_job(spec):
+        added.add(NAMES)
+    return replace(spec, labels={key: value for key, value in spec.labels.items() if key not in added})
 
 
 class _Dumper(yaml.SafeDumper):

@@ -9,13 +9,13 @@ import msgspec
 
 from swarm_agent.core.objects.errors import Conflict
 from swarm_agent.core.objects.labels.host_paths import DeviceMapping
+from swarm_agent.core.objects.labels.recommended import DOCKER
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.text_files import decode_text
 from swarm_agent.stacks.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, ProjectTooLarge
 from swarm_agent.stacks.compose.env_file import SharedEnvFile
 from swarm_agent.stacks.compose.nodes import ComposeError, Place
 from swarm_agent.stacks.compose.used_variables import is_about_unused, list_used
-from swarm_agent.stacks.recommended.choice import DOCKER
 
 
 class Sources(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,7 +83,6 @@ class Reading:
         self.host_paths: dict[str, dict[str, bool]] = {}
         self.is_recommended = False  # the files mean what they mean to Docker Compose
         self.states_meaning = False  # they choose that themselves, and not through the swarm's setting
-        self.keeps_volumes = False  # backups and standbys name anonymous volumes, whatever the defaults
         self.buildable: set[str] = set()  # images that are built if they turn out to be absent
         self.includes = 0
         self.env_files: dict[tuple[str, str | None], SharedEnvFile] = {}  # by path and format

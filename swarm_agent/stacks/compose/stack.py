@@ -7,7 +7,7 @@ import re
 import msgspec
 
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.labels.recommended import RECOMMENDED
+from swarm_agent.core.objects.labels.recommended import DOCKER, RECOMMENDED
 from swarm_agent.core.objects.spec.project_files import DATA_KEY
 from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.stacks.compose import backups, own_keys, resources, services, stack_defaults, standbys
@@ -23,7 +23,6 @@ from swarm_agent.stacks.compose.relations import apply_relations
 from swarm_agent.stacks.compose.rewrites import devices, pre_start
 from swarm_agent.stacks.compose.short_forms import DEVICE_FOLDER
 from swarm_agent.stacks.compose.sources import FilesNeeded, Reading, Remark, Sources
-from swarm_agent.stacks.recommended.choice import DOCKER
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]*")
 _VARIABLE = "COMPOSE_PROJECT_NAME"
@@ -187,7 +186,6 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     specs = stack_defaults.record_placement(project, specs)
     backup = backups.read_backup(project, names)
     standby_settings = standbys.read_standbys(project, names)
-    reading.keeps_volumes = backup is not None or standby_settings is not None
     specs = standbys.complete_labels(backups.complete_labels(specs, backup), name, standby_settings)
     data_paths = project.texts(DATA_KEY) or ()
     add_advice(entries | jobs, specs)

@@ -1,4 +1,11 @@
-"""Reads which defaults a project has (``stacks.recommended.choice``), and applies them to its networks."""
+"""Chooses whether a project has the meaning of Compose (``recommended``) or of Docker Swarm (``docker``).
+
+The first rule that applies decides:
+
+1. The file states a choice.
+2. A deployed stack keeps the choice in its services' labels, and has Swarm's meaning without one.
+3. The swarm's setting decides.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +14,14 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.labels.options import DATA_PLACEMENT, DEFAULTS
+from swarm_agent.core.objects.labels.recommended import DOCKER, RECOMMENDED, is_recommended
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, NetworkCreate, ServiceSpec
 from swarm_agent.stacks.compose.fields import ComposeFields
 from swarm_agent.stacks.compose.sources import Reading, Sources
-from swarm_agent.stacks.recommended import choice
 
 KEY = "x-swarm-defaults"
 PLACEMENT_KEY = "x-swarm-data-placement"
+_CHOICES = (RECOMMENDED, DOCKER)
 _PLACEMENTS = ("together", "spread")
 
 
@@ -23,14 +31,20 @@ def _list_deployed(sources: Sources, stack: str) -> list[ServiceSpec]:
 
 def read_choice(project: ComposeFields, stack: str) -> str:
     sources, stated = project.reading.sources, project.text(KEY)
-    if stated is not None and stated not in choice.CHOICES:
-        project.error(KEY, f"{stated!r} is not one of {', '.join(choice.CHOICES)}")
+    if stated is not None and stated not in _CHOICES:
+        project.error(KEY, f"{stated!r} is not one of {', '.join(_CHOICES)}")
         stated = None
-    return choice.choose(stated, _list_deployed(sources, stack), sources.swarm_defaults)
+    return stated or _find_deployed_choice(sources, stack) or sources.swarm_defaults
 
 
 def is_switched(sources: Sources, stack: str, chosen: str) -> bool:
-    return chosen != choice.choose(None, _list_deployed(sources, stack), chosen)
+    return _find_deployed_choice(sources, stack) not in (None, chosen)
+
+
+def _find_deployed_choice(sources: Sources, stack: str) -> str | None:
+    if not (deployed := _list_deployed(sources, stack)):
+        return None
+    return RECOMMENDED if any(map(is_recommended, deployed)) else DOCKER
 
 
 def record_choice(
@@ -46,7 +60,8 @@ def record_choice(
                 f"the label {DEFAULTS} differs from the stack's setting, which is {chosen}. {advice}",
             )
         stored = services[key].reading.sources.deployed.get(spec.name or "")
-        recorded[key] = choice.record(spec, chosen, stored)
+        needs_label = chosen == RECOMMENDED or (stored is not None and DEFAULTS in stored.labels)
+        recorded[key] = replace(spec, labels={**spec.labels, DEFAULTS: chosen}) if needs_label else spec
     return recorded
 
 

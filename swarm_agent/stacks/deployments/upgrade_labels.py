@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.core.control.filled_values import list_filled
 from swarm_agent.core.control.orchestrator.upgrades import DEADLINE_LABEL, TASK_LABEL, UPGRADE_DEADLINE
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.durations import duration_text
@@ -16,7 +17,6 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import FILE_SUFFIX
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.stacks.recommended.defaulted import list_defaults
 
 
 def mark_upgrade(p: Transaction, service: Service, task: Task) -> Task:
@@ -30,7 +30,7 @@ def mark_upgrade(p: Transaction, service: Service, task: Task) -> Task:
     if _find_last_image(p, service, task.slot_key) == defaults.container(spec.task_template).image:
         return task
     labels = {**spec.labels, TASK_LABEL: "true"}
-    if START_TIMEOUT in list_defaults(spec).labels:
+    if START_TIMEOUT in list_filled(spec).labels:
         stated = options(spec.labels).progress_deadline if DEADLINE_LABEL in labels else 0
         labels[START_TIMEOUT] = duration_text(max(stated, UPGRADE_DEADLINE))
     return replace(task, service_labels=labels)

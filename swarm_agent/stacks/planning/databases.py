@@ -1,4 +1,4 @@
-"""Warns of databases that would lose their volume, through a deployment or a lost host. Pure.
+"""Warns of databases that a deployment would separate from their data. Pure.
 
 A database is recognized by the path of its volume, so derived and renamed images count too.
 Images that keep their data in ``/data`` are recognized by their name.
@@ -6,36 +6,15 @@ Images that keep their data in ``/data`` are recognized by their name.
 
 from __future__ import annotations
 
-import re
-from typing import Final
-
 from swarm_agent.core.objects.databases.catalogue import BY_IMAGE
 from swarm_agent.core.objects.databases.server_data import is_database_path
 from swarm_agent.core.objects.databases.servers import get_image_name
 from swarm_agent.core.objects.kept_volumes import list_kept
-from swarm_agent.core.objects.labels.options import PREFIX, options
+from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
-from swarm_agent.core.objects.volumes import classify_mount, list_mounts
-from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.data.host_names import slots
-
-_LABEL: Final = f"{PREFIX}volume-affinity"
-_PIN: Final = re.compile(r"\s*node\.(id|hostname|labels\.\S+?)\s*==")  # new nodes do not match these
-
-
-def list_warnings(view: View, stack: StackSpec) -> list[str]:
-    found = [spec.name or "" for spec in stack.services if _has_database(spec) and _may_move(view, spec)]
-    if not found:
-        return []
-    warning = (
-        f"{join_names(found)} would restart on another node with an empty volume when its node is lost. To "
-        f"wait for the data, add {_LABEL}: require to the service's deploy.labels. To accept the risk, use "
-        "the value prefer"
-    )
-    return [warning]
 
 
 def list_replaced_volumes(view: View, stack: StackSpec) -> list[str]:
@@ -85,20 +64,3 @@ def _is_renamed_broker(spec: ServiceSpec) -> bool:
         return False
     has_data = any(not mount.read_only for mount in container.mounts or ())
     return has_data and slots.needs_name(spec) and slots.is_broker(spec)
-
-
-def _has_database(spec: ServiceSpec) -> bool:
-    local = [m for m in list_mounts(spec.task_template) if not m.read_only and not classify_mount(m).shared]
-    image = get_image_name(defaults.container(spec.task_template))
-    return any(map(is_database_path, local)) or bool(local and image in BY_IMAGE)
-
-
-def _may_move(view: View, spec: ServiceSpec) -> bool:
-    """A swarm of one node counts too, because adding nodes involves no deployment that could warn."""
-    if not defaults.is_replicated(spec) or _LABEL in spec.labels:
-        return False
-    if options(spec.labels).volume_affinity != "prefer":
-        return False
-    constraints = defaults.constraints(spec.task_template)
-    is_pinned = any(map(_PIN.match, constraints))
-    return not is_pinned or sum(node_matches(constraints, node) for node in view.nodes.all()) > 1

@@ -214,8 +214,23 @@ def test_replicas_keep_their_shared_volume_through_a_power_cut(shop, services):
 def test_notes_about_copies_match_the_placement(shop, more, copies):
     shop.deploy(REPLICAS, more)
     assert len(shop.find_hosts("web")) == copies
-    for text in ("each node has its own volume", "start elsewhere with empty volumes"):
-        assert (text in shop.notes) == (copies > 1)
+    assert ("each node has its own volume" in shop.notes) == (copies > 1)
+
+
+def test_new_replica_waits_for_the_volume_of_the_others(shop):
+    shop.deploy({"web": service("uploads:/u", replicas=2)})
+    (home,) = shop.find_hosts("web")
+    shop.sim.run(shop.cluster[home].power_cut())
+    shop.sleep(60)
+    shop.sim.run(shop.cluster.scale("shop_web", 3))
+    shop.sleep(30)
+    assert not shop.find_hosts("web")
+    shop.sim.run(start(shop.cluster[home]))
+    shop.wait_for(REPLICAS)
+    assert (shop.find_hosts("web"), AFFINITY in shop.cluster.service("shop_web").spec.labels) == (
+        {home},
+        False,
+    )
 
 
 def test_rebalance_names_the_volume_as_its_obstacle(shop):
@@ -233,8 +248,6 @@ def test_new_replicas_wait_only_if_they_fit_on_one_node(shop, earlier, share, co
     shop.deploy({"worker": service(earlier)})
     shop.deploy({"worker": service(earlier), "web": web})
     assert len(shop.find_hosts("web")) == copies
-    assert (AFFINITY in shop.cluster.service("shop_web").spec.labels) == (copies == 1)
-    assert ("start elsewhere with empty volumes" in shop.notes) == (copies > 1)
 
 
 @pytest.mark.parametrize(
@@ -250,7 +263,7 @@ def test_new_replicas_that_cannot_reach_their_volumes_do_not_wait(shop, web):
     earlier = {"a": service("e1:/a", on="m1"), "b": service("e2:/b", on="m2")}
     shop.deploy(earlier)
     shop.deploy(earlier | {"web": web})
-    assert AFFINITY not in shop.cluster.service("shop_web").spec.labels
+    assert len(shop.cluster.running("shop_web")) == 2
 
 
 def test_replicas_that_other_reservations_separate_get_a_note(shop):
@@ -260,19 +273,6 @@ def test_replicas_that_other_reservations_separate_get_a_note(shop):
     shop.deploy({"web": web, "worker": web})
     assert len({*shop.find_hosts("web"), *shop.find_hosts("worker")}) == 2
     assert "each node has its own volume shop_uploads" in shop.notes
-
-
-def test_invalid_constraint_of_replicas_is_rejected_after_the_defaults(shop):
-    container = {"Image": "web:1", "Mounts": [{"Type": "volume", "Source": "uploads", "Target": "/u"}]}
-    spec = {
-        "Name": "web",
-        "Labels": {"swarm-agent.defaults": "recommended"},
-        "Mode": {"Replicated": {"Replicas": 2}},
-        "TaskTemplate": {"ContainerSpec": container, "Placement": {"Constraints": ["nonsense"]}},
-    }
-    filled = shop.api("POST", "/swarm-agent/service-defaults", spec)
-    with pytest.raises(ApiError, match="expected one operator"):
-        shop.api("POST", "/services/create", filled)
 
 
 def test_waiting_replicas_fail_over_once_they_have_a_standby(shop):

@@ -1,9 +1,11 @@
-"""What the recommended defaults do to tasks."""
+"""Tasks are protected with either meaning of a stack's file."""
 
 import asyncio
 
 import pytest
 
+from swarm_agent.core.control.scheduler.start_order import choose_order
+from swarm_agent.core.objects import features
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_images import MadeImage, make_layer, push
@@ -17,7 +19,7 @@ WEB = "swarm.internal/shop/web:latest"
 def play(story, workers=0):
     async def run(c):
         await c.start(1, workers)
-        await c.until("level 11", lambda: "" if c.store.feature_level >= 11 else "lower")
+        await c.until("the level", lambda: "" if c.store.feature_level >= features.LEVEL_15 else "lower")
         await story(c)
 
     with simulation(1) as sim:
@@ -41,21 +43,21 @@ def test_logs_rotate_only_where_the_engine_does_not_limit_them():
     play(story, workers=2)
 
 
-def test_switch_keeps_the_task_and_rotates_the_logs_of_the_next():
+def test_switch_keeps_the_task():
     async def story(c):
         await release(c, service("web", "web:1"))
         before = c.running("shop_web")[0].id
         assert (await release(c, service("web", "web:1", RECOMMENDED)))["State"] == "succeeded"
-        assert ([task.id for task in c.tasks("shop_web")], list_log_configs(c["m1"])) == ([before], [None])
-        await c.scale("shop_web", 2)
-        await c.until_running("shop_web", 2)
-        assert list_log_configs(c["m1"]) == [None, ROTATING]
+        assert ([task.id for task in c.tasks("shop_web")], list_log_configs(c["m1"])) == (
+            [before],
+            [ROTATING],
+        )
 
     play(story)
 
 
-@pytest.mark.parametrize(("labels", "waits"), [(RECOMMENDED, True), ({}, False)])
-def test_database_waits_through_a_power_cut_and_a_switch_back(labels, waits):
+@pytest.mark.parametrize("labels", [RECOMMENDED, {}])
+def test_database_waits_through_a_power_cut_and_a_switch_back(labels):
     def database(labels):
         spec = service("db", "web:1", labels)
         mount = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
@@ -73,7 +75,7 @@ def test_database_waits_through_a_power_cut_and_a_switch_back(labels, waits):
         await asyncio.sleep(60)
         host.start()
         await asyncio.sleep(60)
-        assert [task.node_id == host.node_id for task in c.running("shop_db")] == [waits]
+        assert [task.node_id == host.node_id for task in c.running("shop_db")] == [True]
 
     play(story, workers=2)
 
@@ -86,20 +88,13 @@ def test_order_follows_the_volumes_of_an_uploaded_image(is_index):
 
     async def deploy(c, image):
         await release(c, service("web", image, {**ROUTE, **RECOMMENDED}))
-        config = c.service("shop_web").spec.update_config
-        return config and config.order
-
-    async def plan_build(c):
-        """Return the changed paths of a build that is not uploaded."""
-        spec = service("web", f"{WEB}@sha256:{'a' * 64}", {**ROUTE, **RECOMMENDED})
-        plan = await c.api("POST", f"{STACK}/plan", {"Spec": {"Services": [spec]}})
-        return [change["Path"] for change in plan["Changes"][0]["Changes"]]
+        assert c.service("shop_web").spec.update_config is None
+        return choose_order(c.service("shop_web"))
 
     async def story(c):
         assert await deploy(c, "web:1") == "start-first"
         assert await deploy(c, await upload(c, 1, Volumes=None)) == "start-first"
-        assert await plan_build(c) == ["TaskTemplate.ContainerSpec.Image"]
-        assert await deploy(c, await upload(c, 2, Volumes={"/data": {}})) is None
-        assert await plan_build(c) == ["TaskTemplate.ContainerSpec.Image"]
+        await c.api("DELETE", STACK)
+        assert await deploy(c, await upload(c, 2, Volumes={"/data": {}})) == "stop-first"
 
     play(story)

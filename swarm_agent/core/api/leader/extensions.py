@@ -3,7 +3,7 @@
 ``wiring.admission`` has the lists. Each runs in order, and the first error wins. A new service passes:
 
 1. ``checks`` of its spec, and then ``probes``.
-2. ``defaults``, ``checks`` and ``amendments``, while its row is built. A lost race repeats this.
+2. ``checks`` and ``amendments``, while its row is built. A lost race repeats this.
 3. ``policies``, ``surveys`` and ``guards``, which see the writes of every command before they are proposed.
 4. ``warnings``, once it is stored.
 """
@@ -60,18 +60,6 @@ class Rule(Generic[R]):
         self.apply, self.is_early = apply, is_early
 
 
-class SpecDefaults(Protocol):
-    """Keeps the values that a feature has filled into a spec valid while clients change the spec."""
-
-    def prepare_write(self, spec: ServiceSpec, stored: ServiceSpec | None, level: int) -> ServiceSpec:
-        """Return the spec to store. Idempotent."""
-
-    def check_order(self, spec: ServiceSpec) -> ServiceSpec:
-        """Return the spec without a defaulted update order that does not suit its tasks."""
-
-    def list_warnings(self, requested: ServiceSpec, written: ServiceSpec) -> list[str]: ...
-
-
 class WritePolicy(Protocol):
     """Decides what may be written at all. Both methods raise PermissionDenied."""
 
@@ -103,7 +91,6 @@ class Admission:
     returns warnings."""
 
     # Changes to a service before it is stored.
-    defaults: tuple[SpecDefaults, ...]
     amendments: tuple[Callable[[View, Service, Sequence[Service]], Service], ...]
     """For a service that is written on its own. They also get the services that it replaces."""
 

@@ -10,7 +10,7 @@ import msgspec
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.api.leader.extensions import Admission
 from swarm_agent.core.api.resolve import resolve
-from swarm_agent.core.control import kept_paths, private_ports
+from swarm_agent.core.control import filled_values, kept_paths, private_ports
 from swarm_agent.core.control.admission import held, must_be_free, must_not_be_the_swarms
 from swarm_agent.core.control.changes import AcceptedService, ServiceTransition
 from swarm_agent.core.control.equivalent_specs import get_deployed_image
@@ -124,7 +124,7 @@ def updated(
     changed = msgspec.structs.replace(
         now,
         spec=spec,
-        previous_spec=(_before(backend, now, spec) if goes_on else None) or now.spec,
+        previous_spec=(_before(now, spec) if goes_on else None) or now.spec,
         revision_id=revision.id,
         previous_revision_id=now.previous_revision_id if goes_on else now.revision_id,
         update_status=now.update_status if goes_on and going(now) else None,
@@ -182,9 +182,7 @@ def _admit(admission: Admission, view: View, service: Service) -> Iterator[None]
 
 
 def with_defaults_checked(backend: Leader, spec: ServiceSpec, before: ServiceSpec | None) -> ServiceSpec:
-    for filled in backend.admission.defaults:
-        spec = filled.prepare_write(spec, before, backend.store.feature_level)
-    return spec
+    return filled_values.prepare_write(spec, before, backend.store.feature_level)
 
 
 def check_changeable(service: Service) -> None:
@@ -192,7 +190,7 @@ def check_changeable(service: Service) -> None:
         raise FailedPrecondition(f"{service.spec.name} is a one-off task, which can only be removed")
 
 
-def _before(backend: Leader, now: Service, spec: ServiceSpec) -> ServiceSpec | None:
+def _before(now: Service, spec: ServiceSpec) -> ServiceSpec | None:
     """The spec that a running update would roll back to, after a change that makes no new revision, such as scaling."""
     before = now.previous_spec
     if before is None:
@@ -206,10 +204,7 @@ def _before(backend: Leader, now: Service, spec: ServiceSpec) -> ServiceSpec | N
         labels = {key: value for key, value in labels.items() if not key.startswith(http_routes.PREFIX)}
         labels |= {key: value for key, value in before.labels.items() if key.startswith(http_routes.PREFIX)}
     restored = msgspec.structs.replace(spec, labels=labels, task_template=before.task_template)
-    restored = private_ports.restore_ports(restored, before)
-    for filled in backend.admission.defaults:
-        restored = filled.check_order(restored)
-    return restored
+    return filled_values.check_order(private_ports.restore_ports(restored, before))
 
 
 def _timed(backend: Leader, changed: Service, before: ServiceSpec) -> Service:
@@ -232,7 +227,8 @@ def _runs_again(now: Service, spec: ServiceSpec) -> bool:
 def _changes_only_implied_labels(old: ServiceSpec, new: ServiceSpec) -> bool:
     """An unchanged Compose file gains these after an upgrade or with other defaults, and its jobs stay done."""
     changed = {label for label, _ in (old.labels.items() ^ new.labels.items()) - recommended.UNCHANGED}
-    if old.labels == new.labels or changed - {host_paths.CREATE, host_paths.REQUIRE, *recommended.LABELS}:
+    implied_labels = {host_paths.CREATE, host_paths.REQUIRE, *recommended.LABELS, *filled_values.LABELS}
+    if old.labels == new.labels or changed - implied_labels:
         return False
     return not service_diff(old, msgspec.structs.replace(new, labels=old.labels))
 

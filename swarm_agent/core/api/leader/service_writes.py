@@ -17,7 +17,7 @@ from swarm_agent.core.api.leader.service_rows import (
 )
 from swarm_agent.core.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.core.api.resolve import resolve
-from swarm_agent.core.control import private_ports
+from swarm_agent.core.control import filled_values, private_ports
 from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.orchestrator import stopping
@@ -65,8 +65,7 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     spec, notices = with_known_digest(resolved(backend.store, command.spec), service.spec)
     requested = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
     spec = with_defaults_checked(backend, requested, service.spec)
-    for filled in backend.admission.defaults:
-        notices += filled.list_warnings(requested, spec)
+    notices += filled_values.list_warnings(requested, spec)
     acceptable(backend, backend.store, spec, service.spec)
     # Only ``docker stack deploy`` names networks instead of their ids.
     is_deployment = (

@@ -271,7 +271,7 @@ class EndpointSpec(Spec, frozen=True, kw_only=True):
 
 
 class DefaultedValues(Spec, frozen=True, kw_only=True):
-    """The values of a service's spec that the recommended defaults have filled in."""
+    """The values of a service's spec that a release up to 0.12.0 has filled in."""
 
     labels: tuple[str, ...] = ()
     update_order: bool = False
@@ -287,7 +287,7 @@ class ServiceSpec(Spec, frozen=True, kw_only=True):
     rollback_config: UpdateConfig | None = None
     networks: tuple[NetworkAttachmentConfig, ...] | None = None
     endpoint_spec: EndpointSpec | None = None
-    # Feature level 12. Docker's API does not show it; read it with ``stacks.recommended.defaulted``.
+    # Feature level 12. Docker's API does not show it; read it with ``core.control.filled_values``.
     defaulted: DefaultedValues | None = msgspec.field(default=None, name="SwarmAgentDefaults")
 
 

@@ -21,13 +21,14 @@ from swarm_agent.core.objects.spec import stack_checks
 from swarm_agent.core.objects.spec.specs import StackSpec
 from swarm_agent.data.backups.control import stack_labels
 from swarm_agent.data.failover import stack_standbys
+from swarm_agent.data.map.homes import is_scattered
 from swarm_agent.stacks.api.preparation import image_digests
 from swarm_agent.stacks.api.preparation.build_platforms import assign_platforms
 from swarm_agent.stacks.api.preparation.inputs import ComposeOptions, ComposeRequest
 from swarm_agent.stacks.api.preparation.project_mounts import resolve_relative_mounts
 from swarm_agent.stacks.api.preparation.stack_backups import check_backup, check_standbys
 from swarm_agent.stacks.api.preparation.stack_paths import apply_host_paths
-from swarm_agent.stacks.api.recommended_defaults import add_swarm_state, is_scattered
+from swarm_agent.stacks.api.preparation.swarm_state import add_swarm_state
 from swarm_agent.stacks.compose import blanked_variables, validation
 from swarm_agent.stacks.compose.advice import list_volume_notes
 from swarm_agent.stacks.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
@@ -185,7 +186,6 @@ class StackPreparation:
         spec = project.spec
         warnings = [*map(str, project.warnings), *lookups]
         cautions = list(map(str, project.cautions))
-        warned: set[str | None] = set()
         if self._is_managing:
             store = self._backend.store
             warnings += stack_warnings.list_unmet(store, spec)
@@ -194,15 +194,10 @@ class StackPreparation:
             cautions += databases.list_replaced_volumes(
                 store, replace(spec, services=project.list_deployed())
             )
-            warned = {
-                one.name
-                for one in spec.services
-                if databases.list_warnings(store, StackSpec(services=(one,)))
-            }
             spec = self._record_sources(project)
         labelled = stack_standbys.fill_labels(project.name, stack_labels.fill_labels(spec)).services
         scattered = {s.name for s in labelled if self._is_managing and is_scattered(self._backend.store, s)}
-        advice = list_volume_notes(project.name, labelled, project.fields, warned, scattered)
+        advice = list_volume_notes(project.name, labelled, project.fields, scattered)
         notes = [*project.notes, *advice]
         logins = image_digests.collect_logins(spec, self._given.registries)
         concerned = _list_concerned(project, notes), [note.mounts for note in notes]

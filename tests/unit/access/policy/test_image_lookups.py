@@ -1,10 +1,7 @@
 """A restricted stack keeps the volumes of its images, and cannot have other images looked up."""
 
 from swarm_agent.core.objects.image_facts import ImageFacts
-from swarm_agent.core.objects.kept_volumes import list_kept
 from tests.unit.access.policy.test_writes import DEPLOY, build_service, build_stack, run
-
-FILL = "/swarm-agent/service-defaults"
 
 
 def recommend(**container):
@@ -20,19 +17,16 @@ def test_deployer_keeps_volumes_and_reads_only_listed_images(tmp_path):
         await swarm.restrict()
         foreign = recommend(Image="other.test/app:1")
         assert "not in the policy's images" in await swarm.refuse("deployer", DEPLOY, build_stack(foreign))
-        assert "/data" not in str(await swarm.post("deployer", FILL, foreign))
         assert backend.registry_reads == []
-        assert "/data" in str(await swarm.post("deployer", FILL, recommend()))
         await swarm.deploy("deployer", recommend())
-        assert list(list_kept("shop_web", swarm.get().spec.task_template)) == ["/data"]
+        assert swarm.get().kept_paths == ("/data",)
 
     run(tmp_path, story)
 
 
-def test_login_of_a_deployment_is_used_again_for_the_next(tmp_path):
+def test_image_is_read_with_the_login_of_the_deployment(tmp_path):
     async def story(swarm):
         await swarm.post("admin", DEPLOY, build_stack(recommend()) | {"RegistryAuth": {"shop_web": "e30="}})
-        await swarm.deploy("admin", recommend(Image="nginx:2"))
-        assert swarm.home.backend.registry_reads == [("nginx:1", ("e30=",)), ("nginx:2", ("e30=",))]
+        assert swarm.home.backend.registry_reads == [("nginx:1", ("e30=",))]
 
     run(tmp_path, story)

@@ -63,8 +63,7 @@ def test_redeployment_replaces_no_task(shop, path, setting):
             s.write("compose.yaml", RECOMMENDED + text.replace("${COMPOSE_PROJECT_NAME:-none}", "none"))
             assert "service shop_db updated" in await s.deploy()
             assert (await s.deploy())[0] == "nothing has changed"
-            changed = dict(list_tasks(s)[1].items() - before[1].items())
-            assert changed.keys() == {"shop_app", "shop_db"}  # their anonymous volumes get names
+            assert list_tasks(s) == before
 
     shop(story)
 

@@ -1,4 +1,4 @@
-"""swarmctl stack applies the recommended defaults to new stacks, and to those that are switched."""
+"""swarmctl stack reads a file as Docker Compose does for new stacks, and for those that are switched."""
 
 import base64
 import json
@@ -11,7 +11,7 @@ from swarm_agent.core.dispatcher.node_status import with_description
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.stored.identity_records import Identity
-from swarm_agent.stacks.api.recommended_defaults import add_swarm_state
+from swarm_agent.stacks.api.preparation.swarm_state import add_swarm_state
 from swarm_agent.stacks.compose.sources import Sources
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import replace
@@ -81,14 +81,8 @@ def test_new_stack_takes_the_setting_and_keeps_it(shop):
         s.write("compose.yaml", FILE)
         (note,) = (line for line in await s.deploy("--strict") if not line.endswith("created"))
         assert "an exit with 0 does not restart web" in note
-        assert list_labels(s, "db") == {
-            "restart": "until-finished",
-            "defaults": "recommended",
-            "volume-affinity": "require",
-            "names": "compose",
-            "health.start-timeout": "5m",
-            "logs": "rotate",
-        }
+        expected = {"restart": "until-finished", "defaults": "recommended", "names": "compose"}
+        assert list_labels(s, "db") == expected
         assert (await s.home.get("/networks/shop_default?scope=swarm"))["Attachable"]
         await set_label(s, "false")
         assert await s.deploy("--strict") == ["nothing has changed"]
@@ -114,16 +108,16 @@ def test_switching_is_explicit_and_replaces_no_task(shop):
         assert (await s.deploy())[0] == "nothing has changed"
         s.write("compose.yaml", RECOMMENDED + FILE)
         plan = await s.ctl("plan", "shop", "--strict")
-        assert "swarm-agent.volume-affinity" in plan
+        assert "swarm-agent.names" in plan
         assert "warning" not in plan
         await s.deploy()
-        assert list_labels(s, "db")["volume-affinity"] == "require"
+        assert list_labels(s, "db") == {"defaults": "recommended", "names": "compose"}
         assert list_runs() == before
         s.write("compose.yaml", DOCKER + FILE)
         await s.deploy()
         s.write("compose.yaml", FILE)
         assert await s.deploy("--strict") == ["nothing has changed"]
-        assert list_labels(s, "db") == {"defaults": "docker", "volume-affinity": "require"}
+        assert list_labels(s, "db") == {"defaults": "docker"}
         assert list_runs() == before
 
     shop(story)
@@ -255,14 +249,6 @@ def test_switch_does_not_build_an_image_that_already_runs(shop):
     shop(story)
 
 
-def test_risk_of_an_empty_volume_is_printed_once(shop):
-    async def story(s):
-        s.write("compose.yaml", FILE)
-        assert (await s.ctl("plan", "shop")).count("swarm-agent.volume-affinity") == 1
-
-    shop(story)
-
-
 @pytest.mark.parametrize(
     ("deploy", "is_noted"),
     [("{}", True), ("{mode: global}", False), ("{labels: {swarm-agent-socket: engine}}", False)],
@@ -304,24 +290,18 @@ def test_deployer_sees_the_setting_but_not_all_volumes(shop):
     shop(story)
 
 
-def test_kept_volumes_are_stable_in_plans_exports_and_outages(shop):
+@pytest.mark.parametrize("choice", [RECOMMENDED, DOCKER])
+def test_data_needs_neither_a_value_in_the_spec_nor_a_warning(shop, choice):
     async def story(s):
-        registry = s.home.backend.registry
-        registry["registry.test/db:1"] = ImageFacts(volumes=("/var/lib/mysql", "/logs"))
-        s.write("compose.yaml", RECOMMENDED + FILE.replace('["data:', '[/own, "data:'))
+        s.home.backend.registry["registry.test/db:1"] = ImageFacts(volumes=("/var/lib/mysql", "/logs"))
+        s.write("compose.yaml", choice + FILE.replace('["data:', '[/own, "data:'))
         assert [line for line in await s.deploy("--strict") if not line.endswith("created")] == []
         mounts = find(s, "db").spec.task_template.container_spec.mounts
-        assert [one.source.partition("-")[0] for one in mounts] == [
-            "shop_data",
-            "shop_db_logs",
-            "shop_db_own",
-        ]
+        assert {one.target: one.source for one in mounts} == {"/own": None, "/var/lib/mysql": "shop_data"}
+        assert list_labels(s, "db").keys() <= {"defaults", "names", "restart"}
         assert await s.ctl("diff", "shop") == "shop is as it was deployed\n"
         s.write("export.yaml", await s.ctl("export", "shop"))
         assert await s.ctl("plan", "shop", file="export.yaml") == "nothing would change\n"
-        assert s.needs.startswith("stack shop needs host")
-        registry["registry.test/db:1"] = None
-        assert await s.deploy("--strict") == ["nothing has changed"]
 
     shop(story)
 
@@ -335,18 +315,5 @@ def test_plan_names_discarded_data_once(shop):
         plan = await s.ctl("plan", "shop", "--strict")
         assert (plan.count("/own"), "discards the data in /own" in plan) == (1, True), plan
         assert s.home.backend.registry_reads == []
-
-    shop(story)
-
-
-def test_switch_is_refused_while_an_older_node_has_the_data(shop):
-    async def story(s):
-        text = "services: {web: {image: registry.test/web:1, volumes: [/own]}}"
-        s.write("compose.yaml", text)
-        await s.deploy()
-        s.home.backend.settle()
-        s.home.backend.put(*(replace(node, feature_level=10) for node in s.home.backend.store.nodes.all()))
-        s.write("compose.yaml", RECOMMENDED + text)
-        assert "anonymous volumes: first upgrade the agent on host" in await s.ctl("deploy", "shop", "-d")
 
     shop(story)

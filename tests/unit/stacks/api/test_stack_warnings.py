@@ -210,28 +210,10 @@ def with_volume(image, target, **deploy):
     return json.dumps({"services": {"db": service}, "volumes": {"data": {}}})
 
 
-@pytest.mark.parametrize(
-    ("text", "warns"),
-    [
-        (with_volume("own", "/var/lib/postgresql/data"), True),
-        (with_volume("a.test:5000/library/redis:7", "/data"), True),
-        (with_volume("mysql", "/var/lib/mysql", labels={"swarm-agent.volume-affinity": "require"}), False),
-        (with_volume("mysql", "/var/lib/mysql", labels={"swarm-agent.volume-affinity": "prefer"}), False),
-        (with_volume("mysql", "/var/lib/mysql", placement={"constraints": ["node.hostname==host1"]}), False),
-        (with_volume("mysql", "/var/lib/mysql", placement={"constraints": ["node.role==manager"]}), True),
-        (with_volume("mysql", "/var/lib/mysql", mode="global"), False),
-        (with_volume("mysql", "/var/lib/mysql:ro"), False),
-        (with_volume("a.test/coreos/etcd:3", "/etcd-data"), True),
-        (with_volume("redis/exporter", "/data"), False),
-    ],
-)
-def test_database_that_may_lose_its_volume_is_reported_every_time(shop, text, warns):  # noqa: F811
+def test_database_without_a_label_gets_no_warning(shop):  # noqa: F811
     async def story(s):
-        s.write("compose.yaml", text)
-        for _ in range(2):
-            output = " ".join(await s.deploy("--strict"))
-            assert ("shop_db would restart on another node with an empty volume" in output) == warns
-            assert ("add swarm-agent.volume-affinity: require" in output) == warns
+        s.write("compose.yaml", with_volume("mysql", "/var/lib/mysql"))
+        assert [line for line in await s.deploy("--strict") if not line.endswith("created")] == []
 
     shop(story)
 

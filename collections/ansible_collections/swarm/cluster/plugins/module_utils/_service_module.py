@@ -21,6 +21,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _converge,
     _deprecated,
     _exclusive,
+    _filled_values,
     _hidden_values,
     _kept_volumes,
     _logins,
@@ -29,7 +30,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _port_addresses,
     _revisions,
     _service,
-    _service_defaults,
     _service_options,
     _succession,
 )
@@ -70,7 +70,7 @@ class ServiceModule:
         }.get(resolve, resolve)
         # What an earlier task may have created, had this not been check mode.
         self.missing: list[str] = []
-        self.created: Json | None = None  # the specification of a new service, with its defaults
+        self.created: Json | None = None  # the specification of a new service
         self.defaulted: Json = {}  # the field that records which values are defaults
         self.revision: int | None = None  # of an unchanged service
         self.level = 1  # the swarm's feature level
@@ -466,13 +466,11 @@ class ServiceModule:
         return [_compare.Assignment(path, resolved, None) if a.path == path else a for a in found]
 
     def add_defaults(self, wanted: list[Any], before: Json, *, is_new: bool = False) -> list[Any]:
-        after = _service.complete(before, _compare.apply(before, self.add_omitted(wanted, before)[0]))
-        has_choice = any(_service_defaults.LABEL in (spec.get("Labels") or {}) for spec in (before, after))
-        has_choice = has_choice or bool(_kept_volumes.list_kept(before))
-        if self.level < _service_defaults.LEVEL or not (is_new or has_choice):
+        if not _filled_values.may_have_any(before, self.level, is_new=is_new):
             return wanted
+        after = _service.complete(before, _compare.apply(before, self.add_omitted(wanted, before)[0]))
         is_partial = not (is_new or self.params["exclusive"])
-        wanted, self.defaulted = _service_defaults.add(
+        wanted, self.defaulted = _filled_values.add(
             self.client, wanted, before, after, is_partial=is_partial, headers=self.auth_header()
         )
         return wanted

@@ -75,8 +75,9 @@ options:
     version_added: 0.4.0
   defaults:
     description:
-      - The defaults of new stacks and services from C(swarmctl stack) and this collection. Deployed ones keep theirs.
-      - With V(recommended), for example, a task waits for its data and logs rotate. It needs feature level 11.
+      - Whether the Compose file of a new stack has the meaning of Docker Compose (V(recommended)) or of Docker Swarm (V(docker)).
+        Deployed stacks keep theirs. The safety of data does not depend on it.
+      - With V(recommended), for example, a service without C(restart) can finish, and C(privileged) works. It needs feature level 11.
     type: str
     choices: [recommended, docker]
     version_added: 0.9.0

@@ -70,8 +70,9 @@ argument_specs:
         type: bool
       swarm_defaults:
         description: >-
-          The defaults of new stacks and services from C(swarmctl stack) and the modules. Deployed ones keep
-          theirs. If this is unset, the swarm's setting stays, which is C(docker) at first.
+          Whether the Compose file of a new stack has the meaning of Docker Compose (C(recommended)) or of Docker
+          Swarm (C(docker)). Deployed stacks keep theirs. If this is unset, the swarm's setting stays, which is
+          C(docker) at first.
         type: str
         choices: [recommended, docker]
       swarm_backup_targets:

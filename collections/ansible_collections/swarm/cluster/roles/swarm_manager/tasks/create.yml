@@ -55,16 +55,6 @@
       register: swarm_manager_begun
       when: inventory_hostname == swarm_manager_founder
 
-    - name: Suggest the recommended defaults
-      ansible.builtin.debug:
-        msg: >-
-          The new swarm has Docker Swarm's defaults: a database may restart on an empty volume, and logs do not rotate.
-          Set swarm_defaults to recommended before you deploy anything; docs/stacks.md lists what that changes.
-      when:
-        - swarm_manager_begun is changed
-        - swarm_defaults is not defined
-        - cluster_playbook | default('site') == 'site'
-
     - name: Get the new swarm's nodes and join tokens
       swarm.cluster.swarm_info:
         join_tokens: true

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: adds the swarm's recommended defaults to the assignments of a service.
+"""PRIVATE to this collection: keeps the defaults that releases up to 0.12.0 stored in a service.
 
-The manager has the table. Its values become assignments like stated ones, so C(exclusive) keeps them.
+Only the manager knows which values these are. They become assignments like stated ones, so that an unchanged
+task changes nothing, also with C(exclusive).
 """
 
 from __future__ import annotations
@@ -15,16 +16,22 @@ from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import
 
 Json = dict[str, Any]
 
-LEVEL = 11
-LABEL = "swarm-agent.defaults"
+_FILLING_LEVELS = range(11, 15)  # a manager may then be one that protects a new service only in its spec
+_LABEL = "swarm-agent.defaults"
 _RECORD = "SwarmAgentDefaults"
 _LABELS = ("Labels",)
 _ORDERS = (("UpdateConfig", "Order"), ("RollbackConfig", "Order"))
 _MOUNTS = ("TaskTemplate", "ContainerSpec", "Mounts")
 
 
+def may_have_any(before: Json, level: int, *, is_new: bool) -> bool:
+    if is_new:
+        return level in _FILLING_LEVELS
+    return _LABEL in (before.get("Labels") or {}) or bool(list_kept(before))
+
+
 def _add_mounts(stated: list[Assignment], after: Json, filled: Json) -> list[Assignment]:
-    """Add the named volumes that replace anonymous ones."""
+    """Add the named volumes that have replaced anonymous ones."""
     mounts = Assignment(_MOUNTS, Assignment(_MOUNTS, None).now(filled), parts.mounts)
     return stated if mounts.holds(after) else [*(one for one in stated if one.path != _MOUNTS), mounts]
 
@@ -46,7 +53,7 @@ def add(
             raise
         return stated, {}
     labels = filled.get("Labels") or {}
-    if LABEL not in labels and not list_kept(before):
+    if _LABEL not in labels and not list_kept(before):
         return stated, {}
     stated = _add_mounts(stated, after, filled)
     given = after.get("Labels") or {}

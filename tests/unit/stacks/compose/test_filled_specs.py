@@ -1,0 +1,156 @@
+"""A stored service keeps the defaults that 0.12 filled into its spec, and no other service gets any."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.core.control import filled_values
+from swarm_agent.core.objects import features, kept_volumes
+from swarm_agent.core.objects.kept_volumes import AFFINITY, UNREAD_IMAGE, set_mounts
+from swarm_agent.core.objects.labels.options import DEFAULTS, LOGS, START_TIMEOUT
+from swarm_agent.core.objects.spec.normalise import normalise
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, DefaultedValues, Mount, ServiceSpec
+from swarm_agent.stacks.compose.filled_specs import complete_partial, keep_filled, omit_filled
+
+EPHEMERAL = "swarm-agent.ephemeral-volumes"
+ROUTE = {"swarm-agent.http.hosts": "shop.example.com", "swarm-agent.http.port": "80"}
+CHECKS = {LOGS: "rotate", "swarm-agent.ready-path": "auto", "swarm-agent.update.route-errors": "fail"}
+DATA = {"Type": "volume", "Source": "data", "Target": "/data"}
+KEPT = {"Type": "volume", "Source": "shop_web_var-www-html-a1ad5a_{{.Task.Slot}}", "Target": "/var/www/html"}
+HTML = ("/var/www/html",)
+LEVELS = (features.LEVEL_11, features.latest())
+
+
+def build(labels=(), mounts=(), image="a", template=(), **fields):
+    template = {"ContainerSpec": {"Image": image, "Mounts": list(mounts)}, **dict(template)}
+    labels = {DEFAULTS: "recommended", **dict(labels)}
+    return normalise({"Name": "shop_web", "Labels": labels, "TaskTemplate": template, **fields}, ServiceSpec)
+
+
+def record(spec, labels, level=features.LEVEL_12, **orders):
+    values = DefaultedValues(labels=tuple(labels), **orders)
+    return replace(spec, defaulted=values) if level >= features.LEVEL_12 else spec
+
+
+def store_routed(level=features.LEVEL_12):
+    config = {"Parallelism": 1, "Order": "start-first"}
+    spec = build(ROUTE | CHECKS, UpdateConfig=config, RollbackConfig=config)
+    return record(spec, CHECKS, level, update_order=True, rollback_order=True)
+
+
+def store_data(*mounts, level=features.LEVEL_12):
+    filled = {AFFINITY: "require", LOGS: "rotate"}
+    return record(build(filled, mounts), filled, level)
+
+
+def deploy(spec, stored=None, level=features.LEVEL_12):
+    written = filled_values.prepare_write(keep_filled(spec, stored), stored, level)
+    assert filled_values.prepare_write(written, stored, level) == written
+    return written
+
+
+def update_with_docker(stored, level=features.LEVEL_12, mounts=()):
+    return filled_values.prepare_write(replace(set_mounts(stored, mounts), defaulted=None), stored, level)
+
+
+def list_kept(spec):
+    return list(kept_volumes.list_kept(spec.name, spec.task_template))
+
+
+@pytest.mark.parametrize("spec", [build(ROUTE), build(mounts=[DATA, {"Type": "volume", "Target": "/own"}])])
+def test_new_service_is_stored_as_it_was_stated(spec):
+    assert deploy(spec) == deploy(spec, deploy(spec)) == spec
+
+
+@pytest.mark.parametrize("level", LEVELS)
+def test_unchanged_file_gives_the_stored_spec(level):
+    pairs = [
+        (build(ROUTE, RollbackConfig={"Parallelism": 1}), store_routed(level)),
+        (build(mounts=[DATA]), store_data(DATA, level=level)),
+        (build(), store_data(KEPT, level=level)),
+    ]
+    for stated, stored in pairs:
+        assert deploy(stated, stored) == deploy(omit_filled(stored), stored) == stored
+        assert replace(omit_filled(stored), defaulted=None, task_template=stated.task_template) == stated
+
+
+@pytest.mark.parametrize("choice", ["docker", None])
+def test_kept_volume_and_its_affinity_need_no_record(choice):
+    """A switch back left them, and backups added them with Docker's defaults too."""
+    labels = {DEFAULTS: choice} if choice else {}
+    stored = replace(build(mounts=[KEPT]), labels={**labels, AFFINITY: "require"})
+    assert deploy(replace(build(), labels=labels), stored) == stored
+
+
+@pytest.mark.parametrize(
+    ("spec", "kept"),
+    [
+        (build(image="b"), HTML),
+        (build({DEFAULTS: "docker"}), HTML),
+        (build(mounts=[{"Type": "volume", "Target": "/var/www/html/"}]), HTML),
+        (build({EPHEMERAL: "/var/www/html"}), ()),
+        (build({EPHEMERAL: "all"}, [KEPT]), ()),
+        (build(mounts=[{**KEPT, "Source": "html"}]), ()),
+        (build(Mode={"Global": {}}), ()),
+    ],
+)
+def test_kept_volume_stays_while_its_path_has_data(spec, kept):
+    assert tuple(list_kept(deploy(spec, store_data(KEPT)))) == kept
+
+
+def test_label_of_an_unread_image_ends_with_that_image():
+    stored = deploy(build())
+    stored = replace(stored, labels={**stored.labels, UNREAD_IMAGE: "a"})
+    assert deploy(build(), stored) == stored
+    assert deploy(build(image="b"), stored).labels == omit_filled(stored).labels == build().labels
+
+
+@pytest.mark.parametrize(
+    ("spec", "stored", "labels"),
+    [
+        (build({AFFINITY: "prefer"}, [DATA]), store_data(DATA), {AFFINITY: "prefer", LOGS: "rotate"}),
+        (build(template={"LogDriver": {"Name": "journald"}}), store_data(DATA), {}),
+        (build(), store_routed(), {LOGS: "rotate"}),
+    ],
+)
+def test_filled_label_ends_with_its_reason(spec, stored, labels):
+    assert deploy(spec, stored).labels == {DEFAULTS: "recommended", **labels}
+
+
+@pytest.mark.parametrize("stored", [None, store_data(DATA)])
+def test_stated_label_is_no_default_and_can_be_deleted(stored):
+    stated = deploy(build({STACK_LABEL: "shop", AFFINITY: "require", START_TIMEOUT: "5m"}, [DATA]), stored)
+    assert {AFFINITY, START_TIMEOUT} <= omit_filled(update_with_docker(stated)).labels.keys()
+    assert {AFFINITY, START_TIMEOUT}.isdisjoint(deploy(build({STACK_LABEL: "shop"}, [DATA]), stated).labels)
+
+
+@pytest.mark.parametrize("deployed_at", LEVELS)
+@pytest.mark.parametrize("level", LEVELS)
+def test_filled_order_ends_with_a_volume(deployed_at, level):
+    stored = update_with_docker(store_routed(deployed_at), level)
+    assert filled_values.list_orders(stored) == ["start-first", "start-first"]
+    written = update_with_docker(stored, level, [Mount(type="volume", source="data", target="/data")])
+    assert filled_values.list_orders(written) == [None, None]
+    assert "start-first was only a default" in filled_values.list_warnings(stored, written)[0]
+    assert filled_values.list_orders(deploy(build(ROUTE, [DATA]), stored)) == [None, None]
+
+
+def test_stated_order_stays_although_it_equals_the_default():
+    stored = update_with_docker(deploy(build(ROUTE, UpdateConfig={"Order": "start-first"})))
+    written = update_with_docker(stored, mounts=[Mount(type="volume", source="data", target="/data")])
+    assert filled_values.list_orders(written)[0] == "start-first"
+
+
+@pytest.mark.parametrize("level", LEVELS)
+def test_spec_that_docker_repeats_is_stored_unchanged(level):
+    assert update_with_docker(store_routed(level)) == store_routed(level)
+
+
+def test_partial_update_keeps_the_origin_of_values():
+    for stored in (store_routed(), deploy(build(ROUTE, UpdateConfig={"Order": "start-first"}))):
+        sent = filled_values.remove_values(stored, DefaultedValues(update_order=True, rollback_order=True))
+        assert deploy(complete_partial(replace(sent, defaulted=None), stored), stored) == stored
+
+
+def test_record_of_a_client_names_only_present_values():
+    spec = replace(build(), defaulted=DefaultedValues(labels=("x" * 1000, LOGS), update_order=True))
+    assert filled_values.prepare_write(spec, None, features.LEVEL_12).defaulted is None

@@ -145,6 +145,7 @@ def assert_new_task_finds_its_data(lab):
                 released.LAST_0_8,
                 released.LAST_0_9,
                 released.LAST_0_10,
+                released.LAST_0_11,
                 released.LAST_0_7_1,
                 released.LAST_0_7_0,
                 released.LAST_0_6,

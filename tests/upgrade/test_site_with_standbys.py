@@ -9,7 +9,6 @@ from devtools import released
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import Failure
 from swarm_agent.core.objects import features
-from swarm_agent.core.system import slowness
 from swarm_agent.version import compute_version
 from tests.faults.fault_lab import wait_until
 from tests.lib.responses import find_losses
@@ -19,8 +18,7 @@ from tests.servers.owner_faults import find_roles
 
 pytestmark = pytest.mark.part("upgrade")
 UPGRADE = ("upgrade", "-e", "cluster_engine=false")
-# Of a host that fails while an agent restarts, below level 14: see docs/reference/feature-levels.md.
-LATE_DETECTION_S = 240 * slowness.MAX
+RESTART_S = 240  # how long the leader waits for an agent that has announced its restart
 
 
 @pytest.fixture
@@ -75,7 +73,7 @@ def lose_owner_during_upgrade(site):
         assert list_upgraded(lab) == {third}
         with site.record(Event("the owner loses power during the upgrade"), rules) as event:
             lab.power_off(owner)
-            wait_until(has_failed_over, "the failover", LATE_DETECTION_S + TIMEOUT_S)
+            wait_until(has_failed_over, "the failover", RESTART_S + TIMEOUT_S)
             with pytest.raises(Failure, match=r"required for quorum|UNREACHABLE"):
                 upgrade.result()
     lab.power_on([owner])

@@ -200,8 +200,13 @@ def check_failed_upgrade_is_rolled_back(swarm):
     assert list_versions(swarm) == before
 
 
-def check_upgrade(swarm):
-    run_playbook(swarm, "upgrade.yml", "-e", "cluster_engine=false")
+def check_upgrade(swarm, *, previews=False):
+    """``previews``: also run it in check mode, and require both runs to name the database."""
+    for mode in (["--check"], []) if previews else ([],):
+        output = run_playbook(swarm, "upgrade.yml", "-e", "cluster_engine=false", *mode)
+        if previews:
+            assert re.search(r"shop_db: volume \S+shop_db", output)
+            assert "cannot list the" not in output
     spec = swarm.get(1, "/swarm")["Spec"]
     assert (spec["Dispatcher"]["HeartbeatPeriod"], spec["Labels"]) == (5 * 10**9, {})
     assert swarm.hosts.ssh(1, "swarmctl versions").count(compute_version()) == len(swarm.numbers)
@@ -289,7 +294,7 @@ def test_latest_release_is_backed_up_upgraded_and_restored():
         paths = f"cluster_backup={directory}/old.backup cluster_backup_key={directory}/old.key"
         run_released_playbook(swarm, "playbooks/backup.yml", "-e", paths)
         with undisturbed(swarm):
-            check_upgrade(swarm)
+            check_upgrade(swarm, previews=True)
         check_backup_restores(swarm)
         # The worker's engine has never had the uploaded image.
         options = ("--detach", "--name=web", "--publish=80:8080", "--constraint=node.role==worker")

@@ -11,7 +11,9 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import TaskTemplate
 
 
-def list_undeclared(template: TaskTemplate, image: servers.ImageConfig, kept: Iterable[str]) -> list[str]:
+def list_undeclared(
+    template: TaskTemplate, image: servers.ImageConfig | None, kept: Iterable[str]
+) -> list[str]:
     """Return where the server would write into its container's own files. ``kept``: paths with volumes.
 
     Unless its settings name the directory, those are all usual directories of the product.
@@ -20,7 +22,7 @@ def list_undeclared(template: TaskTemplate, image: servers.ImageConfig, kept: It
     server = servers.recognize(spec, image)
     if server is None:
         return []
-    settings, product = servers.combine_settings(spec, image), PRODUCTS[server.product]
+    settings, product = servers.combine_settings(spec, image or {}), PRODUCTS[server.product]
     mounted = {*settings.mounts, *map(servers.normalize, (*kept, *list_covered(template)))}
     if server.is_standard and product.option:
         directory = servers.find_directory(server, settings)

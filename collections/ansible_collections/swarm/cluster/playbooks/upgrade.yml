@@ -35,6 +35,11 @@
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
         max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
+    - name: Show what changes for the services
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: preview_waiting.yml
+
     - name: Migrate an earlier state format
       ansible.builtin.import_tasks: tasks/check_format.yml
 

@@ -1,6 +1,7 @@
 """Marks a task as an upgrade if its service has data, and its slot last ran another image. Pure.
 
-``orchestrator.upgrades`` then gives it more time to start.
+``orchestrator.upgrades`` then gives it more time to start. The marks are labels of the task, not of the spec,
+so nodes of every release apply the longer start timeout.
 """
 
 from __future__ import annotations
@@ -11,10 +12,9 @@ from swarm_agent.core.control.filled_values import list_filled
 from swarm_agent.core.control.orchestrator.upgrades import DEADLINE_LABEL, TASK_LABEL, UPGRADE_DEADLINE
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.durations import duration_text
-from swarm_agent.core.objects.kept_volumes import list_written
 from swarm_agent.core.objects.labels.options import START_TIMEOUT, options
+from swarm_agent.core.objects.lasting_data import has_data
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.project_files import FILE_SUFFIX
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
 
@@ -25,20 +25,20 @@ def mark_upgrade(p: Transaction, service: Service, task: Task) -> Task:
     is_rollback = status is not None and status.state.startswith("rollback")
     if service.previous_spec is None or is_rollback or task.revision_id != service.revision_id:
         return task
-    if defaults.is_job(spec) or not has_data(spec):
+    if defaults.is_job(spec) or not has_data(spec.task_template, service.kept_paths):
         return task
     if _find_last_image(p, service, task.slot_key) == defaults.container(spec.task_template).image:
         return task
     labels = {**spec.labels, TASK_LABEL: "true"}
-    if START_TIMEOUT in list_filled(spec).labels:
+    if not states_start_timeout(spec):
         stated = options(spec.labels).progress_deadline if DEADLINE_LABEL in labels else 0
         labels[START_TIMEOUT] = duration_text(max(stated, UPGRADE_DEADLINE))
     return replace(task, service_labels=labels)
 
 
-def has_data(spec: ServiceSpec) -> bool:
-    """A single file of the project is configuration, even if it is writable."""
-    return any(not source.endswith(FILE_SUFFIX) for source in list_written(spec))
+def states_start_timeout(spec: ServiceSpec) -> bool:
+    """Return whether the user has chosen the start timeout. Until 0.12, deployments stored the default."""
+    return START_TIMEOUT in spec.labels and START_TIMEOUT not in list_filled(spec).labels
 
 
 def _find_last_image(p: Transaction, service: Service, slot_key: int | str) -> str | None:

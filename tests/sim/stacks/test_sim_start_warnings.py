@@ -109,3 +109,15 @@ def test_only_the_default_timeout_waits_for_an_upgrade_of_data(project, options,
     project.up({"app": {"image": "web:1", **app}}, volumes={"data": {}})
     project.write({"app": {"image": "upgrade:1", **app}}, volumes={"data": {}})
     assert project.run(f"{DEPLOY} {options}").code == code
+
+
+def test_modules_report_an_upgrade_of_data_to_their_next_step(project):
+    app = {"volumes": ["data:/data"], "deploy": {"labels": ROUTE}}
+    project.up({"app": {"image": "web:1", **app}}, volumes={"data": {}})
+    project.write({"app": {"image": "closed:1", **app}}, volumes={"data": {}})
+    stack = {"name": "shop", "compose": ["compose.yaml"]}
+    for module, subject in (("swarm_stack", stack), ("swarm_service", {"name": "shop_app"})):
+        options = {**subject, "resolve_image": "never", "wait_timeout": 20}
+        resume = project.apply(module, **options)["resume"]
+        assert resume["upgrading"]
+        assert project.apply(module, resume=resume, **options)["resume"]["upgrading"]

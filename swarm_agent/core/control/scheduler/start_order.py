@@ -15,6 +15,7 @@ from __future__ import annotations
 from swarm_agent.core.control import impairment
 from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service, Task
@@ -45,11 +46,14 @@ def choose_order(service: Service, *, back: bool = False) -> str:
 
 
 def get_stated_order(spec: ServiceSpec, *, back: bool = False) -> str:
-    """Return the order that the user has chosen, or "". Until 0.12, deployments also stored defaults."""
+    """Return the order that the user has chosen, or "". ``filled_values`` describes stored defaults."""
     config, record = spec.rollback_config if back else spec.update_config, spec.defaulted
-    if config is None or (record is not None and (record.rollback_order if back else record.update_order)):
-        return ""
-    return config.order or ""
+    order = (config and config.order) or ""
+    if order != START_FIRST:
+        return order
+    if record is None:
+        return "" if is_recommended(spec) and may_start_first(spec) else order
+    return "" if (record.rollback_order if back else record.update_order) else order
 
 
 def may_start_first(spec: ServiceSpec) -> bool:

@@ -9,5 +9,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import Step
 class ActionModule(Stepwise):
     """Runs the module of the same name."""
 
+    wait_s = 600
+
     def waits(self, arguments):
         return super().waits(arguments) and arguments.get("state", "present") in ("present", "rolled_back") and switch(arguments, "wait", True)

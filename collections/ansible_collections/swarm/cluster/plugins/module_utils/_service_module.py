@@ -75,6 +75,7 @@ class ServiceModule:
         self.revision: int | None = None  # of an unchanged service
         self.level = 1  # the swarm's feature level
         self.recovery = _older_agents.Recovery(self.client, self.params["resume"])
+        self.is_upgrading = False  # at the end of the wait, a new task may still be upgrading its data
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
 
@@ -190,7 +191,10 @@ class ServiceModule:
 
     def present(self) -> Json:
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
-            if set(self.params["resume"]) - {"changes", "revision", "log", "retry"} != {"id", "stale"}:
+            if set(self.params["resume"]) - {"changes", "revision", "log", "retry", "upgrading"} != {
+                "id",
+                "stale",
+            }:
                 raise Invalid("resume", "must be a value that an earlier run of this module has returned")
             return self.wait(
                 self.params["resume"],
@@ -380,7 +384,7 @@ class ServiceModule:
         if verdict.state == "waiting":
             result["awaited"] = f"service {self.name} has converged: {verdict.text}"
             result["msg"] = "timed out (wait_timeout) waiting until " + result["awaited"] + log
-            result["resume"] = dict(resume, log=log, **self.recovery.save())
+            result["resume"] = dict(resume, log=log, upgrading=self.is_upgrading, **self.recovery.save())
         self.module.fail_json(**result)
         raise AssertionError("fail_json does not return")
 
@@ -399,6 +403,7 @@ class ServiceModule:
         )
         if progress is None:
             return None, ""
+        self.is_upgrading = bool(progress["Outcome"].get("Upgrading"))
         warnings = [*progress.get("Warnings", ()), *progress.get("MovedVolumes", ())]
         for warning in warnings if progress["Outcome"]["State"] != "pending" else ():
             self.module.warn(warning)
@@ -592,7 +597,7 @@ def build_argument_spec() -> Json:
         force_update={"type": "bool", "default": False},
         show_values={"type": "bool", "default": False},
         wait={"type": "bool", "default": True},
-        wait_timeout={"type": "int", "default": 300},
+        wait_timeout={"type": "int", "default": 600},
         resume={"type": "dict"},
     )
     return spec

@@ -73,9 +73,9 @@ options:
     type: bool
     default: true
   wait_timeout:
-    description: Timeout in seconds.
+    description: Timeout in seconds. The default does not count the time in which a new image may be upgrading its data.
     type: int
-    default: 300
+    default: 600
   resume:
     description:
       - The RV(resume) value of a run that timed out or did not wait, with the same other options. The module then only waits and changes nothing.

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import hashlib
+
 from swarm_agent.core.agent.tasks.tmpfs_files import File, FilesError
+from swarm_agent.core.objects.volumes import EMPTY_DIGEST
 
 
 class FakeFiles:
@@ -25,6 +28,14 @@ class FakeFiles:
             raise FilesError("cannot write secrets and configs: planted")
         self.held[task_id] = {file.name: file for file in files}
         return tuple(f"/fake/{task_id}/{file.name}" for file in files)
+
+    async def digest(self, path) -> str:
+        inside = sorted(
+            (str(one), repr(data)) for one, data in self.folders.items() if one.is_relative_to(path)
+        )
+        if self.seeded.get(path) and path.name not in (self.unchanged or ()):
+            return ""
+        return hashlib.sha256(repr(inside).encode()).hexdigest()[:24] if inside else EMPTY_DIGEST
 
     async def is_folder(self, path) -> bool:
         return True

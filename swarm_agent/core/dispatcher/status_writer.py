@@ -81,6 +81,8 @@ class StatusWriter:
             return None
         if self._store.feature_level < features.LEVEL_11:
             status = replace(status, message_code="", err_code="")
+        if self._store.feature_level < features.LEVEL_15:
+            status = replace(status, digests_before={}, digests_after={})
         if (
             task.status.state.terminal
             or status == task.status

@@ -6,11 +6,9 @@ decide alike. Unlike the wait for a node, this also covers shared storage and ca
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Collection
 
 from swarm_agent.core.objects import volumes
-from swarm_agent.core.objects.labels import backup_scope
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import FILE_SUFFIX
 from swarm_agent.core.objects.spec.specs import TaskTemplate
@@ -28,11 +26,6 @@ def list_sources(template: TaskTemplate) -> list[str]:
     """Return the template's writable volumes and host paths, except those of the system or of one task."""
     if not defaults.container(template).mounts:
         return []
-    binds = (one for one in volumes.list_binds(template) if _may_have_data(one.source or ""))
+    binds = (one for one in volumes.list_binds(template) if volumes.is_data_path(one.source or ""))
     sources = (one.source or "" for one in (*volumes.list_mounts(template), *binds) if not one.read_only)
     return [source for source in sources if ".Task.ID" not in source and ".Task.Name" not in source]
-
-
-@functools.lru_cache(maxsize=1024)
-def _may_have_data(path: str) -> bool:
-    return not backup_scope.is_system_path(path) or path == "/home" or path.startswith("/run/media/")

@@ -30,6 +30,8 @@ STAGING_PREFIX = "swarm-agent-staging."
 """Begins the name of a volume that receives data. Nodes do not report such volumes."""
 VOLUME_MOVED = "volume-moved"
 """Code of the reason of a task that runs on an empty or older copy."""
+EMPTY_DIGEST = "empty"
+"""The digest of a folder without files."""
 TEMPLATED = "{{"
 """Begins an action in the name of a volume, and stands for all such names in ``list_volume_keys``."""
 
@@ -69,7 +71,11 @@ def select_network_mounts(mounted: Mapping[str, str]) -> dict[str, bool]:
 
 def is_on_network(node: Node | None, path: str) -> bool:
     """Return whether the node has reported that all of a normalised host path is on network file systems."""
-    mounts = node.description.network_mounts if node else {}
+    return node is not None and is_network_path(node.description.network_mounts, path)
+
+
+def is_network_path(mounts: Mapping[str, bool], path: str) -> bool:
+    """Like ``is_on_network``, for the result of ``select_network_mounts``."""
     above = max((point for point in mounts if is_within(path, point)), key=len, default="")
     return bool(above) and all(mounts[one] for one in mounts if one == above or is_within(one, path))
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.api.answers import ApiAnswer, Maybe
 from swarm_agent.core.api.views import time_text
+from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects.backup_credentials import locate_repository
@@ -84,7 +85,10 @@ class VolumeCopyView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
-    """The copy that a slot uses. ``Pending``: it was chosen, and no task has run on it yet."""
+    """The copy that a slot uses. ``Pending``: it was chosen, and no task has run on it yet.
+
+    ``Awaited``: the slot's next task would wait for this copy.
+    """
 
     service: str
     slot: int
@@ -93,6 +97,7 @@ class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
     pending: bool
     deleted: bool
     previous: list[str]
+    awaited: bool
 
 
 class HostNameView(ApiAnswer, frozen=True, kw_only=True):
@@ -495,8 +500,11 @@ def show_migration(one: migrations.UndoneMigration) -> UndoneMigrationView:
     return UndoneMigrationView(service=one.service.spec.name or "", command=one.command, message=one.advice)
 
 
-def show_claim(claim: VolumeClaim) -> VolumeClaimView:
+def show_claim(view: View, claim: VolumeClaim) -> VolumeClaimView:
+    service = slot_volumes.find_service(view, claim) if slot_volumes.is_declared(view, claim) else None
+    task = service and slot_volumes.sketch_task(service, claim.slot)
     return VolumeClaimView(
+        awaited=bool(service and task and (claim.pending or claims.is_awaited(view, service, task, claim))),
         service=claim.service,
         slot=claim.slot,
         node_id=claim.current.node_id,
@@ -523,7 +531,7 @@ def list_volumes(store: Store, live: LiveVolumes | None = None, now: int = 0) ->
     for name in sorted({*copies, *store.volumes.rows, *store.volume_claims.keys("volume")}):
         rows = sorted(store.volume_claims.by("volume", name), key=lambda c: (c.service, c.slot))
         warnings = [f"{c.service}.{c.slot}: {claims.format_warning([c])}" for c in rows if c.previous]
-        shown = [show_claim(claim) for claim in rows]
+        shown = [show_claim(store, claim) for claim in rows]
         view = SwarmVolumeView(name=name, copies=copies[name], claims=shown, warnings=warnings)
         view = replace(view, undone_migrations=tuple(show_migration(m) for m in undone if m.volume == name))
         view = replace(view, host_names=_show_host_names(store, name))

@@ -34,7 +34,9 @@ async def select_copy(backend: Leader, command: SelectVolumeCopy) -> Response:
         return [Put(row, row.version) for row in (*changed, *list_switched(store, changed, store.now))]
 
     await write_until(backend, f"volume/{command.volume}", decide)
-    shown = [show_claim(c) for c in changed if isinstance(c, VolumeClaim) and c.volume == command.volume]
+    shown = [
+        show_claim(store, c) for c in changed if isinstance(c, VolumeClaim) and c.volume == command.volume
+    ]
     return json_response(msgspec.to_builtins(shown))
 
 

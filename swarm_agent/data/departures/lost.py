@@ -8,7 +8,7 @@ The first rule that applies to a volume of the node decides. No volume of anothe
 3. It has a backup, but a standby has newer snapshots of all volumes of that backup: they are restored there.
 4. Another node may have a newer copy than the last backup: the user has to choose.
 5. It has a backup: it is restored where its tasks' other data is, with the lost volumes of the same backup.
-6. It is an obstacle, as is a host path that a task writes to.
+6. It is an obstacle. So are a host path that a task writes to, and a global service's only copy of a volume.
 
 Nothing begins before the node's leases have ended. No data is replaced before the departure is final
 (``finality``).
@@ -30,6 +30,7 @@ from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.loss_records import VolumeLoss
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.departures import data, losses, project_files
 from swarm_agent.data.departures.data import NeededVolume, join_names
@@ -104,6 +105,11 @@ class _LostNode(LeavingDraft):
                 "host is only cut off, its tasks still write to that copy, and more is lost than stated"
             )
         known = {*self._planned, *(volume.name for volume in needed)}
+        for name, service in data.list_global_volumes(view, node, known):
+            if not any(has_copy(other, name) for other in self._scope.list_staying()):
+                known.add(name)
+                what = f"volume {name} of the global service {service.spec.name}"
+                self._refuse("global-volume", name, f"only {self._host} has {what}", may_leave=True)
         self._notes += data.list_left_behind(view, node, known)
         return self._finish()
 

@@ -17,15 +17,22 @@ from swarm_agent.core.control.slot_volumes import (
     list_ran,
     waits_for_data,
 )
-from swarm_agent.core.control.tasks import get_mounts, stores_causes
+from swarm_agent.core.control.tasks import get_mounts, lost_node, stores_causes
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.causes import decoder
-from swarm_agent.core.objects.enums import NodeState
+from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.options import DEFAULTS
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task, VolumeClaim, VolumeCopy
-from swarm_agent.core.objects.volumes import VOLUME_MOVED, describe_data, has_copy, is_directory, is_shared
+from swarm_agent.core.objects.volumes import (
+    EMPTY_DIGEST,
+    VOLUME_MOVED,
+    describe_data,
+    has_copy,
+    is_directory,
+    is_shared,
+)
 from swarm_agent.core.store import View, slot_index_key
 
 MAX_PREVIOUS = 8  # copies per claim
@@ -33,6 +40,10 @@ MAX_PREVIOUS = 8  # copies per claim
 
 def is_enabled(view: View) -> bool:
     return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_4
+
+
+def _has_level_15(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_15
 
 
 def list_owned(view: View, task: Task) -> list[str]:
@@ -50,7 +61,39 @@ def is_awaited(view: View, service: Service, task: Task, claim: VolumeClaim) -> 
     if options_of(service).volume_affinity == "require" and not is_directory(claim.volume):
         return True
     node = view.nodes.get(claim.current.node_id)
-    return not (claim.abandoned or _is_abandoned(node, claim.volume) or is_shared(node, claim.volume, mount))
+    if claim.abandoned or _is_abandoned(node, claim.volume) or is_shared(node, claim.volume, mount):
+        return False
+    return not is_unwritten(view, claim)
+
+
+def is_unwritten(view: View, claim: VolumeClaim) -> bool:
+    """Return whether it is known that no task has written to a claim's copy.
+
+    Only a digest from after the end of the copy's last task shows that. Any earlier one, and so any report of
+    a node that is not ready, can lack a write.
+    """
+    name, node = claim.volume, view.nodes.get(claim.current.node_id)
+    if not claim.unwritten or node is None or node.status.state != NodeState.READY:
+        return False
+    mounted = ((task, get_mounts(view, task).get(name)) for task in view.tasks.by("node", node.id))
+    writers = [task for task, mount in mounted if mount and not mount.read_only]
+    ended = [task for task in writers if task.status.container]
+    if not ended or not all(task.status.state.terminal for task in writers):
+        return False
+    last = max(ended, key=lambda task: task.status.finished_at)
+    others = (one for one in view.volume_claims.by("volume", name) if one.current.node_id == node.id)
+    return all(_is_unchanged(view, one, last) for one in (claim, *others))
+
+
+def _is_unchanged(view: View, claim: VolumeClaim, ended: Task) -> bool:
+    """Return whether a task has left a copy as it was before the claim's first task."""
+    name, digest = claim.volume, ended.status.digests_after.get(claim.volume)
+    if is_directory(name):
+        return digest == claim.first_digest
+    if digest == EMPTY_DIGEST:
+        return True
+    # Another service can write to a new volume while the engine adds the image's files, before the digest.
+    return digest == claim.first_digest and len(list(view.services.by("volume", name))) <= 1
 
 
 def _is_abandoned(node: Node | None, name: str) -> bool:
@@ -84,9 +127,25 @@ def derive_claims(view: View, task: Task) -> list[VolumeClaim]:
     ran, found = list_ran(slot), []
     for name in list_owned(view, task):
         users = [t for t in ran if name in get_mounts(view, t) or _bequeaths(view, t, task, name, ran)]
-        if claim := _derive_claim(view, task, name, users):
+        claim = _derive_claim(view, task, name, users)
+        if (claim is None or claim.unwritten) and (unreported := _list_unreported(view, task, name)):
+            claim = _derive_claim(view, task, name, [*users, *unreported])
+        if claim:
             found.append(claim)
     return found
+
+
+def _list_unreported(view: View, task: Task, name: str) -> list[Task]:
+    """Return the slot's tasks that a node was starting when it was lost. They may have run and written."""
+    slot = view.tasks.by("slot", slot_index_key(task.service_id, task.slot))
+    starting = (one for one in slot if TaskState.PREPARING <= one.status.state < TaskState.RUNNING)
+    lost = [
+        one for one in starting if lost_node(view.nodes.get(one.node_id)) and name in get_mounts(view, one)
+    ]
+    service = view.services.get(task.service_id)
+    if not lost or service is None or view.volumes.get(name):  # a record has its own rules for a new volume
+        return []
+    return lost[-1:] if waits_for_data(service, get_mounts(view, task)[name]) else []
 
 
 def _bequeaths(view: View, earlier: Task, task: Task, name: str, ran: list[Task]) -> bool:
@@ -109,6 +168,8 @@ def _derive_claim(view: View, task: Task, name: str, users: list[Task]) -> Volum
             claim = _create_claim(view, user, name)
         elif user.created_at > claim.used_at or (user.ready and user is users[-1]):
             claim = _record_use(view, claim, user)
+        if claim is not None and user.created_at == claim.used_at and not claim.pending:
+            claim = replace(claim, unwritten=_is_unchanged(view, claim, user))
     if claim is not None and stored is None:  # from task history: skip moves that were cleaned up since
         kept = tuple(c for c in claim.previous if has_copy(view.nodes.get(c.node_id), name))
         claim = replace(claim, previous=kept)
@@ -137,7 +198,8 @@ def _create_claim(view: View, task: Task, name: str) -> VolumeClaim | None:
         others = (n for n in view.nodes.all() if n.id != task.node_id and has_copy(n, name))
         missed = [n for n in others if node_matches(constraints, n)]
     claim = make_claim(task, name, make_copy(view, task.node_id))
-    return replace(claim, previous=tuple(make_copy(view, n.id) for n in missed[:MAX_PREVIOUS]))
+    previous = tuple(make_copy(view, n.id) for n in missed[:MAX_PREVIOUS])
+    return replace(claim, previous=previous, first_digest=task.status.digests_before.get(name, ""))
 
 
 def _was_moved(task: Task, name: str) -> bool:
@@ -158,17 +220,17 @@ def _record_use(view: View, claim: VolumeClaim, task: Task) -> VolumeClaim:
     used_at = max(claim.used_at, task.created_at)
     claim = replace(claim, awaits_host=claim.awaits_host and used_at == claim.used_at)
     if claim.pending:  # a task elsewhere is about to be replaced
-        return replace(claim, pending=False, used_at=used_at) if same_node else claim
+        chosen = replace(claim, pending=False, used_at=used_at, first_digest="", unwritten=False)
+        return chosen if same_node else claim
     if same_node and not (claim.current.deleted and task.created_at > claim.used_at):
         return replace(claim, used_at=used_at)
     current = make_copy(view, task.node_id)
-    left = [
-        c for c in dict.fromkeys((*claim.previous, claim.current)) if replace(c, untracked=False) != current
-    ]
+    copies = claim.previous if claim.unwritten else (*claim.previous, claim.current)
+    left = [c for c in dict.fromkeys(copies) if replace(c, untracked=False) != current]
     del left[1 : 1 - MAX_PREVIOUS]  # the first one has the original data
-    return replace(
-        claim, current=current, previous=tuple(left), confirmed=False, abandoned=False, used_at=used_at
-    )
+    digest = task.status.digests_before.get(claim.volume, "") if claim.unwritten else ""
+    claim = replace(claim, confirmed=False, abandoned=False, first_digest=digest, unwritten=False)
+    return replace(claim, current=current, previous=tuple(left), used_at=used_at)
 
 
 def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
@@ -183,10 +245,7 @@ def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
     # stays set when the name reappears: preparing the next task creates an empty volume
     deleted = claim.current.deleted or (claim.confirmed and not exists)
     current = replace(make_copy(view, node.id), deleted=deleted)
-    # The claim outlasts the node's record, and with it the departure.
-    abandoned = _is_abandoned(node, name) and features.LEVEL_15 <= (
-        view.cluster.feature_level if view.cluster else 0
-    )
+    abandoned = _is_abandoned(node, name) and _has_level_15(view)  # the claim outlasts the node's record
     return replace(claim, current=current, confirmed=claim.confirmed or exists, abandoned=abandoned)
 
 

@@ -52,7 +52,7 @@ def _choose_target(
     requirements: Requirements,
     preferences: Preferences,
 ) -> Node | None:
-    """Return a node that accepts the task. An older copy is better than none, and none than another task's."""
+    """Return a node that accepts the task, by preference with an older copy and without another task's."""
 
     def rank(node: Node) -> tuple[bool, bool, bool, str]:
         is_own = node.id == claim.current.node_id

@@ -2,7 +2,7 @@
 
 Once a node reports the volume, claims and the preference for that node take over. Until then:
 
-1. A volume joins the services of a ``swarmctl`` stack that mount it, if one of them has a single task.
+1. A volume joins the services of a stack that mount it, if one of them has a single task.
    Services without a stack are joined if they have the recommended defaults.
    A project's data folder always joins them, and their replicas. So does a volume with backups, in any stack.
    Services that are joined directly or through others form a group.
@@ -41,7 +41,7 @@ def choose_common_node(
     stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
     folders = list_backed_up(view, task)
     has_home = bool(homes.list_members(view, filter(None, [view.services.get(task.service_id)])))
-    is_free = (view.stacks.get(stack) is None and not has_home) or task.failures >= FAILURES_THAT_COUNT
+    is_free = not (stack or has_home) or task.failures >= FAILURES_THAT_COUNT
     if own is None or (is_free and not folders):
         return None
     folders |= {name for name in list_data_volumes(own.template) if name not in usage.volumes}
@@ -87,7 +87,7 @@ def _find_placed(view: View, usage: ClusterUsage, group: list[Revision]) -> str:
 def awaits_paths(view: View, task: Task, preferences: Preferences) -> bool:
     """Whether the group's node depends on a host path that the nodes are still checking."""
     stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
-    if own is None or view.stacks.get(stack) is None or preferences.held or preferences.preferred:
+    if own is None or not stack or preferences.held or preferences.preferred:
         return False
     return any(one.is_checking for one in _list_filters(view, homes.list_sharing(view, stack, own)[1:]))
 

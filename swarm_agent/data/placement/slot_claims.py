@@ -18,7 +18,8 @@ class VolumeSlotRule(SlotRule):
 
     def keeps_order(self, service: Service) -> bool:
         spec = service.spec
-        return bool(service.kept_paths or kept_volumes.list_kept(spec.name, spec.task_template))
+        is_kept = bool(service.kept_paths or kept_volumes.list_kept(spec.name, spec.task_template))
+        return is_kept or slot_volumes.waits_for_data(service)
 
     def list_used(self, view: View, service: Service) -> list[int]:
         claims = view.volume_claims.by("service", service.spec.name)

@@ -282,7 +282,8 @@ def _follow_claim(
     if not code:
         return TaskBinding(node)
     suitable, strict = not static_refusal(requirements, node), is_own and is_awaited
-    is_temporary = suitable and _is_temporary(view, task, preferences, node, code)
+    may_wait = suitable and (is_awaited or not is_directory(claim.volume))
+    is_temporary = may_wait and _is_temporary(view, task, preferences, node, code)
     if not (strict or is_temporary or (suitable and is_awaited)):
         return TaskBinding()
     if strict and (recovery := advice.format_moved_recovery(view, claim.volume, node)):
@@ -336,7 +337,7 @@ def list_warnings(view: View, task: Task, node: Node) -> dict[str, str]:
     own = claims.derive_claims(view, task)
     for claim in own or task_data.list_inherited(view, service, task):
         text = claims.format_warning([claim]) if own else ""
-        if claim.current.node_id != node.id or claim.current.deleted:
+        if not claim.unwritten and (claim.current.node_id != node.id or claim.current.deleted):
             copy = "an older copy" if claims.may_have_data(node, claim) else "an empty volume"
             copy = "another directory of that name" if is_directory(claim.volume) else copy
             text = f"{_locate(view, claim)}, so the task starts with {copy} on {node.description.hostname}"

@@ -28,7 +28,7 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import Node, Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume, VolumeStandby
-from swarm_agent.core.objects.volumes import has_copy
+from swarm_agent.core.objects.volumes import describe_data, has_copy
 from swarm_agent.core.store import Store
 from swarm_agent.data.backups.control import verification
 from swarm_agent.data.backups.restore import lookups
@@ -347,7 +347,7 @@ def _is_replaceable(store: Store, claim: VolumeClaim) -> bool:
 
 def _strand_volume(store: Store, claim: VolumeClaim, unavailable: set[str]) -> StrandedVolume:
     host = claim.current.hostname
-    text = f'the only current copy of volume "{claim.volume}" is on {host}'
+    text = f"the only current copy of {describe_data(claim.volume)} is on {host}"
     moved = (
         t.node_id for t in slot_volumes.list_tasks(store, claim) if live(t) and t.node_id not in unavailable
     )

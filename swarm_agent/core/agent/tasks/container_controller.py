@@ -82,6 +82,8 @@ class ContainerController:
         self.ports = task.status.ports  # host-mode ports chosen on this node
         self.container = task.status.container or ContainerStatus()
         self.addresses = task.status.addresses  # on local networks
+        self.digests_before = task.status.digests_before
+        self.digests_after = task.status.digests_after
         self.endpoints: frozenset[str] = frozenset()  # ids of its network endpoints, as last seen
         self.grace_s = defaults.stop_grace(spec) / defaults.SECOND
         self.report_detail: ReportDetail = lambda _detail, _code="": None  # for the status message
@@ -194,7 +196,11 @@ class ContainerController:
             self._step.local_image = await self._setup.pull(self._step.image)
         image = await self._setup.pull_own(self._image)
         await self._setup.create(self._adapter, lambda body: {**body, "Image": image})
-        await self._inspect()
+        created = await self._inspect()
+        for hook in self._shared.hooks:
+            self.digests_before = self.digests_before | await hook.digest_created(
+                self.task, created.inspection
+            )
         for gate in self._gates:
             await gate.prepare()
 
@@ -400,6 +406,12 @@ class ContainerController:
             await self._adapter.stop_unstarted(grace_s)
         self._observe(self._adapter.state)
         await self.wipe()
+
+    async def digest_data(self) -> None:
+        """Observe what the task has left in its data. Call it after ``shutdown``."""
+        inspection = self._adapter.state.inspection
+        for hook in self._shared.hooks:
+            self.digests_after = self.digests_after | await hook.digest_stopped(self.task, inspection)
 
     def kill(self) -> None:
         """Kill the task's process at once. :meth:`wait` reports its end."""

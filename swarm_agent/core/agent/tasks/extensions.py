@@ -76,11 +76,19 @@ class TaskHook:
         """Return the mounts with which a container is created."""
         return mounts
 
+    async def digest_created(self, _task: Task, _inspection: Json, /) -> dict[str, str]:
+        """Return ``TaskStatus.digests_before`` for a container that was just created. Never raise."""
+        return {}
+
     async def check_start(self, task: Task, expanded: Revision, /) -> None:
         """Raise if a created container must not start. The installers have not run yet."""
 
     async def prepare_start(self, context: TaskContext, /) -> None:
         """Act immediately before a container starts."""
+
+    async def digest_stopped(self, _task: Task, _inspection: Json, /) -> dict[str, str]:
+        """Return ``TaskStatus.digests_after`` for a task that was shut down. Never raise."""
+        return {}
 
     def handle_outside_event(self, event: Json, /) -> None:
         """Take the engine's event of a container that belongs to no task."""

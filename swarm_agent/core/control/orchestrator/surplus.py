@@ -1,6 +1,7 @@
 """Chooses the slots that a replicated service loses when it is scaled down. The first rule that fits applies.
 
-1. If a ``SlotRule`` keeps the slots in order, the highest numbers go, so that the oldest data stays in use.
+1. If a ``SlotRule`` keeps the slots in order, those without data go first, and then the highest numbers, so
+   that the oldest data stays in use.
 2. Otherwise slots without a node go first.
 3. With spread preferences, the scheduler's choice is reversed: the next slot is in the branch with the most
    slots, on the node with the worst rank.
@@ -49,7 +50,8 @@ def order_slots(
 ) -> Iterator[int]:
     """Yield the occupied slots in the order of their removal. Remove each before asking for the next."""
     if any(rule.keeps_order(service) for rule in tx.extensions.slot_rules):
-        yield from sorted(map(int, (*index.present, *index.older, *open_occupied)), reverse=True)
+        occupied = map(int, (*index.present, *index.older, *open_occupied))
+        yield from sorted(occupied, key=lambda slot: (_has_data(tx, service, slot), -slot))
         return
     by_node = _group_by_node(index, open_occupied)
     yield from (slot.number for slot in reversed(by_node.pop("", [])))
@@ -59,6 +61,10 @@ def order_slots(
     else:
         ranked = sorted(entry for slots in by_node.values() for entry in enumerate(slots))
         yield from (slot.number for _, slot in reversed(ranked))
+
+
+def _has_data(tx: Transaction, service: Service, slot: int) -> bool:
+    return any(rule.has_data(tx.view, service.spec.name or "", slot) for rule in tx.extensions.slot_rules)
 
 
 def _order_by_branch(

@@ -20,6 +20,7 @@ from swarm_agent.data.node.project_files.seeded_folders import (
     preview_changes,
     seed_folder,
 )
+from swarm_agent.data.node.tree_digest import digest_tree
 
 _DISK_TIMEOUT_S = 30.0
 T = TypeVar("T")
@@ -46,6 +47,10 @@ class MountFolders:
     async def compare_seed(self, folder: Path, earlier: SeedComparison | None) -> SeedComparison:
         """Return whether the volume still equals what ``seed`` has written."""
         return await self._access(folder, lambda: compare_with_record(folder, earlier))
+
+    async def digest(self, path: Path) -> str:
+        """Return the digest of a folder or file (``tree_digest``), or "" if it is too large."""
+        return await self._access(path, lambda: digest_tree(path))
 
     async def is_folder(self, path: Path) -> bool:
         """Return whether the source of a bind mount is a directory, or is yet to be created as one."""

@@ -36,6 +36,11 @@ def list_local_volumes(spec: Json) -> list[str]:
     return names
 
 
+def only_reads(spec: Json, volume: str) -> bool:
+    mounts = [mount for mount in _list_mounts(spec) if mount.get("Source") == volume]
+    return bool(mounts) and all(mount.get("ReadOnly") for mount in mounts)
+
+
 def list_writable_binds(spec: Json) -> list[str]:
     binds = [m for m in _list_mounts(spec) if (m.get("Type") or "bind") == "bind" and not m.get("ReadOnly")]
     return [mount["Source"] for mount in binds if not mount["Source"].endswith(".sock")]

@@ -7,6 +7,7 @@ A move is only suggested after the swarm has accepted it in a dry run.
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Collection
 from typing import Any
 
@@ -37,9 +38,33 @@ def list_waiting_claims(volume: Json, node_id: str, specs: dict[str, Json]) -> l
         if claim["NodeID"] == node_id
         and not claim["Deleted"]
         and (spec := specs.get(claim["Service"]))
-        and (claim["Pending"] or _requires_its_data(spec))
-        and any(_matches(source, volume["Name"]) for source in _maintenance.list_local_volumes(spec))
+        and (claim["Awaited"] if "Awaited" in claim else _is_awaited_by_label(volume, claim, spec))
     ]
+
+
+def _is_awaited_by_label(volume: Json, claim: Json, spec: Json) -> bool:
+    """Decide for a swarm before version 0.13, in which tasks wait only with a label."""
+    is_mounted = any(_matches(source, volume["Name"]) for source in _maintenance.list_local_volumes(spec))
+    return is_mounted and (claim["Pending"] or _requires_its_data(spec))
+
+
+def is_only_global_copy(volume: Json, node_id: str, specs: dict[str, Json], leaving: Collection[str]) -> bool:
+    """Return whether a global service writes to the node's copy of a volume, and no staying node has one."""
+    if any(copy["NodeID"] not in (node_id, *leaving) for copy in volume["Copies"]):
+        return False
+    own = (copy for copy in volume["Copies"] if (copy["NodeID"], copy["State"]) == (node_id, "current"))
+    users = (specs[name] for copy in own for name in copy["Services"] if name in specs)
+    return any(
+        "Global" in spec["Mode"] and not _maintenance.only_reads(spec, volume["Name"]) for spec in users
+    )
+
+
+def name_data(volumes: list[Json]) -> str:
+    """A host directory is listed like a volume, with its path as its name."""
+    paths = [volume["Name"] for volume in volumes if volume["Name"].startswith("/")]
+    names = [volume["Name"] for volume in volumes if volume["Name"] not in paths]
+    kinds = (("volume", names), ("host path", paths))
+    return " and ".join(f"{kind} {', '.join(found)}" for kind, found in kinds if found)
 
 
 def _requires_its_data(spec: Json) -> bool:
@@ -92,6 +117,13 @@ class MoveAdvisor:
 
     def _advise_move(self, volume: Json) -> str:
         name, errors = volume["Name"], []
+        if name.startswith("/"):
+            return (
+                f"To keep the data, stop its services, copy {name} to a NODE that stays, and run: "
+                f"swarmctl volume use {shlex.quote(name)} NODE{self._format_scope(volume)} --allow-empty"
+            )
+        if not volume["Claims"] and not volume.get("OnDrain"):
+            return f"To keep {name}, run its global service on a node that stays, and copy the files there."
         standbys = {standby["NodeID"] for standby in volume.get("Standbys") or ()}
         for target in sorted(self._targets, key=lambda one: one["ID"] not in standbys)[:MAX_TARGETS]:
             body = {"Node": target["ID"], "From": self._node["ID"], "DryRun": True}
@@ -116,12 +148,16 @@ class MoveAdvisor:
         own = [claim for claim in volume["Claims"] if claim["NodeID"] == self._node["ID"]]
         if volume.get("OnDrain") or not own:
             return text
-        is_shared = len(own) < len(volume["Claims"])
-        scope = f" --service {own[0]['Service']} --slot {own[0]['Slot']}" if is_shared else ""
+        scope = self._format_scope(volume)
         return (
             f"{text} If that cannot be changed, stop its services, copy its files into a volume of that name "
             f"on a NODE that has none, and run: swarmctl volume use {volume['Name']} NODE{scope}"
         )
+
+    def _format_scope(self, volume: Json) -> str:
+        own = [claim for claim in volume["Claims"] if claim["NodeID"] == self._node["ID"]]
+        is_shared = len(own) < len(volume["Claims"])
+        return f" --service {own[0]['Service']} --slot {own[0]['Slot']}" if is_shared else ""
 
     def _name(self, node: Json) -> str:
         """A host that has joined again shares its name with its former node."""

@@ -60,7 +60,8 @@ options:
       - V(start) records the node's availability, and makes tasks with a volume there wait for the node.
       - V(finish) restores the availability, waits for O(replicas) and rebalances stateless services.
       - V(rebalance) spreads the stateless services that have too many tasks on the node.
-      - V(check_movable) fails if the node has a volume that tasks wait for and a drain would not move.
+      - V(check_movable) fails if the node has data that tasks wait for and a drain would not move,
+        or the only copy of a global service's volume.
         On a lost host, a volume that is not managed causes only a warning.
       - V(check_moved) fails if the node still has such a volume, or one that a drain moves.
       - V(check_proxies) fails if services have routes, and O(nodes) are the last proxy hosts that are up.
@@ -169,11 +170,12 @@ class MaintenanceModule:
 
     def report(self) -> None:
         found, awaited = [], self.list_awaited()
+        names = {volume["Name"] for volume in awaited}
         tracked = self.level >= _maintenance.VOLUME_TRACKING_LEVEL
         for volume in self.client.get("/swarm-agent/volumes", {"node": self.node_id}) if tracked else ():
             if _maintenance.moves_on_drain(volume, self.node):
                 continue
-            if any(other["Name"] == volume["Name"] for other in awaited):
+            if volume["Name"] in names or volume["Name"].startswith("/"):
                 continue
             for copy in volume["Copies"]:
                 if copy["NodeID"] == self.node_id and copy["State"] in ("current", "previous"):
@@ -181,14 +183,13 @@ class MaintenanceModule:
         services = self.list_services_on_node()
         for service in services:
             spec = service["Spec"]
-            found += [
-                f"bind mount {path} ({spec['Name']})" for path in _maintenance.list_writable_binds(spec)
-            ]
+            paths = (one for one in _maintenance.list_writable_binds(spec) if one.rstrip("/") not in names)
+            found += [f"bind mount {path} ({spec['Name']})" for path in paths]
             if not tracked:
                 found += [f"volume {name} ({spec['Name']})" for name in _maintenance.list_local_volumes(spec)]
         if staying := [volume for volume in awaited if not _maintenance.moves_on_drain(volume, self.node)]:
             self.module.warn(
-                f"This data stays on {self.hostname}: volume {join_names(staying)}. "
+                f"This data stays on {self.hostname}: {_removal.name_data(staying)}. "
                 "Its tasks wait for this node, and do not start on another one."
             )
         if found:
@@ -200,13 +201,13 @@ class MaintenanceModule:
 
     def check_movable(self) -> None:
         staying = [v for v in self.list_awaited() if not _maintenance.moves_on_drain(v, self.node)]
-        self.refuse_removal(staying)
+        self.refuse_removal(staying + [one for one in self.list_global_only() if one not in staying])
         self.report_diverged()
         if staying:
             self.module.warn(
-                f"{self.hostname} is down, and has the only current copy of volume {join_names(staying)}. "
-                "After its removal, the tasks wait until the host joins again. swarmctl doctor shows how to "
-                "continue without the data."
+                f"{self.hostname} is down, and has the only current copy of "
+                f"{_removal.name_data(staying)}. After its removal, the tasks wait until the host joins "
+                "again. swarmctl doctor shows how to continue without the data."
             )
 
     def report_diverged(self) -> None:
@@ -235,6 +236,19 @@ class MaintenanceModule:
             or _removal.list_waiting_claims(volume, self.node_id, specs)
         ]
 
+    def list_global_only(self) -> list[Json]:
+        """Return the volumes of global services of which no node that stays has a copy."""
+        if self.level < _maintenance.VOLUME_TRACKING_LEVEL:
+            return []
+        specs = {service["Spec"]["Name"]: service["Spec"] for service in self.client.get("/services")}
+        leaving, volumes = self.module.params["nodes"], self.client.get("/swarm-agent/volumes")
+        return [one for one in volumes if _removal.is_only_global_copy(one, self.node_id, specs, leaving)]
+
+    def select_stateful(self, services: list[Json]) -> list[Json]:
+        """Return the services whose tasks wait for the node during its maintenance."""
+        waiting = {claim["Service"] for volume in self.list_awaited() for claim in volume["Claims"]}
+        return [s for s in services if s["Spec"]["Name"] in waiting or _maintenance.is_stateful(s["Spec"])]
+
     def refuse_removal(self, volumes: list[Json]) -> None:
         """A lost host's volumes cannot move, and only the managed ones can be recovered."""
         is_down, is_reachable = _former_nodes.is_down(self.node), self.module.params["reachable"]
@@ -254,7 +268,7 @@ class MaintenanceModule:
         else:
             advice = ["The node is down. swarmctl doctor shows how to fail over or restore the data."]
         lines = [
-            f"{self.hostname} was not removed: it has the only current copy of volume {join_names(volumes)}.",
+            f"{self.hostname} was not removed: it has the only current copy of {_removal.name_data(volumes)}.",
             *advice,
             f"To give up the data instead, run: {_removal.format_override(self.node)}",
         ]
@@ -278,7 +292,7 @@ class MaintenanceModule:
         )
         on_node = self.list_services_on_node()
         self.report_anonymous_volumes(on_node)
-        services = [s for s in on_node if _maintenance.is_stateful(s["Spec"])]
+        services = self.select_stateful(on_node)
         self.result["replicas"] = {service["ID"]: self.count_running(service) for service in services}
         added = {AVAILABILITY_LABEL: before}
         if before != "drain":  # otherwise the tasks would wait for ever
@@ -420,8 +434,8 @@ class MaintenanceModule:
         waiting = [t["ServiceID"] for t in pending if (t["ServiceID"], t.get("Slot")) in slots]
         return {
             service["ID"]: self.count_running(service) + waiting.count(service["ID"])
-            for service in self.client.get("/services")
-            if service["ID"] in waiting and _maintenance.is_stateful(service["Spec"])
+            for service in self.select_stateful(self.client.get("/services"))
+            if service["ID"] in waiting
         }
 
     def count_running(self, service: Json) -> int:
@@ -460,10 +474,6 @@ class MaintenanceModule:
                 return False
             time.sleep(0.5)
         return True
-
-
-def join_names(volumes: list[Json]) -> str:
-    return ", ".join(volume["Name"] for volume in volumes)
 
 
 def set_silence(module: AnsibleModule) -> list[Json]:

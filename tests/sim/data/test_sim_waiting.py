@@ -1,0 +1,246 @@
+"""Without a label, a replica waits for the data that it has written, and for nothing else."""
+
+import contextlib
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.lib.sim_project import open_project
+
+WORKERS = {"Placement": {"Constraints": ["node.role==worker"]}}
+VOLUME = {"Type": "volume", "Source": "data", "Target": "/data"}
+DIRECTORY = {"Type": "bind", "Source": "/srv/app", "Target": "/data"}
+each_kind = pytest.mark.parametrize("mount", [VOLUME, DIRECTORY], ids=["volume", "directory"])
+
+
+class Site:
+    def __init__(self, project):
+        self.project, self.cluster, self.do = project, project.cluster, project.swarm.sim.run
+
+    def create(self, *mounts, name="shop_app", replicas=1, **more):
+        container = {"Mounts": list(mounts)}
+        self.do(self.cluster.create(name, replicas, Container=container, TaskTemplate=dict(WORKERS), **more))
+        self.project.sleep(5)
+
+    def list_hosts(self, name="shop_app"):
+        hosts = self.cluster.hosts.values()
+        return [host for host in hosts for one in host.engine.running() if one.name.startswith(f"{name}.")]
+
+    def write(self, mount, name="shop_app"):
+        for host in self.list_hosts(name):
+            volume = host.engine.volumes.get(mount["Source"])
+            host.files.folders[Path(volume["Mountpoint"] if volume else mount["Source"])] = "rows"
+        return host
+
+    def set_node(self, host, availability):
+        self.do(self.cluster.set_node(host.name, Availability=availability))
+        self.project.sleep(15)
+
+    def cut_power(self, host):
+        self.do(host.power_cut())
+        self.project.sleep(40)
+
+    def scale(self, replicas):
+        self.do(self.cluster.scale("shop_app", replicas))
+        self.project.sleep(10)
+
+    def read_findings(self):
+        return " ".join(map(str, json.loads(self.project.run("doctor --json").out)["Findings"]))
+
+    def follow_advice(self):
+        (command,) = set(re.findall(r"swarmctl (volume use .*? --allow-empty)", self.read_findings()))
+        self.project.succeed(command)
+        self.project.sleep(10)
+
+
+@contextlib.contextmanager
+def open_site(folder, **mounted):
+    def equip(host):
+        host.paths |= {"/srv", "/srv/app", "/var/run/docker.sock", "/var/log", "/proc"}
+        host.mounted |= mounted
+
+    with open_project(folder, 2, equip=equip) as project:
+        yield Site(project)
+
+
+@pytest.fixture
+def site(tmp_path):
+    with open_site(tmp_path) as found:
+        yield found
+
+
+@each_kind
+def test_a_drained_replica_waits_until_its_node_is_active_again(site, mount):
+    site.create(mount)
+    host = site.write(mount)
+    site.set_node(host, "drain")
+    assert site.list_hosts() == []
+    site.project.sleep(30)
+    assert f"to keep the data, make {host.name} active again" in site.read_findings()
+    site.project.succeed(f"drain --wait {host.name}")
+    site.set_node(host, "active")
+    assert site.list_hosts() == [host]
+
+
+@each_kind
+def test_the_finding_of_a_lost_host_has_a_command_that_starts_empty(site, mount):
+    site.create(mount)
+    host = site.list_hosts()[0]
+    site.cut_power(host)  # before any report could show whether the task has written
+    assert site.list_hosts() == []
+    assert f"to keep the data, bring {host.name} back" in site.read_findings()
+    other = ({"w1", "w2"} - {host.name}).pop()
+    assert "--allow-empty" in site.project.run(f"volume use {mount['Source']} {other}").err
+    site.follow_advice()
+    assert site.list_hosts() == [site.cluster[other]]
+
+
+@each_kind
+def test_the_label_releases_a_waiting_task(site, mount):
+    site.create(mount)
+    site.cut_power(site.write(mount))
+    labels = {"swarm-agent.volume-affinity": "prefer"}
+    site.do(site.cluster.update("shop_app", lambda spec: spec.update(Labels=labels)))
+    site.project.sleep(10)
+    assert len(site.list_hosts()) == 1
+
+
+@each_kind
+def test_replicas_leave_what_no_task_has_written_without_a_warning(site, mount):
+    site.create(mount)
+    host = site.list_hosts()[0]
+    for _ in range(2):
+        site.set_node(host, "drain")
+        (other,) = site.list_hosts()
+        site.set_node(host, "active")
+        host = other
+    assert site.project.list_findings() == []
+
+
+@each_kind
+def test_data_stays_written_through_a_task_that_only_reads(site, mount):
+    site.create(mount)
+    host = site.write(mount)
+    site.do(site.cluster.update("shop_app", lambda spec: spec["TaskTemplate"].update(ForceUpdate=1)))
+    site.project.sleep(15)
+    site.set_node(host, "drain")
+    assert site.list_hosts() == []
+
+
+@each_kind
+def test_the_report_of_an_earlier_task_releases_no_later_one(site, mount):
+    site.create(mount)
+    site.do(site.cluster.update("shop_app", lambda spec: spec["TaskTemplate"].update(ForceUpdate=1)))
+    site.project.sleep(15)
+    site.cut_power(site.write(mount))
+    assert site.list_hosts() == []
+
+
+def test_a_volume_that_had_files_before_its_first_task_is_awaited(site):
+    site.create(VOLUME, name="shop_import")
+    host = site.write(VOLUME, "shop_import")
+    site.do(site.cluster.api("DELETE", "/services/shop_import"))
+    site.create(VOLUME)
+    site.project.sleep(10)
+    assert site.list_hosts() == [host]
+    site.set_node(host, "drain")
+    assert site.list_hosts() == []
+
+
+def test_caches_and_the_system_and_shared_storage_hold_no_task(tmp_path):
+    nfs = {"DriverConfig": {"Name": "local", "Options": {"type": "nfs", "device": ":/export"}}}
+    bound = {"DriverConfig": {"Name": "local", "Options": {"o": "bind", "device": "/srv/app"}}}
+    with open_site(tmp_path, **{"/srv": "nfs4"}) as site:
+        site.create(
+            DIRECTORY,
+            VOLUME | {"Source": "assets", "Target": "/assets", "ReadOnly": True},
+            VOLUME | {"Source": "cache", "Target": "/home/app/.cache/pip"},
+            VOLUME | {"Source": "export", "Target": "/export", "VolumeOptions": nfs},
+            VOLUME | {"Source": "bound", "Target": "/bound", "VolumeOptions": bound},
+            *({"Type": "bind", "Source": one, "Target": f"/host{one}"} for one in ("/var/log", "/proc")),
+        )
+        site.cut_power(site.write(DIRECTORY))
+        assert len(site.list_hosts()) == 1
+
+
+@each_kind
+def test_scaling_keeps_the_oldest_data_even_while_its_replica_waits(site, mount):
+    site.create(mount)
+    host = site.write(mount)
+    site.set_node(host, "drain")
+    site.scale(2)
+    assert len(site.list_hosts()) == 1, "only the replica with the data waits"
+    site.scale(1)
+    assert site.list_hosts() == []
+    site.scale(0)
+    site.scale(1)
+    assert site.list_hosts() == []
+    site.set_node(host, "active")
+    assert site.list_hosts() == [host]
+
+
+def test_a_service_that_is_created_again_returns_to_its_directory(site):
+    site.create(DIRECTORY)
+    host = site.write(DIRECTORY)
+    site.do(site.cluster.api("DELETE", "/services/shop_app"))
+    site.set_node(host, "pause")
+    site.create(DIRECTORY)
+    assert site.list_hosts() == []
+    site.do(site.cluster.api("DELETE", "/services/shop_app"))
+    site.project.sleep(5)
+    site.project.succeed("volume accept /srv/app")
+    site.project.sleep(5)
+    assert "/srv/app" not in site.project.succeed("volume ls").out
+
+
+@each_kind
+def test_a_removal_that_leaves_the_data_starts_the_replica_elsewhere(site, mount):
+    site.create(mount)
+    host = site.write(mount)
+    site.cut_power(host)
+    assert site.project.run(f"node remove --lost --yes {host.name}").code
+    site.project.succeed(f"node remove --lost --leave-data --yes {host.name}")
+    site.project.sleep(30)
+    assert len(site.list_hosts()) == 1
+
+
+def test_services_of_a_docker_stack_start_beside_their_new_volume(site):
+    for name in ("shop_app", "shop_worker"):
+        labels, container = {"com.docker.stack.namespace": "shop"}, {"Mounts": [VOLUME]}
+        site.do(site.cluster.create(name, 1, Container=container, TaskTemplate=dict(WORKERS), Labels=labels))
+    site.project.sleep(10)
+    assert site.list_hosts("shop_app") == site.list_hosts("shop_worker") != []
+
+
+def test_a_node_with_the_only_copy_of_a_global_volume_is_not_removed(site):
+    template = {"Placement": {"Constraints": ["node.hostname==w1"]}}
+    site.do(
+        site.cluster.create(
+            "agent", 1, Container={"Mounts": [VOLUME]}, TaskTemplate=template, Mode={"Global": {}}
+        )
+    )
+    site.project.sleep(10)
+    refusal = site.project.apply("swarm_maintenance", node=site.cluster["w1"].node_id, step="check_movable")
+    assert "w1 was not removed: it has the only current copy of volume data" in refusal["msg"]
+    site.cut_power(site.cluster["w1"])
+    result = site.project.run("node remove --lost --yes w1")
+    assert result.code
+    assert "only w1 has volume data of the global service agent" in result.out + result.err
+    site.project.succeed("node remove --lost --leave-data --yes w1")
+
+
+def test_the_playbooks_report_and_await_a_replica_with_a_directory(site):
+    site.create(DIRECTORY)
+    host = site.write(DIRECTORY)
+
+    def step(name):
+        return site.project.apply("swarm_maintenance", node=host.node_id, step=name)
+
+    assert "host path /srv/app. Its tasks wait for this node" in str(step("report")["warnings"])
+    assert list(step("start")["replicas"].values()) == [1]
+    (command,) = re.findall(r"swarmctl (volume use .*)", step("check_movable")["msg"])
+    site.project.succeed(command.replace("NODE", ({"w1", "w2"} - {host.name}).pop()))
+    site.project.sleep(15)
+    assert not step("check_movable").get("failed")

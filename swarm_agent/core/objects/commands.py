@@ -69,6 +69,7 @@ class CreateService(Command, frozen=True):
     registry_auth: str = ""
     id: str = ""
     replaces: tuple[str, ...] = ()  # ids of services that the same write removes; feature level 12
+    startable: bool = False  # check it as a ``DeclaredService``
 
 
 class UpdateService(Command, frozen=True):
@@ -79,6 +80,7 @@ class UpdateService(Command, frozen=True):
     spec: ServiceSpec
     registry_auth: str = ""
     replaces: tuple[str, ...] = ()  # feature level 12
+    startable: bool = False
 
 
 class RollBackService(Command, frozen=True):

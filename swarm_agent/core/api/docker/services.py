@@ -56,6 +56,7 @@ async def parse_create(backend: Reader, request: Request) -> CreateService:
         request.header("x-registry-auth"),
         given_id(request),
         list_replaced(request, backend.store.feature_level),
+        flag(request, "startable"),
     )
 
 
@@ -76,6 +77,7 @@ async def parse_update(backend: Reader, request: Request, wanted: str) -> Update
         await _parse_startable(backend, request),
         request.header("x-registry-auth"),
         list_replaced(request, backend.store.feature_level),
+        flag(request, "startable"),
     )
 
 

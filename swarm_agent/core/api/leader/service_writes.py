@@ -18,7 +18,7 @@ from swarm_agent.core.api.leader.service_rows import (
 from swarm_agent.core.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.core.api.resolve import resolve
 from swarm_agent.core.control import filled_values, private_ports
-from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService
+from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.orchestrator import stopping
 from swarm_agent.core.control.replica_count import list_scaling_warnings
@@ -48,6 +48,8 @@ async def create(backend: Leader, command: CreateService) -> Response:
             raise AlreadyExists(f"name conflicts with an existing object: service {spec.name} already exists")
         resolved(backend.store, spec)  # a network may have been removed meanwhile
         service, revision = created(backend, view, id_, spec, command.registry_auth)
+        if command.startable:
+            backend.admission.check(view, DeclaredService(None, service))
         service = _amend(backend, view, service, replaced)
         return [*_list_deletions(replaced), Put(revision, 0), Put(service, 0)]
 
@@ -83,6 +85,8 @@ async def update(backend: Leader, command: UpdateService) -> Response:
         changed = _amend(backend, view, changed, replaced)
         if changed.stopped_at:  # ``docker stack deploy`` and ``docker service scale`` are updates too
             changed = stopping.resume(changed, backend.now())
+        if command.startable:
+            backend.admission.check(view, DeclaredService(now, changed))
         known = backend.store.revisions.get(revision.id) is not None
         return [
             *_list_deletions(replaced),

@@ -46,6 +46,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     folders = [Path(body["Files"][0]).parent, *(() if arguments.compose_file else [Path.cwd()])]
     env_files = [Path(name).absolute() for name in arguments.env_file or [one / ".env" for one in folders]]
     target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
+    # Only a swarm before 0.13.0 needs this to notice a missing .env.
     is_read = arguments.env_file or any(file.is_file() for file in env_files)
     target += f"&env_file={'read' if is_read else 'missing'}"
     newer = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files, "Only": arguments.only}

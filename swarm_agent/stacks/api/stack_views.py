@@ -91,7 +91,7 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     only: Maybe[list[str]] = UNSET  # the full names of the requested services, and of their jobs
     warnings: Maybe[list[str]] = UNSET
     cautions: Maybe[list[str]] = UNSET  # warnings that do not fail --strict
-    falls_back: Maybe[bool] = UNSET  # with cautions=1: for lack of a .env, defaults replace deployed values
+    falls_back: Maybe[bool] = UNSET  # only up to 0.12.0, which let defaults replace deployed values
     notes: Maybe[list[str]] = UNSET
     note_services: Maybe[list[list[str]]] = UNSET  # of each note, with cautions=1; empty: the whole stack
     note_mounts: Maybe[list[list[str]]] = (

@@ -56,7 +56,7 @@ async def read(backend: Reader, request: Request) -> Response:
     A client that builds images passes ``build=missing`` or ``build=all``: in the query, which older agents ignore.
     With ``mounts=1``, it describes the paths of ``NeededMounts`` under ``Mounts``.
     ``resolve`` decides which tags keep their digest. With ``only=defaults``, the response has only ``Defaults``.
-    ``env_file`` is ``read`` or ``missing``: whether ``Environment`` includes a file with variables.
+    ``env_file`` has no effect since 0.13.0, because the stack records which variables were set.
     With ``cautions=1``, warnings that do not fail ``--strict`` are under ``Cautions`` instead of ``Notes``.
     """
     options = _parse_options(request)
@@ -86,7 +86,6 @@ async def read(backend: Reader, request: Request) -> Response:
             "Notes": [*prepared.notes, *(() if is_apart else prepared.cautions)],
             **({"Cautions": prepared.cautions, "NoteServices": prepared.note_services} if is_apart else {}),
             **({"NoteMounts": prepared.note_mounts} if is_apart else {}),
-            **({"FallsBack": True} if is_apart and prepared.falls_back else {}),
             **({"Builds": msgspec.to_builtins(project.builds)} if options.build else {}),
             **({"BuildVariables": project.build_variables} if options.build and given.env_files else {}),
         }
@@ -106,7 +105,6 @@ def _parse_options(request: Request) -> ComposeOptions:
         is_admin=_is_admin(request),
         build=build,
         resolve=resolve,
-        env_file=request.query.get("env_file", ""),
         describes_mounts=request.query.get("mounts") == "1",
     )
 
@@ -157,9 +155,9 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
             raise HttpError(501, "Remove needs feature level 12: upgrade all managers")
         if command.spec.standbys:
             raise HttpError(501, "x-swarm-standbys needs feature level 12: upgrade all managers")
-        command = msgspec.structs.replace(
-            command, retry=False, spec=msgspec.structs.replace(command.spec, env_file=None)
-        )
+        command = msgspec.structs.replace(command, retry=False)
+    if backend.store.feature_level < features.LEVEL_15:
+        command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, inputs=None))
     if command.spec.backup and backend.store.feature_level < features.LEVEL_11:  # the leader might ignore it
         raise HttpError(501, "x-swarm-backup needs feature level 11: upgrade all managers")
     if command.only and backend.store.feature_level < features.LEVEL_14:  # the leader might deploy all

@@ -126,7 +126,9 @@ def _env_file(
             values = parse_raw_env_file(file.text, path, variables, reading.input)
         else:
             known = {**dict(key[0]), **variables}
-            values = parse_env_file(file.text, path, known, reading.warn_of_line, reading.input, dict(key[1]))
+            values = parse_env_file(
+                file.text, path, known, reading.warn_of_line, reading.input, dict(key[1]), reading.variables
+            )
     except ComposeError as err:
         reading.error(err.place, item.path, err.message)
         return {}

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import NamedTuple
 
 from swarm_agent.stacks.compose.budget import ExpansionBudget
@@ -45,6 +46,27 @@ class SharedEnvFile:
         return tuple((name, value) for name in self.names if (value := variables.get(name)) is not None)
 
 
+class VariableUses:
+    """Which variables the files of a project refer to, and where those are that have no value."""
+
+    def __init__(self) -> None:
+        self.unset: dict[str, set[Place]] = {}  # those that count as empty
+        self.defaulted: dict[str, set[Place]] = {}  # those that have an alternative there
+        self.quotable: set[str] = set()  # the other names may be parts of passwords
+        self.given: dict[str, bool] = {}  # the set ones, and whether a value would be another without them
+
+    def add_unset(self, place: Place, name: str, may_quote: bool) -> None:
+        self.unset.setdefault(name, set()).add(place)
+        self.quotable.update([name] if may_quote else [])
+
+    def add_defaulted(self, place: Place, name: str) -> None:
+        self.defaulted.setdefault(name, set()).add(place)
+        self.quotable.add(name)
+
+    def add_given(self, name: str, has_effect: bool) -> None:
+        self.given[name] = has_effect or self.given.get(name, False)
+
+
 class _Entry(NamedTuple):
     place: Place
     name: str
@@ -61,11 +83,13 @@ def parse_env_file(
     warn: Callable[[Place, str], None],
     budget: ExpansionBudget,
     defaults: Mapping[str, str] | None = None,
+    uses: VariableUses | None = None,
 ) -> dict[str, str | None]:
     """The values by name. A name alone takes its value from ``variables``, or else is None.
 
     Quotes are removed. Except in single quotes, variables are replaced by those of ``variables``, of earlier
     lines and of ``defaults``. ``warn``: called for a value that is probably not the intended one.
+    ``uses`` receives the variables that the file refers to.
 
     Raises:
         ComposeError: with the line, and never with a part of a value.
@@ -75,6 +99,7 @@ def parse_env_file(
     earlier = dict(defaults or {})
     budget.charge_copy(Place(file, 1), len(variables) + len(earlier))
     known = ChainMap(dict(variables), earlier)
+    uses = uses or VariableUses()
     for entry in _split_entries(text, file, budget):
         place, name, quote, written, follows_quote, may_be_comment = entry
         if follows_quote:
@@ -82,17 +107,23 @@ def parse_env_file(
         if written is None:
             found[name] = variables.get(name, found.get(name))
             budget.charge(place, 0, len(found[name] or ""))
+            if found[name] is None:
+                uses.add_unset(place, name, may_quote=False)
+            else:
+                uses.add_given(name, has_effect=bool(found[name]))
             continue
         unset: dict[str, bool] = {}
+        scope = VariableScope(known, unset.__setitem__, budget, place)
+        scope = scope._replace(absent=partial(uses.add_defaulted, place), given=uses.add_given)
         try:
-            found[name] = earlier[name] = _expand(
-                written, quote, VariableScope(known, unset.__setitem__, budget, place)
-            )
+            found[name] = earlier[name] = _expand(written, quote, scope)
         except ValueError as err:
             if not may_be_comment:
                 raise ComposeError(place, f"{_describe(name, follows_quote=follows_quote)}{err}") from err
             found[name] = earlier[name] = ""
             continue
+        for variable, may_quote in unset.items():
+            uses.add_unset(place, variable, may_quote)
         if not follows_quote:
             for warning in _list_warnings(entry, unset):
                 warn(place, f"{name}: {warning}")

@@ -21,7 +21,8 @@ MAX_DEPTH = 16
 class VariableScope(NamedTuple):
     """The variables of the value at ``place``. ``unset`` gets a name, and whether a message may quote it.
 
-    ``absent`` gets the name of an unset variable that has an alternative, such as a default.
+    ``absent`` gets the name of an unset variable that has an alternative, such as a default. ``given`` gets
+    that of a set one, and whether the text would be another without it.
     """
 
     variables: Mapping[str, str]
@@ -30,13 +31,19 @@ class VariableScope(NamedTuple):
     place: Place
     is_secret: bool = True
     absent: Callable[[str], None] | None = None
+    given: Callable[[str, bool], None] | None = None
 
-    def expand(self, name: str, before: str = "${", after: str = "") -> str:
+    def expand(self, name: str, before: str = "${", after: str = "", default: str = "") -> str:
         if name not in self.variables:
             self.unset(name, _may_quote(name, before, after, is_secret=self.is_secret))
         value = self.variables.get(name, "")
+        self.record(name, has_effect=value != default)
         self.budget.charge(self.place, 0, count_bytes(value))
         return value
+
+    def record(self, name: str, *, has_effect: bool) -> None:
+        if self.given is not None and name in self.variables:
+            self.given(name, has_effect)
 
 
 def interpolate(
@@ -45,11 +52,13 @@ def interpolate(
     unset: Callable[[Place, str, str, bool], None],
     budget: ExpansionBudget,
     absent: Callable[[Place, str], None] | None = None,
+    given: Callable[[str, bool], None] | None = None,
 ) -> YamlNode:
     """Replace the variables in all values, not in keys.
 
     ``unset``: called for each that has no value and no default, which becomes "". It gets the value's place
     and key, the name, and whether a message may quote that. ``absent``: called for the other unset ones.
+    ``given``: see ``VariableScope``.
 
     Raises:
         ComposeError: for a variable that is written wrongly, or is required and has no value.
@@ -74,7 +83,7 @@ def interpolate(
             is_secret = bool(_SECRET.search(f"{key} {value}"))
             scope = VariableScope(variables, partial(unset, node.place, key), budget, node.place, is_secret)
             if absent is not None:
-                scope = scope._replace(absent=partial(absent, node.place))
+                scope = scope._replace(absent=partial(absent, node.place), given=given)
             expanded = node._replace(value=substitute(value, scope))
         except ValueError as err:
             raise ComposeError(node.place, str(err)) from err
@@ -154,7 +163,8 @@ def _expression(text: str, scope: VariableScope, depth: int, before: str) -> str
     present = bool(given) if operator[0].startswith(":") else given is not None
     word = operator[0][-1]
     if word != "+" and present:
-        return scope.expand(name[0])
+        return scope.expand(name[0], default=text[operator.end() :] if word == "-" else "")
+    scope.record(name[0], has_effect=present)
     if word == "+" and not present:
         return ""
     rest = substitute(text[operator.end() :], scope, depth + 1)

@@ -41,7 +41,9 @@ def _read_variables(
     defaults: dict[str, str] = {}
     for path in files:
         text = reading.text(path, place, required=required, keep_crlf=True)
-        found = parse_env_file(text or "", path, given, reading.warn_of_variable, reading.input, defaults)
+        found = parse_env_file(
+            text or "", path, given, reading.warn_of_variable, reading.input, defaults, reading.variables
+        )
         defaults |= {name: value for name, value in found.items() if value is not None}
     return {**defaults, **given}
 
@@ -79,15 +81,20 @@ class _Loader:
                 raise ComposeError(
                     document.place, "a Compose file must be a YAML mapping with the key services"
                 )
-            expanded = interpolate(document, self._variables, self._unset, self._reading.input, self._absent)
+            uses = self._reading.variables
+            expanded = interpolate(
+                document,
+                self._variables,
+                self._unset,
+                self._reading.input,
+                uses.add_defaulted,
+                uses.add_given,
+            )
             out.append(self._long(expanded, folder))
         return out
 
-    def _absent(self, place: Place, name: str) -> None:
-        self._reading.defaulted.setdefault(name, set()).add(place)
-
     def _unset(self, place: Place, key: str, name: str, may_quote: bool) -> None:
-        self._reading.unset.setdefault(name, set()).add(place)
+        self._reading.variables.add_unset(place, name, may_quote)
         if may_quote:
             self._reading.warn(place, "", f"variable {name} is not set and counts as empty")
         else:

@@ -10,10 +10,10 @@ import msgspec
 from swarm_agent.core.objects.errors import Conflict
 from swarm_agent.core.objects.labels.host_paths import DeviceMapping
 from swarm_agent.core.objects.labels.recommended import DOCKER
-from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.spec.specs import ProjectInputs, ServiceSpec
 from swarm_agent.core.objects.text_files import decode_text
 from swarm_agent.stacks.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, ProjectTooLarge
-from swarm_agent.stacks.compose.env_file import SharedEnvFile
+from swarm_agent.stacks.compose.env_file import SharedEnvFile, VariableUses
 from swarm_agent.stacks.compose.nodes import ComposeError, Place
 from swarm_agent.stacks.compose.used_variables import is_about_unused, list_used
 
@@ -30,6 +30,7 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
     build: str = ""  # which services the client builds: none, "missing" (those without image:) or "all"
     max_values: int = MAX_VALUES
     deployed: Mapping[str, ServiceSpec] = {}  # the swarm's services, by name
+    inputs: Mapping[str, ProjectInputs | None] = {}  # of the stacks that have services, by name
     swarm_defaults: str = DOCKER
     feature_level: int = 0  # the swarm's; 0: unknown
     attachable: Mapping[str, bool] = {}  # of the swarm's networks, by name
@@ -75,8 +76,7 @@ class Reading:
         # By each ignored x- key and its place: the path of the first mapping that has it, or "include".
         self.ignored_extensions: dict[tuple[Place, str], str] = {}
         self.has_inactive = False  # whether a service is left out because of its profiles
-        self.unset: dict[str, set[Place]] = {}  # where each variable without a value is used
-        self.defaulted: dict[str, set[Place]] = {}  # the same for those that have a default there
+        self.variables = VariableUses()
         self.skipped_files: dict[str, list[str]] = {}  # by the service's path: its missing optional env files
         # By the service's path in the file: its devices, and whether each host path may be created.
         self.devices: dict[str, tuple[DeviceMapping, ...]] = {}

@@ -163,5 +163,4 @@ def merge_specs(
         networks=merge(stored.networks, deployed.networks),
         secrets=merge(stored.secrets, deployed.secrets),
         configs=merge(stored.configs, deployed.configs),
-        env_file="read" if stored.env_file == "read" else deployed.env_file,  # the others may need that file
     )

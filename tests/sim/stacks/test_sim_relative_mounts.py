@@ -139,9 +139,27 @@ def test_missing_folder_is_created_in_its_parent_unless_it_has_a_volume(tmp_path
     play(story)
 
 
-def test_renamed_service_of_another_checkout_does_not_start_empty(tmp_path):
+def test_new_checkout_on_the_host_keeps_the_data(tmp_path):
     async def story(c):
-        (await c.any_leader()).paths.add(str(tmp_path / "data"))
+        host = await c.any_leader()
+        for release in ("1", "2"):
+            (tmp_path / release / "data").mkdir(parents=True)
+            (tmp_path / release / "data/.gitkeep").touch()
+            host.paths.add(str(tmp_path / release / "data"))
+            service = SERVICE | {"environment": {"RELEASE": release}}
+            await deploy(c, tmp_path / release, a=service, b=service)
+            await asyncio.sleep(30)
+            mounts = host.engine.containers[c.running("shop_a")[0].name].mounts
+            assert [one["Source"] for one in mounts if one["Target"] == "/data"] == [f"{tmp_path}/1/data"]
+
+    play(story)
+
+
+@pytest.mark.parametrize("is_on_host", [False, True])
+def test_renamed_service_of_another_checkout_does_not_start_empty(tmp_path, is_on_host):
+    async def story(c):
+        host = await c.any_leader()
+        host.paths |= {f"{tmp_path}/data", *[f"{tmp_path}/other/data"] * is_on_host}
         await deploy(c, tmp_path)
         await find_host(c)
         with pytest.raises(ApiError, match="which is in the host path"):

@@ -376,6 +376,15 @@ class StackStandbys(Spec, frozen=True, kw_only=True):
     excluded: tuple[str, ...] = ()
 
 
+class ProjectInputs(Spec, frozen=True, kw_only=True):
+    """What a stack's files were read with, so that the next deployment can notice what it lacks. No values."""
+
+    set_variables: tuple[str, ...] = ()  # without which the files would have had other values
+    defaulted_variables: tuple[str, ...] = ()  # not set, or set to their defaults
+    missing_files: tuple[str, ...] = ()  # optional env files, by their relative paths
+    read_only_paths: tuple[str, ...] = ()  # the relative paths that only mounts with ``:ro`` have
+
+
 class StackSpec(Spec, frozen=True, kw_only=True):
     """What a stack consists of, under the names in the swarm. What it only uses is not in here."""
 
@@ -386,9 +395,9 @@ class StackSpec(Spec, frozen=True, kw_only=True):
     # For errors, and never stored: "FILE:LINE" by "KIND NAME". Feature level 10.
     origins: dict[str, str] | None = None
     backup: StackBackup | None = None  # becomes labels, and is never stored. Feature level 11.
-    # Whether the variables came with an env file: "read" or "missing". Feature level 12.
-    env_file: str | None = None
+    env_file: str | None = None  # "read" or "missing", as stored up to 0.12.0; not used
     standbys: StackStandbys | None = None  # becomes labels, and is never stored. Feature level 12.
+    inputs: ProjectInputs | None = None  # feature level 15
 
 
 # --- the swarm -------------------------------------------------------------------------------------------------

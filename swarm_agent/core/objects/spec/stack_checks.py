@@ -36,7 +36,7 @@ def check_size(
                 f"{STACK_SERVICE_BYTES // MIB} MiB: {_advise_on_size(service, size)}"
             )
     undeclared = sum(map(_measure, kept))
-    total = sum(size for size, *_ in sizes) + _measure(logins) + undeclared
+    total = sum(size for size, *_ in sizes) + _measure(logins) + _measure(spec.inputs) + undeclared
     if total > STACK_BYTES:
         size, kind, member = max(sizes, key=lambda one: one[0], default=(0, "", ""))
         largest = f"; its largest object is {kind} {member} with {format_size(size)}" if sizes else ""

@@ -46,12 +46,10 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """What the client can do and may do.
 
     ``build``: ``missing`` or ``all`` for a client that builds images. ``resolve``: which tags keep their
-    digest. ``env_file``: ``read`` or ``missing``, whether the environment includes a file with variables.
-    ``describes_mounts``: the client can respond to ``NeededMounts``.
+    digest. ``describes_mounts``: the client can respond to ``NeededMounts``.
     """
 
     is_admin: bool
     build: str = ""
     resolve: str = "always"
-    env_file: str = ""
     describes_mounts: bool = False

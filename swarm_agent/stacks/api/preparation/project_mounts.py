@@ -25,7 +25,7 @@ from swarm_agent.core.store.policies import get_policy
 from swarm_agent.data.api import scoped_surveys
 from swarm_agent.stacks.api.preparation.stack_backups import resolve_folders
 from swarm_agent.stacks.api.stack_draft import list_of_stack
-from swarm_agent.stacks.compose.blanked_variables import ENV_FILE
+from swarm_agent.stacks.compose.lost_values import ENV_FILE
 from swarm_agent.stacks.compose.relative.backed_up import CheckoutCoverage, note_sent
 from swarm_agent.stacks.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
 from swarm_agent.stacks.compose.relative.declared_data import check_declared

@@ -18,7 +18,7 @@ from swarm_agent.core.api.backend import Reader
 from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.spec import stack_checks
-from swarm_agent.core.objects.spec.specs import StackSpec
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, StackSpec
 from swarm_agent.data.backups.control import stack_labels
 from swarm_agent.data.failover import stack_standbys
 from swarm_agent.data.map.homes import is_scattered
@@ -29,12 +29,12 @@ from swarm_agent.stacks.api.preparation.project_mounts import resolve_relative_m
 from swarm_agent.stacks.api.preparation.stack_backups import check_backup, check_standbys
 from swarm_agent.stacks.api.preparation.stack_paths import apply_host_paths
 from swarm_agent.stacks.api.preparation.swarm_state import add_swarm_state
-from swarm_agent.stacks.compose import blanked_variables, validation
+from swarm_agent.stacks.compose import lost_values, validation
 from swarm_agent.stacks.compose.advice import list_volume_notes
 from swarm_agent.stacks.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.stacks.compose.relative.paths import NeededMounts
 from swarm_agent.stacks.compose.relative.sent_files import MountConsent
-from swarm_agent.stacks.compose.sources import FilesNeeded, Remark, Sources
+from swarm_agent.stacks.compose.sources import Remark, Sources
 from swarm_agent.stacks.compose.stack import Project, read_defaults, read_stack
 from swarm_agent.stacks.planning import databases, renamed_stacks, selection, stack_warnings, start_warnings
 
@@ -43,7 +43,6 @@ class PreparedStack(NamedTuple):
     """``warnings`` and ``notes`` are about the files. ``cautions`` are warnings that pass ``--strict``.
 
     ``note_services``: for each note, the services that it concerns. ``note_mounts``: see ``Remark``.
-    ``falls_back``: a caution is about deployed values that the defaults of variables replace.
     """
 
     project: Project
@@ -54,7 +53,6 @@ class PreparedStack(NamedTuple):
     cautions: list[str]
     note_services: list[list[str]]
     note_mounts: list[tuple[str, ...]]
-    falls_back: bool = False
 
 
 class StackPreparation:
@@ -67,17 +65,16 @@ class StackPreparation:
 
     async def prepare(self) -> PreparedStack | NeededMounts:
         sources = await self._gather_sources()
-        project = await self._read_project(sources)
-        blanked = await self._check_variables(sources, project)
-        await self._validate(project)
-        mounted = await self._resolve_mounts(self._select(project))
+        read = self._select(await self._read_project(sources))
+        mounted = await self._resolve_safely(sources, read)
         if isinstance(mounted, NeededMounts):
             return mounted
-        fallbacks = await self._list_fallbacks(sources, mounted)
-        project = self._assign_platforms(replace(mounted, cautions=(*mounted.cautions, *blanked, *fallbacks)))
-        project = await self._apply_backup_and_host_paths(project)
+        project = await self._apply_backup_and_host_paths(self._assign_platforms(mounted))
         project, lookups = await self._pin_images(sources, project)
-        return self._review(project, lookups)._replace(falls_back=bool(fallbacks))
+        if sources.feature_level >= features.LEVEL_15:
+            inputs = await asyncio.to_thread(lost_values.record_inputs, read, sources.inputs.get(read.name))
+            project = replace(project, spec=replace(project.spec, inputs=inputs))
+        return self._review(project, lookups)
 
     async def read_defaults(self) -> str:
         """Return only the choice of defaults, which decides how the client reads its other options."""
@@ -103,7 +100,9 @@ class StackPreparation:
             return sources
         await backend.staleness()  # waits for recent writes
         deployed = {service.spec.name or "": service.spec for service in backend.store.services.all()}
-        return add_swarm_state(backend, replace(sources, deployed=deployed))
+        running = {spec.labels.get(STACK_LABEL) for spec in deployed.values()}
+        inputs = {one.id: one.spec.inputs for one in backend.store.stacks.all() if one.id in running}
+        return add_swarm_state(backend, replace(sources, deployed=deployed, inputs=inputs))
 
     async def _read_project(self, sources: Sources) -> Project:
         """Read the project, and read it again if a service has to build an image that no registry offers."""
@@ -116,20 +115,20 @@ class StackPreparation:
         sources = replace(sources, absent_images=frozenset(absent))
         return await asyncio.to_thread(read_stack, sources, given.name) if absent else project
 
-    async def _check_variables(self, sources: Sources, project: Project) -> list[Remark]:
-        """Refuse to blank deployed values if the previous deployment read an env file, and otherwise warn."""
-        reported = self._options.env_file
-        if get_previous(self._backend, project.name) != "read":
-            return await asyncio.to_thread(list_blanked, sources, project, self._given, reported)
-        await asyncio.to_thread(refuse_blanked, sources, project, self._given, reported)
-        return []
-
-    async def _list_fallbacks(self, sources: Sources, project: Project) -> list[Remark]:
-        """Follows the mounts, because the deployed services have volumes in place of relative paths."""
-        if get_previous(self._backend, project.name) == "missing":
-            return []
-        reported = self._options.env_file
-        return await asyncio.to_thread(list_fallbacks, sources, project, self._given, reported)
+    async def _resolve_safely(self, sources: Sources, project: Project) -> Project | NeededMounts:
+        """Validate the project and resolve its mounts, unless that loses deployed values or data."""
+        is_allowed = lost_values.ENV_FILE in map(posixpath.basename, self._given.allow_empty)
+        check = lost_values.LostValueCheck(sources, project, sources.inputs.get(project.name))
+        if not is_allowed:  # first, because a missing value often makes the project invalid too
+            await asyncio.to_thread(check.check_values)
+        await self._validate(project)
+        mounted = await self._resolve_mounts(project)
+        if isinstance(mounted, NeededMounts):
+            return mounted
+        if not is_allowed:
+            await asyncio.to_thread(check.check_mounts, mounted)
+        await asyncio.to_thread(lost_values.check_directories, sources, mounted)
+        return mounted
 
     async def _validate(self, project: Project) -> None:
         if not self._options.is_admin:  # anchors can multiply a small file
@@ -208,8 +207,6 @@ class StackPreparation:
         spec, level = project.spec, self._backend.store.feature_level
         if level >= features.LEVEL_10:
             spec = replace(spec, origins=validation.list_origins(project))
-        if level >= features.LEVEL_12:
-            spec = replace(spec, env_file=classify_env_file(self._given, self._options.env_file))
         return spec
 
 
@@ -223,54 +220,3 @@ def _list_concerned(project: Project, notes: list[Remark]) -> list[list[str]]:
         return [names[path]] if path else []
 
     return [list(note.services) or find(note.path) for note in notes]
-
-
-# Keeps a deployment without its .env from blanking or silently changing the values of a running stack.
-
-
-def classify_env_file(given: ComposeRequest, reported: str) -> str | None:
-    """Return ``StackSpec.env_file``. A .env that a service or an included project has read counts too."""
-    found = (posixpath.basename(path) for path, content in given.contents.items() if content is not None)
-    if given.env_files or reported == "read" or blanked_variables.ENV_FILE in found:
-        return "read"
-    return "missing" if reported else None
-
-
-def get_previous(backend: Reader, name: str) -> str | None:
-    """Return the ``StackSpec.env_file`` of a stack's previous deployment; None if it is unknown."""
-    stack = backend.store.stacks.get(name) if readiness.is_managing(backend) else None
-    return stack.spec.env_file if stack is not None else None
-
-
-def refuse_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> None:
-    """Raise BadProject if deployed values would be lost for lack of a .env. May raise FilesNeeded."""
-    blanked = blanked_variables.list_blanked(sources, project) if _may_lack_file(given, env_file) else {}
-    if blanked and _lacks_file(given, env_file):
-        raise blanked_variables.build_refusal(project, blanked)
-
-
-def list_blanked(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> list[Remark]:
-    """Warn of deployed values that are lost, in a stack that may take its variables from the shell."""
-    return blanked_variables.list_warnings(sources, project) if _is_reported_missing(given, env_file) else []
-
-
-def list_fallbacks(sources: Sources, project: Project, given: ComposeRequest, env_file: str) -> list[Remark]:
-    """Warn of deployed values that defaults replace for lack of a .env."""
-    return blanked_variables.list_fallbacks(sources, project) if _is_reported_missing(given, env_file) else []
-
-
-def _is_reported_missing(given: ComposeRequest, env_file: str) -> bool:
-    """A client before 0.10.0 gets no warning, because it fails if asked for a file that it cannot read."""
-    return env_file == "missing" and _may_lack_file(given, env_file)
-
-
-def _may_lack_file(given: ComposeRequest, env_file: str) -> bool:
-    is_allowed = blanked_variables.ENV_FILE in map(posixpath.basename, given.allow_empty)
-    return not (is_allowed or given.env_files or env_file == "read")
-
-
-def _lacks_file(given: ComposeRequest, env_file: str) -> bool:
-    (path,) = given.locate([blanked_variables.ENV_FILE])
-    if not env_file and path not in given.contents:  # a client before 0.10.0
-        raise FilesNeeded((path,))
-    return bool(env_file) or given.contents[path] is None

@@ -94,7 +94,7 @@ class CheckoutCoverage:
                 continue
             if self._is_folder(path, source, local) and self._can_cover(path, source, services):
                 added.append(source)
-                if path.is_writable and set(path.relative.split("/")) <= {".", ".."}:
+                if path.is_writable and path.is_project:
                     text = (
                         "is backed up as data, so a restore replaces the whole checkout. Mount only the "
                         "folders that the services write to, or add :ro"

@@ -9,7 +9,8 @@
 6. A folder with no files, only logs or a database becomes a volume, unless its data may be on a node.
    If it is new, and another service mounts its parent from one node, it is created in that parent instead.
 
-Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
+``checkouts`` comes first, for a path of rule 1 or 3 that the stack mounts from another checkout.
+Rules 3, 5 and 6 refuse a new path if the stack has written to it in another checkout.
 ``declared_data`` comes before rule 4, for a path whose volume exists.
 ``sent_files`` refuses a path whose deployed files the client lacks.
 ``left_data`` decides about a path for which Docker Compose has data elsewhere.
@@ -26,6 +27,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.errors import InvalidSpec
+from swarm_agent.core.objects.labels.options import PROJECT_FILES
 from swarm_agent.core.objects.spec import contents, defaults
 from swarm_agent.core.objects.spec.project_files import (
     DATA_KEY,
@@ -38,7 +40,7 @@ from swarm_agent.core.objects.spec.project_files import (
 )
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.wording import join_names
-from swarm_agent.stacks.compose.relative import left_data, sent_files, writable
+from swarm_agent.stacks.compose.relative import checkouts, left_data, sent_files, writable
 from swarm_agent.stacks.compose.relative.paths import (
     LocalPath,
     MountedPath,
@@ -142,9 +144,19 @@ class DeployedMounts:
 
     def find_bind(self, path: MountedPath) -> str:
         """Return the host path that stands for this path, perhaps from another checkout; "" if none does."""
-        if path.absolute in self._sources:
-            return path.absolute
-        return next(filter(path.resembles, self.list_replaced(path)), "")
+        replaced = self.list_replaced(path)
+        other = "" if path.absolute in replaced else next(filter(path.resembles, replaced), "")
+        return other or (path.absolute if path.absolute in self._sources else "")
+
+    def find_other(self, path: MountedPath) -> str:
+        """Return the host path that the services have from another checkout; "" if they have none."""
+        replaced = self.list_replaced(path)
+        if path.is_project and replaced and path.absolute not in replaced:  # a checkout may have any name
+            return replaced[0]
+        return bound if (bound := self.find_bind(path)) != path.absolute else ""
+
+    def is_allowed(self, source: str) -> bool:
+        return source in self._allowed
 
     def is_explicit(self, path: MountedPath) -> bool:
         options = (use.mount.bind_options for use in path.uses)
@@ -160,6 +172,8 @@ class DeployedMounts:
 
     def list_candidates(self, path: MountedPath) -> set[str]:
         """Return the paths to look up on the nodes."""
+        if other := self.find_other(path):
+            return {path.absolute, other}
         bound = self.find_bind(path)
         is_settled = not bound and self.is_known(path)
         return set() if is_settled or self.is_explicit(path) else {path.absolute, bound} - {""}
@@ -196,11 +210,18 @@ class MountResolver:
             for mount in list_mounts(one)
         }
         self._paths = paths
-        self._open = [path for path in paths if not self._keep_on_nodes(path, is_data=path.is_writable)]
+        self._moved = {path.absolute: other for path in paths if (other := self._find_moved(path))}
+        rest = (path for path in paths if path.absolute not in self._moved)
+        self._open = [path for path in rest if not self._keep_on_nodes(path, is_data=path.is_writable)]
 
     def build_queries(self) -> dict[str, MountQuery]:
         """Return the paths that the client has to describe."""
-        return {
+        moved = {
+            path.absolute: replace(build_query(path, self._project, is_data=True), deployed=other)
+            for path in self._paths
+            if (other := self._moved.get(path.absolute))
+        }
+        return moved | {
             path.absolute: build_query(
                 path,
                 self._project,
@@ -209,6 +230,10 @@ class MountResolver:
             for path in self._open
             if not (path.is_declared and path.is_file)
         }
+
+    def _find_moved(self, path: MountedPath) -> str:
+        is_on_nodes = self._deployed.is_explicit(path) or self._look_up(path.absolute).present
+        return self._deployed.find_other(path) if is_on_nodes else ""
 
     def _has_volume(self, path: MountedPath) -> bool:
         return path.is_writable and path.volume in self._deployed.volumes
@@ -219,11 +244,15 @@ class MountResolver:
             own = [one for one in left if one.folder.relative == path.relative]
             self._check_left(path, own, local.get(path.absolute))
             self._warn_of_covering(path)
+            if other := self._moved.get(path.absolute):
+                self._choose_checkout(path, other, local[path.absolute])
         for path in self._open:
             if path.is_declared and self._has_volume(path):
                 self._keep_declared(path)
             else:
                 self._decide(path, local[path.absolute])
+        for path in filter(self._is_new_bind, self._paths):
+            self._refuse_former(path)
         if self._errors:
             raise BadProject(tuple(self._errors))
         self._warn_of_nesting()
@@ -231,6 +260,27 @@ class MountResolver:
         project = self._rewriter.finish()
         notes, warnings = (*project.notes, *sorted(self._notes)), (*project.warnings, *self._warnings)
         return replace(project, notes=notes, warnings=warnings, cautions=(*project.cautions, *self._cautions))
+
+    def _choose_checkout(self, path: MountedPath, deployed: str, found: LocalPath) -> None:
+        """The nodes are not asked for a restricted stack, whose paths therefore count as existing."""
+        old = self._on_nodes.get(deployed)
+        may_exist = old is None or bool(old.present or old.unknown)
+        allows_empty = path.absolute in self._consent.allow_empty
+        source, error = checkouts.choose_source(
+            path, found, deployed, may_exist=may_exist, allows_empty=allows_empty
+        )
+        if error:
+            self._errors.append(path.remark(error))
+            return
+        self._bind(path, source)
+        if source == deployed and not path.is_declared:
+            advice = f"To use this checkout's instead, write {path.absolute} in place of {path}"
+            self._notes.append(path.remark(f"stays the host path {deployed}, which has its data. {advice}"))
+
+    def _is_new_bind(self, path: MountedPath) -> bool:
+        is_on_nodes = self._deployed.is_explicit(path) or bool(self._look_up(path.absolute).present)
+        is_used = self._deployed.find_bind(path) or path.absolute in self._deployed.written
+        return path.is_writable and is_on_nodes and not is_used
 
     def _decide(self, path: MountedPath, found: LocalPath) -> None:
         if found.kind == "error":
@@ -293,18 +343,25 @@ class MountResolver:
         if bound and is_data and not self._look_up(source).present:
             source = bound
         found = self._look_up(source)
+        is_kept = found.unknown or (is_data and (found.was_used or self._deployed.is_allowed(source)))
+        if not (found.present or (source == bound and is_kept)):
+            return False
+        self._bind(path, source)
+        return True
+
+    def _bind(self, path: MountedPath, source: str) -> None:
+        self._bound.add(source)
+        if self._deployed.is_explicit(path) or self._deployed.is_allowed(source):
+            self._rewriter.keep_source(path, source)
+            return
+        found = self._look_up(source)
+        where = "as in the last deployment, although no reachable node has that path"
         if found.present:
             where = f"on {join_names(found.present)}, and tasks run only where it exists"
-        elif source == bound and (found.unknown or (found.was_used and is_data)):
-            where = "as in the last deployment, although no reachable node has that path"
-        else:
-            return False
         if len(found.present) == 1:
             self._parents[path.absolute] = source
         self._rewriter.bind(path, source)
-        self._bound.add(source)
         self._notes.append(path.describe(f"is not sent: it is the host path {source} {where}"))
-        return True
 
     def _ship(self, path: MountedPath, found: LocalPath) -> None:
         if path.is_writable and self._refuse_lost(path):
@@ -366,6 +423,8 @@ class MountResolver:
         )
         cure = f"write {DATA_KEY}: [{path}] at the top of the file"
         cure = cure if is_folder or writable.may_seed_file(path) else "mount its folder"
+        if not writable.is_wanted(path):
+            cure += f", or set the label {PROJECT_FILES} to writable"
         text = (
             f"is deployed as a read-only copy{cause}. If the service writes to it, {cure}. Otherwise add :ro"
         )
@@ -390,20 +449,23 @@ class MountResolver:
         return [one for one in written if path.resembles(one) and one not in self._bound]
 
     def _refuse_lost(self, path: MountedPath) -> bool:
-        if self._look_up(path.absolute).was_used:
-            text = (
-                f"was the host path {path.absolute}, but no reachable node has that path now. Bring it "
-                "back, or use a named volume to start without its data"
-            )
-        elif former := self._list_former(path):
-            text = (
-                f"would start without its data, which is in the host path {join_names(former)}. Mount that "
-                "path instead. To start without the data, use a named volume, or add :ro"
-            )
-        else:
-            return False
+        if not self._look_up(path.absolute).was_used:
+            return self._refuse_former(path)
+        text = (
+            f"was the host path {path.absolute}, but no reachable node has that path now. Bring it back, or "
+            "use a named volume to start without its data"
+        )
         self._errors.append(path.remark(text))
         return True
+
+    def _refuse_former(self, path: MountedPath) -> bool:
+        if former := self._list_former(path):
+            text = (
+                f"would start without its data, which is in the host path {join_names(former)}. Mount that "
+                "path instead. To start without the data, use a named volume or an absolute path, or add :ro"
+            )
+            self._errors.append(path.remark(text))
+        return bool(former)
 
     def _hold_data(self, path: MountedPath, found: LocalPath) -> None:
         if self._refuse_lost(path):
@@ -523,8 +585,7 @@ class MountResolver:
                     f"is stored in its own volume {inner.volume}, so the services that mount {parent} do "
                     f"not see its files. Mount {inner} in every service that needs them"
                 )
-                is_incidental = set(parent.relative.split("/")) <= {".", ".."}  # the whole project
-                (self._notes if is_incidental else self._cautions).append(inner.describe(text))
+                (self._notes if parent.is_project else self._cautions).append(inner.describe(text))
 
     def _warn(self, path: MountedPath, text: str) -> None:
         self._warnings.append(path.remark(text))

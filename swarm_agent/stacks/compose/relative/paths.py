@@ -25,13 +25,15 @@ _MAX_WORDS = 6  # of a path that is recovered from its digest
 class MountQuery(msgspec.Struct, frozen=True, rename="pascal"):
     """Other mounts cover the paths in Hidden, and those in Private hold secrets or variables.
 
-    With IsData, a folder is a volume already, and its contents are not sent.
+    With IsData, a folder is a volume already, and its contents are not sent. Deployed is the host
+    path that the stack has from another checkout.
     """
 
     writable: bool
     is_data: bool
     hidden: list[str]
     private: list[str]
+    deployed: str = ""
 
 
 class NeededMounts(msgspec.Struct, frozen=True, rename="pascal"):
@@ -46,6 +48,7 @@ class LocalPath(msgspec.Struct, frozen=True, rename="pascal"):
     """What the client has at a path. Omitted has the reason for each file or folder that it held back.
 
     If a folder is data or has a database, Unsent has the first names of its other files, without logs.
+    IsDeployed: the path and the Deployed of its query lead to the same file or folder.
     """
 
     kind: Literal[
@@ -64,6 +67,7 @@ class LocalPath(msgspec.Struct, frozen=True, rename="pascal"):
     omitted: dict[str, str] = {}
     error: str = ""
     unsent: tuple[str, ...] | None = None  # None from clients before 0.10.0
+    is_deployed: bool = False
 
 
 class PathUse(NamedTuple):
@@ -93,6 +97,11 @@ class MountedPath(NamedTuple):
     @property
     def is_seeded(self) -> bool:
         return bool(self.suffix) or self.is_filled
+
+    @property
+    def is_project(self) -> bool:
+        """Whether it is the project's whole folder, or one that contains it."""
+        return set(self.relative.split("/")) <= {".", ".."}
 
     @property
     def is_file(self) -> bool:

@@ -51,6 +51,11 @@ class MountRewriter:
             is_created = create or (stored is not None and source in options(stored.labels).created_paths)
             (self._created if is_created else self._required)[use.service.name].append(source)
 
+    def keep_source(self, path: MountedPath, source: str) -> None:
+        """For a path that needs no label, because the file or a policy has made it a host path."""
+        for use in path.uses:
+            self._replace(use, replace(use.mount, source=source))
+
     def use_volume(self, path: MountedPath) -> None:
         given = VolumeOptions(no_copy=True, labels=self._labels)  # a bind mount hides the image's files too
         for use in path.uses:

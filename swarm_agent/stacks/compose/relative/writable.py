@@ -2,7 +2,8 @@
 
 1. A path that the stack mounts as a seeded volume stays one. A data folder becomes one on request.
 2. Every service that may write to the path must have writable files. Its label decides, then the label that
-   it was deployed with, then the recommended defaults, unless it is being switched to them.
+   it was deployed with. Without one, they are writable, unless the service runs with a read-only copy there
+   that no ``:ro`` has asked for: an unchanged file must not replace its tasks.
 3. A path becomes a seeded volume if none of its services has several tasks, which it would tie to one node.
 4. A single file never does in a restricted stack, whose policy refuses such a mount.
 
@@ -13,10 +14,15 @@ from __future__ import annotations
 
 from collections.abc import Container
 
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import PROJECT_FILES
-from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.project_files import FILE_SUFFIX, FOLDER_SUFFIX
+from swarm_agent.core.objects.spec.project_files import (
+    FILE_SUFFIX,
+    FOLDER_SUFFIX,
+    list_writable_archives,
+    parse_part,
+)
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.stacks.compose.relative.paths import MountedPath, PathUse
 
@@ -30,15 +36,31 @@ def get_stored(use: PathUse) -> ServiceSpec | None:
 def choose_label(use: PathUse) -> str:
     """Return the value of the service's label; "" if it gets none."""
     stored = get_stored(use)
-    value = use.service.labels.get(PROJECT_FILES) or (stored.labels.get(PROJECT_FILES, "") if stored else "")
-    if value or not use.fields.reading.is_recommended:
-        return value
-    return WRITABLE if stored is None or is_recommended(stored) else READ_ONLY
+    return use.service.labels.get(PROJECT_FILES) or (stored.labels.get(PROJECT_FILES, "") if stored else "")
+
+
+def _may_write(path: MountedPath, use: PathUse) -> bool:
+    if label := choose_label(use):
+        return label == WRITABLE
+    sources = use.fields.reading.sources
+    inputs = sources.inputs.get(path.stack)
+    was_stated = inputs is not None and path.relative in inputs.read_only_paths
+    return sources.feature_level >= features.LEVEL_11 and (was_stated or not _has_read_only_copy(use))
+
+
+def _has_read_only_copy(use: PathUse) -> bool:
+    stored = get_stored(use)
+    if stored is None or use.target in list_writable_archives(stored.task_template):
+        return False
+    files = (
+        one.file.name or "" for one in defaults.container(stored.task_template).configs or () if one.file
+    )
+    return use.target in (part[1] if (part := parse_part(name)) else name for name in files)
 
 
 def is_wanted(path: MountedPath) -> bool:
     writers = [use for use in path.uses if not use.mount.read_only]
-    return bool(writers) and (path.is_declared or all(choose_label(use) == WRITABLE for use in writers))
+    return bool(writers) and (path.is_declared or all(_may_write(path, use) for use in writers))
 
 
 def recognize_seeded(path: MountedPath, mounted: Container[str], existing: Container[str]) -> MountedPath:

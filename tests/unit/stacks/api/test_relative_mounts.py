@@ -117,7 +117,7 @@ def test_change_updates_and_rollback_restores(run, size):
     async def story(shop):
         for data in (b"old", b"n" * size):
             shop.put("conf/a", data)
-            assert "./conf is deployed as a read-only copy" in await shop.mount("./conf:/conf/")
+            await shop.mount("./conf:/conf/:ro")
             assert ((await shop.provide())["/conf"] / "a").read_bytes() == data
         assert "exit" not in await shop.ctl("rollback", "shop", "--to", "1", "-d", "-y")
         assert ((await shop.provide())["/conf"] / "a").read_bytes() == b"old"
@@ -147,7 +147,7 @@ def test_project_folder_leaves_secrets_and_data_behind(run):
             shop.put(name, b"A=1")
         with closing(sqlite3.connect(shop.folder / "store")) as database:
             database.execute("create table t (a)")
-        mounts = ".:/app", "/app/node_modules", "./key.txt:/app/etc/key:ro"
+        mounts = ".:/app:ro", "/app/node_modules", "./key.txt:/app/etc/key:ro"
         assert ". is sent without .env (may hold secrets)" in await shop.mount(*mounts, more="env_file: vars")
         root = (await shop.provide())["/app"]
         expected = [".", "app.py", "compose.yaml", "etc", "etc/key", "key.txt", "node_modules", "pg"]
@@ -181,7 +181,7 @@ def test_data_folder_becomes_a_volume(run, names):
         ("./data:/data", "deploy: {labels: {swarm-agent.volume-affinity: prefer}}", "prefer"),
         ("./data:/data", "deploy: {mode: global}", None),
         ("./data:/data:ro", "", None),
-        ("./key.txt:/key", "", None),
+        ("./key.txt:/key:ro", "", None),
     ],
 )
 def test_data_folder_is_required_unless_the_file_decides(run, mount, more, affinity):
@@ -216,8 +216,8 @@ def test_filled_folder_stays_a_volume_until_it_is_read_only(run):
 
 def test_only_plain_files_run_on_older_nodes(run):
     async def story(shop):
-        for source, level in (("./key.txt", 1), (".", 10), ("./data", 10)):
-            await shop.mount(f"{source}:/a")
+        for source, level in (("./key.txt:/a:ro", 1), (".:/a:ro", 10), ("./data:/a", 10)):
+            await shop.mount(source)
             assert (
                 features.needed_by(shop.home.backend.store.revisions.get(shop.service.revision_id)) == level
             )
@@ -240,7 +240,7 @@ def test_mistyped_file_is_reported_and_can_be_created(run):
             "./ngnix.conf:/n"
         )
         shop.put("ngnix.conf")
-        await shop.mount("./ngnix.conf:/n")
+        await shop.mount("./ngnix.conf:/n:ro")
         assert shop.sources == []
 
     run(story)
@@ -297,7 +297,7 @@ def test_writable_folder_with_only_logs_becomes_a_volume(run, other, mode, is_da
         shop.put("logs/access.log")
         shop.put(f"logs/{other}")
         assert ("./logs has only logs" in await shop.mount(f"./logs:/logs:{mode}")) == is_data
-        assert shop.sources == ["shop_dir.logs"] * is_data
+        assert (shop.sources == ["shop_dir.logs"]) == is_data
 
     run(story)
 

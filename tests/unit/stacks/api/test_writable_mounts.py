@@ -1,4 +1,4 @@
-"""Relative mounts without :ro under the recommended defaults, from the client's folder to the node's."""
+"""Relative mounts without :ro, from the client's folder to the node's."""
 
 import os
 
@@ -49,7 +49,6 @@ async def start(shop):
 
 def test_folder_keeps_what_the_service_writes(run):
     async def story(shop):
-        await set_label(shop)
         shop.put("conf/app.conf", b"one")
         assert f"is copied into volume {VOLUME}" in await shop.mount("./conf:/conf")
         assert shop.service.spec.labels["swarm-agent.volume-affinity"] == "require"
@@ -74,11 +73,13 @@ def test_folder_keeps_what_the_service_writes(run):
 
 def test_volume_that_was_left_receives_the_files_again(run):
     async def story(shop):
-        await set_label(shop)
         node = next(iter(shop.home.backend.store.nodes.all()))
         shop.home.backend.put(replace(node, description=replace(node.description, volumes=(VOLUME,))))
         shop.put("conf/app.conf", b"one")
-        await shop.mount("./conf:/conf", more="scale: 2")
+        assert "cannot check what the service has written" in await shop.mount(
+            "./conf:/conf", more="scale: 2"
+        )
+        await shop.deploy("--yes")
         assert ((await start(shop))[1] / "app.conf").read_text() == "one"
 
     run(story)
@@ -86,7 +87,6 @@ def test_volume_that_was_left_receives_the_files_again(run):
 
 def test_file_keeps_what_the_service_writes(run):
     async def story(shop):
-        await set_label(shop)
         shop.put("acme.json", b"")
         assert "is copied into volume" in await shop.mount("./acme.json:/a")
         (name,) = shop.sources
@@ -120,7 +120,6 @@ def test_file_keeps_what_the_service_writes(run):
 
 def test_link_in_the_place_of_a_file_is_never_mounted(run):
     async def story(shop):
-        await set_label(shop)
         shop.put("a.conf", b"one")
         await shop.mount("./a.conf:/a")
         file = (await start(shop))[1] / "file"
@@ -138,7 +137,6 @@ def test_link_in_the_place_of_a_file_is_never_mounted(run):
 
 def test_file_in_a_read_only_folder_has_a_mount_point(run):
     async def story(shop):
-        await set_label(shop)
         for name in ("conf/app.conf", "a.json", "b.json"):
             shop.put(name)
         output = await shop.mount("./conf:/conf:ro", "./a.json:/conf/a.json", "./b.json:/b.json")
@@ -152,10 +150,28 @@ def test_file_in_a_read_only_folder_has_a_mount_point(run):
 @pytest.mark.parametrize("more", ["scale: 2", "deploy: {labels: {swarm-agent.project-files: read-only}}"])
 def test_mount_stays_read_only(run, mount, more):
     async def story(shop):
-        await set_label(shop)
         shop.put("conf/app.conf")
         assert "is deployed as a read-only copy" in await shop.mount(mount, more=more)
         assert shop.sources == []
+
+    run(story)
+
+
+@pytest.mark.parametrize("mount", ["./conf:/conf", "./conf/app.conf:/app.conf"])
+def test_deployed_read_only_copy_becomes_writable_only_if_the_file_changes(run, mount):
+    async def story(shop):
+        backend = shop.home.backend
+        shop.put("conf/app.conf")
+        await shop.mount(f"{mount}:ro")
+        stack = backend.store.stacks.get("shop")
+        backend.put(
+            replace(stack, spec=replace(stack.spec, inputs=None))
+        )  # as 0.12.0 deployed it without :ro
+        for _ in range(2):
+            assert "nothing has changed" in await shop.mount(mount)
+        await shop.mount(f"{mount}:ro")
+        assert "is copied into volume" in await shop.mount(mount)
+        assert "swarm-agent.project-files" not in shop.service.spec.labels
 
     run(story)
 
@@ -177,7 +193,6 @@ def test_script_in_a_config_is_executable(run):
 @pytest.mark.parametrize("mount", ["./conf:/conf:ro", "./conf/app.conf:/conf:ro"])
 def test_project_files_take_the_place_of_a_volume_of_the_image(run, mount):
     async def story(shop):
-        await set_label(shop)
         shop.home.backend.registry["web:1"] = ImageFacts(volumes=("/conf",))
         shop.put("conf/app.conf")
         await shop.mount(mount)

@@ -56,6 +56,8 @@ def read_mounts(needed: Json) -> Json:
             found[path] = {"Kind": "error", "Error": f"{_show(error.filename or path)}: {error.strerror}"}
             continue
         found[path] = {"Kind": kind, "Entries": entries, "Omitted": scan.omitted}
+        if query.get("Deployed"):
+            found[path]["IsDeployed"] = _is_same(Path(path), query["Deployed"])
         if kind in ("data", "database"):
             found[path]["Unsent"] = scan.list_names()
         if kind == "files":
@@ -166,6 +168,13 @@ class _Scan:
             entry = {"Path": name, "Kind": kind, "Mode": mode, "Data": base64.b64encode(data).decode()}
             entries.append({**entry, "Uid": status.st_uid, "Gid": status.st_gid})
         return entries
+
+
+def _is_same(path: Path, other: str) -> bool:
+    try:
+        return path.samefile(other)
+    except OSError:
+        return False
 
 
 def _is_database(path: Path) -> bool:

@@ -7,7 +7,6 @@ import pytest
 from swarm_agent.core.dispatcher.hostnames import derive_hostnames
 from tests.sim.core.test_levels import upgrade
 from tests.sim.data.test_sim_volumes import AUTOMATIC, BACKED_UP, PREFIX, simulate
-from tests.sim.stacks.test_sim_defaults import RECOMMENDED
 from tests.sim.stacks.test_sim_image_volumes import crash, database, play
 from tests.sim.stacks.test_sim_outcomes import release
 
@@ -23,18 +22,15 @@ def read_name(c, service="db"):
     return name
 
 
-async def switch(world, labels):
-    """Return the name that the engine has chosen for a task that runs before the defaults apply."""
+async def deploy(world, labels):
+    """Return the host name of the first task."""
     await world.deploy(labels)
-    name = read_name(world.cluster)
-    await world.cluster.update("db", lambda spec: spec["Labels"].update(RECOMMENDED))
-    await asyncio.sleep(1)
-    return name
+    return read_name(world.cluster)
 
 
 def test_name_survives_a_backup_a_move_and_restores():
     async def story(world):
-        c, name = world.cluster, await switch(world, YEARLY)
+        c, name = world.cluster, await deploy(world, YEARLY)
         shown = (await c.api("GET", "/swarm-agent/volumes/data"))["HostNames"]
         assert shown == [{"Service": "db", "Slot": 1, "Node": "", "Name": name}]
         assert (await world.run("backup"), read_name(c)) == ("", name)
@@ -57,7 +53,7 @@ def test_name_survives_a_crash_before_the_feature_level_rises():
     async def story(world):
         c = world.cluster
         c.feature_level = 11
-        name = await switch(world, {})
+        name = await deploy(world, {})
         for level in (11, 12):
             task, engine = c.running("db")[0], c[world.owner].engine
             engine.fail(engine.running()[0])
@@ -73,7 +69,7 @@ def test_name_survives_a_crash_before_the_feature_level_rises():
 @pytest.mark.slow
 def test_name_survives_a_failover_and_a_power_cut():
     async def story(world):
-        c, name = world.cluster, await switch(world, AUTOMATIC)
+        c, name = world.cluster, await deploy(world, AUTOMATIC)
         standby, world.max_loss_s = world.other, 30
         await c[world.owner].power_cut()
         await world.until("the standby takes over", lambda: world.owner == standby)

@@ -108,7 +108,9 @@ def test_slow_release_takes_over_when_it_listens(image, labels):
     play(story)
 
 
-@pytest.mark.parametrize(("config", "has_gap"), [({}, False), ({"RollbackConfig": {"Parallelism": 1}}, True)])
+@pytest.mark.parametrize(
+    ("config", "has_gap"), [({}, False), ({"RollbackConfig": {"Order": "stop-first"}}, True)]
+)
 def test_rollback_keeps_the_update_order_unless_it_has_its_own(config, has_gap):
     async def story(c):
         await create(c, **config)

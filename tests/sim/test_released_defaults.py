@@ -165,6 +165,24 @@ def test_running_databases_keep_their_data_through_crashes(swarm):
         assert {service: swarm.read_data(service) for service in WITH_DATA} == before
 
 
+def test_data_survives_an_update_that_drops_what_the_recommended_defaults_wrote(swarm):
+    def redeploy(spec):
+        """As ``docker stack deploy`` does: it sends only what the file states."""
+        container = spec["TaskTemplate"]["ContainerSpec"]
+        container["Mounts"] = [
+            one for one in container.get("Mounts") or () if "{{" not in one.get("Source", "")
+        ]
+        spec["Labels"] = {name: value for name, value in spec["Labels"].items() if name.startswith("com.")}
+        spec["TaskTemplate"]["ForceUpdate"] = 1
+
+    before, running = {service: swarm.read_data(service) for service in WITH_DATA}, swarm.list_running()
+    for service in WITH_DATA:
+        swarm.wait_for(swarm.cluster.update(service, redeploy))
+    swarm.sleep(30)
+    assert not running & {one.id for service in WITH_DATA for _, one in swarm.find_containers(service)}
+    assert {service: swarm.read_data(service) for service in WITH_DATA} == before
+
+
 def test_move_in_progress_ends_with_its_data(swarm):
     ((source, _),) = swarm.find_containers("moved")
     rows = list(source.volumes.read("moved"))

@@ -13,7 +13,7 @@ from swarm_agent.data.departures.controller import DepartureController
 from swarm_agent.data.departures.losses import LossRetention
 from swarm_agent.data.host_names.controller import HostNameController
 from swarm_agent.data.operations.controllers import VolumeClaimController, VolumeController
-from swarm_agent.data.operations.kept_paths import KeptPathController
+from swarm_agent.data.operations.kept_paths import KeptPathController, RemovedVolumeController
 from swarm_agent.data.operations.ownership import ManagedVolumeController
 from swarm_agent.data.placement.host_paths import HostPathFilter
 from swarm_agent.data.placement.one_server import ServerFilter, ServerHold
@@ -27,6 +27,7 @@ from swarm_agent.stacks.deployments.upgrade_labels import mark_upgrade
 CONTROL = ControlExtensions(
     controllers=(
         KeptPathController,
+        RemovedVolumeController,
         VolumeClaimController,
         HostNameController,
         VolumeController,

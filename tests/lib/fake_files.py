@@ -48,6 +48,16 @@ class FakeFiles:
             self.folders[target] = self.folders.pop(source)
         return source not in self.folders
 
+    async def is_moved(self, folder) -> bool:
+        return False
+
+    async def exchange_folders(self, one, other) -> None:
+        taken = {to: self.folders.pop(at) for at, to in ((one, other), (other, one)) if at in self.folders}
+        self.folders.update(taken)
+
+    async def digest_folder(self, folder, limit):
+        return hashlib.sha256(repr(self.folders.get(folder)).encode()).hexdigest(), 1
+
     async def seed(self, folder, seed) -> None:
         if seed.entries:
             self.seeded[folder] = seed.entries

@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from swarm_agent.access.policy import field_rules, label_rules, quota
 from swarm_agent.access.policy.references import check_image, find_uploading_stack
 from swarm_agent.access.policy.walk import Scope, walk
+from swarm_agent.core.control.slot_volumes import find_service
 from swarm_agent.core.control.transaction import Transaction
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.errors import PermissionDenied
@@ -39,11 +40,13 @@ from swarm_agent.core.objects.stored.records import (
     Config,
     Content,
     Network,
+    Node,
     Revision,
     Secret,
     Service,
     Stack,
     Task,
+    VolumeClaim,
 )
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import list_mounts
@@ -160,9 +163,8 @@ def describe_violations(heading: str, violations: Sequence[str]) -> str:
 def _admit_group(store: Store, group: Group, stacks: Collection[str] | None) -> Group:
     after = PendingView(store)
     changes = list(_apply(after, group))
-    owners = {
-        _find_stack(view, row) for old, new in changes for view, row in ((store, old), (after, new)) if row
-    }
+    own = [(old, new) for old, new in changes if not _only_sets_volumes_aside(old, new)]
+    owners = {_find_stack(view, row) for old, new in own for view, row in ((store, old), (after, new)) if row}
     for owner in owners:
         if stacks is not None and owner is not None:
             check_ownership(store, owner, stacks)
@@ -185,6 +187,13 @@ def _admit_group(store: Store, group: Group, stacks: Collection[str] | None) -> 
     written = {new.id for _, new in changes if isinstance(new, StackPolicy)}
     guards = tuple(Put(policy, policy.version) for policy in policies if policy.id not in written)
     return msgspec.structs.replace(group, writes=(*group.writes, *guards))
+
+
+def _only_sets_volumes_aside(old: Record | None, new: Record | None) -> bool:
+    """Return whether a node's change is a mere side effect of a service's removal."""
+    if not (isinstance(old, Node) and isinstance(new, Node)) or old.removed_services == new.removed_services:
+        return False
+    return msgspec.structs.replace(new, removed_services=old.removed_services) == old
 
 
 def _list_foreign_hosts(view: View, old: Service | None, new: Service) -> Iterator[str]:
@@ -241,6 +250,8 @@ def _find_stack(view: View, row: Record) -> str | None:
         return find_uploading_stack(row.repository)
     if isinstance(row, Revision | Task):
         owner = view.services.get(row.service_id)
+    elif isinstance(row, VolumeClaim):
+        owner = find_service(view, row)
     elif isinstance(row, Content):
         owner = view.secrets.get(row.owner) or view.configs.get(row.owner)
     return (owner.spec.labels or {}).get(STACK_LABEL, "") if isinstance(owner, MEMBERS) else ""

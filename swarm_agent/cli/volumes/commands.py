@@ -29,6 +29,8 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
     kept = {(copy["Name"], copy["NodeID"]): copy["Reason"] for v in volumes for copy in v.get("Kept", ())}
     rows = (row for volume in volumes for row in _list_rows(volume, kept))
     print_table(("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "LAST BACKUP", "VERIFIED", "DETAILS"), rows)
+    if any("Expiry" in copy for volume in volumes for copy in volume["Copies"]):
+        print("To keep a volume that is set aside, mount it by its name in a service.")
     print_status(path)
     for volume in volumes:
         for warning in volume["Warnings"]:
@@ -54,6 +56,9 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
             if copy["NodeID"] == volume.get("OwnerID")
             else ("-", "-", reason)
         )
+        if expiry := copy.get("Expiry"):
+            state = "set aside"
+            details = ("-", "-", f"{expiry['Path']} of {expiry['Service']}, expires {expiry['At'][:16]}Z")
         yield (
             name,
             copy["Node"],

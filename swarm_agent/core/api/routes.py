@@ -94,7 +94,7 @@ ROUTES = (
           query=(*VERSION, "registryAuthFrom", "rollback", *REPLACE, "startable"), headers=LOGIN,
           dry_run=True),
     route(LEADER, DEPLOYER, "DELETE /services/{id}", services.parse_remove,
-          "Remove a service", dry_run=True),
+          "Remove a service", query=("keepVolumes",), dry_run=True),
     route(MANAGER, VIEWER, "GET /services/{id}/logs", logs.of_service,
           "Get service logs", STREAM, query=LOGS),
     route(MANAGER, VIEWER, "GET /tasks", tasks.list_,

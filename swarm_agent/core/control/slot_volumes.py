@@ -110,6 +110,12 @@ def list_ran(tasks: Iterable[Task]) -> list[Task]:
     return sorted(ran, key=lambda t: (t.ready, t.created_at, t.version))
 
 
+def list_uninherited(service: Service, tasks: Iterable[Task]) -> set[str]:
+    """Return the kept paths at which these tasks run with anonymous volumes, as before feature level 15."""
+    containers = (task.status.container for task in tasks if task.status.state == TaskState.RUNNING)
+    return {path for one in containers if one for path in one.anonymous_paths if path in service.kept_paths}
+
+
 def find_donor(view: View, template: TaskTemplate, slot: Iterable[Task]) -> Task | None:
     """Return the slot's task whose anonymous volumes a task of ``template`` has yet to inherit."""
     for last in list_ran(slot)[-1:]:

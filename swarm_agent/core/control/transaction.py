@@ -32,6 +32,7 @@ class KeyKind(StrEnum):
     DRAIN = "drain"  # a draining node
     DEPARTURE = "departure"  # "": all leaving nodes
     KEPT_PATHS = "kept-paths"  # a service whose nodes may keep volumes at other paths than it records
+    REMOVED_VOLUMES = "removed-volumes"  # a node that sets the volumes of removed services aside
     CLAIM = "claim"  # a service with named volumes; ``slot_key`` is the slot
     HOST_NAME = "host-name"  # likewise; or "": the names that nothing uses
     VOLUME = "volume"  # the name of a volume

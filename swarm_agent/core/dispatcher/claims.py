@@ -28,7 +28,13 @@ from swarm_agent.core.objects.limits import (
 )
 from swarm_agent.core.objects.stored.conditions import NodeCondition
 from swarm_agent.core.objects.stored.pool_records import PoolState
-from swarm_agent.core.objects.stored.records import ContainerStatus, Node, NodeDescription, TaskStatus
+from swarm_agent.core.objects.stored.records import (
+    AnonymousVolume,
+    ContainerStatus,
+    Node,
+    NodeDescription,
+    TaskStatus,
+)
 from swarm_agent.core.rpc.messages import (
     CheckReport,
     Described,
@@ -77,6 +83,8 @@ def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> No
         )
     if said.pool is not None:
         changes["pool"] = _bound_pool(said.pool)
+    if said.anonymous_volumes:
+        changes["anonymous_volumes"] = tuple(map(_bound_volume, said.anonymous_volumes[:LISTED]))
     key, port = said.tunnel_key, said.tunnel_port
     stolen = key != node.description.tunnel_key and _is_taken(
         key, node.id, others
@@ -84,6 +92,11 @@ def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> No
     if key and (stolen or len(key) != _KEY_BYTES or not 0 < port < 1 << 16):
         changes |= {"tunnel_key": b"", "tunnel_port": 0}
     return msgspec.structs.replace(said, **changes) if changes else said
+
+
+def _bound_volume(said: AnonymousVolume) -> AnonymousVolume:
+    values = msgspec.structs.asdict(said)
+    return AnonymousVolume(**{name: _kept(name, value) for name, value in values.items()})
 
 
 def _bound_pool(pool: PoolState) -> PoolState:

@@ -4,10 +4,16 @@ from __future__ import annotations
 
 from swarm_agent.core.agent.tasks.extensions import TaskHook
 from swarm_agent.core.objects.stored.records import NodeDescription
-from swarm_agent.core.rpc.messages import DataWanted, ExaminationWanted, PathsWanted, VolumeSteps
+from swarm_agent.core.rpc.messages import (
+    DataWanted,
+    ExaminationWanted,
+    PathsWanted,
+    VolumeExpiry,
+    VolumeSteps,
+)
 from swarm_agent.core.system.supervision import LoopFunction
 
-PartOrder = VolumeSteps | PathsWanted | DataWanted
+PartOrder = VolumeSteps | PathsWanted | DataWanted | VolumeExpiry
 """The leader's messages that the core only passes on."""
 
 

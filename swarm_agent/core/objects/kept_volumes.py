@@ -41,6 +41,7 @@ ANONYMOUS_LABEL = f"{PREFIX}anonymous"
 """Of a volume that a node has created without a mount in the spec. Its value is the path."""
 ANONYMOUS_NAME = re.compile(r"[0-9a-f]{64}")
 _PER_SLOT = "_{{.Task.Slot}}"
+_SUFFIX = re.compile(r"-[0-9a-f]{6}_[0-9]+$")
 _MAX_SLUG = 40
 # What a build produces has to come from each new image, and what a process leaves behind is of no value.
 _DISPOSABLE = re.compile(
@@ -66,6 +67,11 @@ def is_kept(service: str, mount: Mount) -> bool:
     if mount.type != "volume" or not source.startswith(f"{service}_"):
         return False
     return source == build_name(service, normalize(mount.target), is_global=True)
+
+
+def has_kept_name(service: str, volume: str) -> bool:
+    """Return whether a volume's name has the form of those that are kept for the service's replicas."""
+    return bool(volume.startswith(f"{service}_") and _SUFFIX.search(volume))
 
 
 def list_kept(service: str | None, template: TaskTemplate) -> dict[str, Mount]:
@@ -164,7 +170,8 @@ def list_covered(template: TaskTemplate) -> set[str]:
 
 
 def _may_have_data(path: str) -> bool:
-    return path.startswith("/") and path != "/" and TEMPLATED not in path and not _DISPOSABLE.fullmatch(path)
+    is_plain = path.startswith("/") and path != "/" and TEMPLATED not in path and path.isprintable()
+    return is_plain and not _DISPOSABLE.fullmatch(path)
 
 
 def may_inherit(service: str, template: TaskTemplate, earlier: TaskTemplate) -> bool:

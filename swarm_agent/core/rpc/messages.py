@@ -25,6 +25,16 @@ BEATS_A_PERIOD = 5  # beats that a node sends in a heartbeat period
 
 
 # --- what a node receives ------------------------------------------------------------------------------------------------
+class VolumeKeeping(msgspec.Struct, frozen=True):
+    """The node names the task's anonymous volumes, and also mounts one at each of the ``image_paths``.
+
+    ``awaits_record``: if the image has further paths, the node only reports them, and the leader replaces the task.
+    """
+
+    image_paths: tuple[str, ...] = ()
+    awaits_record: bool = False
+
+
 class Assignment(msgspec.Struct, frozen=True):
     """A task that this node has to run. Its revision is in the same message or in an earlier one of the session.
 
@@ -40,7 +50,7 @@ class Assignment(msgspec.Struct, frozen=True):
     ready_check: ReadyCheck | None = None  # until the task runs (feature level 11)
     donor: str = ""  # the name of the task whose anonymous volumes it inherits (feature level 11)
     is_rollback: bool = False  # its project files bring back those that were kept (feature level 12)
-    image_paths: tuple[str, ...] | None = None  # of its service; None: no volume is kept (feature level 15)
+    keeping: VolumeKeeping | None = None  # None: its anonymous volumes end with it (feature level 15)
 
 
 class Piece(msgspec.Struct, frozen=True):
@@ -315,6 +325,13 @@ class DataWanted(msgspec.Struct, frozen=True, tag="data"):
     query: DataQuery
 
 
+class VolumeExpiry(msgspec.Struct, frozen=True, tag="expiry"):
+    """Ids of the services whose anonymous volumes are set aside, and names of the volumes that expire (level 15)."""
+
+    removed_services: tuple[str, ...] = ()
+    expiring: tuple[str, ...] = ()
+
+
 Down = (
     Welcome
     | Assignments
@@ -333,6 +350,7 @@ Down = (
     | Probe
     | PathsWanted
     | DataWanted
+    | VolumeExpiry
 )
 
 

@@ -13,6 +13,7 @@ _MS_RDONLY, _MS_NOSUID, _MS_NODEV, _MS_REMOUNT, _MS_NOSYMFOLLOW = 1, 2, 4, 32, 2
 _MS_BIND, _MS_REC, _MS_SLAVE, _MNT_DETACH = 4096, 16384, 1 << 19, 2
 _CLONE_NEWNS = 0x20000
 _PR_SET_KEEPCAPS, _CAPABILITY_VERSION, _CAP_DAC_OVERRIDE = 8, 0x20080522, 1
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 ST_NOSYMFOLLOW = 0x2000
 # The same on x86 and Arm; glibc has no wrappers before 2.36.
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
@@ -70,6 +71,11 @@ def become_file_user(uid: int, gid: int) -> None:
 
 def detach_mount(target: os.PathLike[str]) -> None:
     _call("umount2", os.fsencode(target), _MNT_DETACH)
+
+
+def exchange_paths(one: os.PathLike[str], other: os.PathLike[str]) -> None:
+    """Swap two names of one file system atomically."""
+    _call("renameat2", _AT_FDCWD, os.fsencode(one), _AT_FDCWD, os.fsencode(other), _RENAME_EXCHANGE)
 
 
 def _call(name: str, *arguments: bytes | int) -> int:

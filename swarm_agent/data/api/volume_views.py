@@ -74,14 +74,26 @@ class StackMovedView(ApiAnswer, frozen=True, kw_only=True):
     left: list[str]
 
 
+class VolumeExpiryView(ApiAnswer, frozen=True, kw_only=True):
+    """``Service`` had the volume at ``Path``. ``At`` moves on while the node is off, or uses the volume."""
+
+    service: str
+    path: str
+    at: str
+
+
 class VolumeCopyView(ApiAnswer, frozen=True, kw_only=True):
-    """A volume on one node. ``Services`` use it, used it last, or left it behind."""
+    """A volume on one node. ``Services`` use it, used it last, or left it behind.
+
+    ``Expiry``: it was an anonymous volume, and its node will delete it unless a service mounts it.
+    """
 
     node_id: str = msgspec.field(name="NodeID")
     node: str
     state: CopyState
     services: list[str]
     size: int | None
+    expiry: Maybe[VolumeExpiryView] = msgspec.UNSET
 
 
 class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
@@ -550,6 +562,11 @@ def _list_copies(store: Store, live: LiveVolumes) -> defaultdict[str, list[Volum
     found: defaultdict[str, list[VolumeCopyView]] = defaultdict(list)
     paths = _list_path_copies(store, [key for key, users in current.items() if users])
     for node in sorted(store.nodes.all(), key=lambda n: (n.description.hostname, n.id)):
+        expiries = {
+            one.name: VolumeExpiryView(service=one.service, path=one.path, at=time_text(one.expires_at))
+            for one in node.description.anonymous_volumes
+            if one.expires_at
+        }
         for name in {*node.description.volumes, *(node.description.volume_details or ()), *paths[node.id]}:
             users, former = current[name, node.id], previous[name, node.id]
             state: CopyState = "current" if users else "previous" if former else "unused"
@@ -560,6 +577,7 @@ def _list_copies(store: Store, live: LiveVolumes) -> defaultdict[str, list[Volum
                     state="shared" if is_shared(node, name) else state,
                     services=sorted(users | former),
                     size=live.sizes.get(node.id, {}).get(name),
+                    expiry=expiries.get(name, msgspec.UNSET),
                 )
             )
     return found

@@ -5,10 +5,12 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.core.control import kept_paths, slot_volumes
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.labels.backup_scope import is_path_volume
+from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task
-from swarm_agent.core.rpc.messages import Assignment
+from swarm_agent.core.rpc.messages import Assignment, VolumeKeeping
 from swarm_agent.core.store import Store, slot_index_key
 from swarm_agent.data.map import data_map, managed
 
@@ -19,8 +21,15 @@ def add_volumes(store: Store, service: Service, assignment: Assignment) -> Assig
         assignment,
         volumes=_list_required_volumes(store, task),
         donor=_name_donor(store, service, task),
-        image_paths=service.image_paths if keeps else None,
+        keeping=VolumeKeeping(service.image_paths, _awaits_record(store, service)) if keeps else None,
     )
+
+
+def _awaits_record(store: Store, service: Service) -> bool:
+    """Return whether a new volume may not simply be created: a backup or an earlier service has its data."""
+    claims = store.volume_claims.by("service", service.spec.name)
+    has_left = any(kept_volumes.has_kept_name(claim.service, claim.volume) for claim in claims)
+    return has_left or options(service.spec.labels).volume is not None
 
 
 def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:

@@ -85,7 +85,7 @@ def _list_matching(view: View, service: Service, wanted: int | None) -> list[int
 
 
 def list_slots(view: View, service: Service) -> list[VolumeUser]:
-    return [resolve_slot(service, slot) for slot in list_slot_numbers(view, service)]
+    return [_resolve_present(view, service, slot) for slot in list_slot_numbers(view, service)]
 
 
 def resolve_slot(service: Service, slot: int) -> VolumeUser:
@@ -95,9 +95,18 @@ def resolve_slot(service: Service, slot: int) -> VolumeUser:
     return VolumeUser(service, slot, local | paths)
 
 
+def _resolve_present(view: View, service: Service, slot: int) -> VolumeUser:
+    """Leave out the kept volumes whose data a task still has in anonymous ones: a copy would be empty."""
+    user = resolve_slot(service, slot)
+    if not service.kept_paths:
+        return user
+    paths = slot_volumes.list_uninherited(service, _list_own_tasks(view, user))
+    return user._replace(mounts={name: one for name, one in user.mounts.items() if one.target not in paths})
+
+
 @remember
 def list_users(view: View, name: str) -> list[VolumeUser]:
-    users = (resolve_slot(service, slot) for service, slot in list_candidates(view, name))
+    users = (_resolve_present(view, service, slot) for service, slot in list_candidates(view, name))
     return [user for user in users if name in user.mounts]
 
 

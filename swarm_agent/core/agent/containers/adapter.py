@@ -180,6 +180,8 @@ class ContainerAdapter:
         """
         query = {"v": "0" if self._containers.keeps_volumes else "1", "force": "1"}
         try:
+            if self._containers.before_removal and not self._containers.keeps_volumes:
+                await self._containers.before_removal(self.name)
             with missing_is_fine():
                 if self._containers.keeps_volumes:
                     await self._log_volumes()

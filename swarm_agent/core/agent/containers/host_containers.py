@@ -7,7 +7,7 @@ import contextlib
 import json
 import logging
 import signal
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from weakref import WeakValueDictionary
 
 from swarm_agent.core.agent.containers.host_processes import ContainerProcesses, KernelProcesses
@@ -47,6 +47,7 @@ class HostContainers:
         self.records = RecordFolder() if records is None else records
         self.missed_exits: dict[tuple[str, int], ProcessExit] = {}  # by id and pid; see ``exit_watch``
         self.keeps_volumes = False  # the anonymous ones of removed containers
+        self.before_removal: Callable[[str], Awaitable[None]] | None = None  # gets a container's name or id
         self._expected_signals: WeakValueDictionary[tuple[str, str], asyncio.Event] = WeakValueDictionary()
 
     def expect_signal(self, container_id: str, number: int) -> asyncio.Event:

@@ -9,7 +9,7 @@ import msgspec
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.readiness import ReadyCheck
 from swarm_agent.core.objects.stored.records import Revision, Task
-from swarm_agent.core.rpc.messages import Assignment, Assignments
+from swarm_agent.core.rpc.messages import Assignment, Assignments, VolumeKeeping
 
 
 class Assigned(msgspec.Struct, frozen=True):
@@ -24,7 +24,7 @@ class Assigned(msgspec.Struct, frozen=True):
     ready_check: ReadyCheck | None = None
     donor: str = ""
     is_rollback: bool = False
-    image_paths: tuple[str, ...] | None = None
+    keeping: VolumeKeeping | None = None
 
 
 class AssignedTasks:
@@ -67,5 +67,5 @@ class AssignedTasks:
                 given.ready_check,
                 given.donor,
                 given.is_rollback,
-                given.image_paths,
+                given.keeping,
             )

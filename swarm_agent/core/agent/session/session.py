@@ -56,6 +56,7 @@ from swarm_agent.core.rpc.messages import (
     TunnelWanted,
     Up,
     UsageReport,
+    VolumeExpiry,
     VolumeReports,
     VolumeSteps,
     Welcome,
@@ -97,7 +98,7 @@ class Orders(Protocol):
     async def managers_changed(self, managers: tuple[ManagerAddress, ...]) -> None: ...
     async def trust(self, told: Trust) -> None: ...
     def silent(self, nodes: tuple[str, ...]) -> None: ...
-    def pass_on(self, order: VolumeSteps | PathsWanted | DataWanted) -> None: ...
+    def pass_on(self, order: VolumeSteps | PathsWanted | DataWanted | VolumeExpiry) -> None: ...
     def logs_wanted(self, wanted: LogsWanted) -> None: ...
     def tunnel_wanted(self, wanted: TunnelWanted) -> None: ...
     def examination_wanted(self, wanted: ExaminationWanted, outdated: tuple[str, ...]) -> None:
@@ -485,7 +486,7 @@ class SessionAgent:
                 case PathsWanted(request_id):
                     self._paths_request = request_id
                     self._orders.pass_on(message)
-                case DataWanted():
+                case DataWanted() | VolumeExpiry():
                     self._orders.pass_on(message)
                 case LogsWanted():
                     self._orders.logs_wanted(message)

@@ -20,6 +20,7 @@ from swarm_agent.core.agent.tasks.container_setup import ContainerSetup, Shared
 from swarm_agent.core.agent.tasks.container_words import end_of, health_of
 from swarm_agent.core.agent.tasks.draining import drained
 from swarm_agent.core.agent.tasks.early_checks import EarlyChecks
+from swarm_agent.core.agent.tasks.extensions import UnrecordedPaths
 from swarm_agent.core.agent.tasks.health_verdict import HealthVerdict, StartTimeout, has_health_check
 from swarm_agent.core.agent.tasks.lease import ENDED
 from swarm_agent.core.agent.tasks.pre_start import PreStartStep, StepFailed
@@ -36,6 +37,7 @@ from swarm_agent.core.objects.labels.options import has_early_checks
 from swarm_agent.core.objects.labels.readiness import ReadyCheck
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import ContainerStatus, Revision, Task
+from swarm_agent.core.rpc.messages import VolumeKeeping
 from swarm_agent.core.system.waiting import wait_for_event
 
 RESTARTED = "the container was restarted outside the swarm, so the task is replaced"
@@ -130,10 +132,10 @@ class ContainerController:
         for gate in self._gates:
             gate.set_check(check)
 
-    def set_image_paths(self, paths: tuple[str, ...] | None) -> None:
-        """Take them from the latest assignment, which has none until the swarm reaches feature level 15."""
-        if self._setup.context.image_paths is None and paths is not None:
-            self._setup.context = self._setup.context._replace(image_paths=paths)
+    def set_keeping(self, keeping: VolumeKeeping | None) -> None:
+        """Take it from the latest assignment, which has none until the swarm reaches feature level 15."""
+        if self._setup.context.keeping is None and keeping is not None:
+            self._setup.context = self._setup.context._replace(keeping=keeping)
             self.poke()
 
     @property
@@ -195,7 +197,11 @@ class ContainerController:
         if self._step is not None and self._step.image:
             self._step.local_image = await self._setup.pull(self._step.image)
         image = await self._setup.pull_own(self._image)
-        await self._setup.create(self._adapter, lambda body: {**body, "Image": image})
+        try:
+            await self._setup.create(self._adapter, lambda body: {**body, "Image": image})
+        except UnrecordedPaths as err:
+            self.container = ContainerStatus(image_paths=err.paths)
+            raise
         created = await self._inspect()
         for hook in self._shared.hooks:
             self.digests_before = self.digests_before | await hook.digest_created(
@@ -276,7 +282,7 @@ class ContainerController:
 
     def _has_data(self) -> bool:
         """Include the volumes of the image, which the leader does not know before a service's first task."""
-        template, are_kept = self.revision.template, self._setup.context.image_paths is not None
+        template, are_kept = self.revision.template, self._setup.context.keeping is not None
         labels, of_image = self.task.service_labels, self.container.image_paths
         return lasting_data.has_data(
             template, kept_volumes.list_unkept(labels, template, of_image) if are_kept else ()
@@ -450,6 +456,8 @@ class ContainerController:
             for gate in self._gates:
                 gate.observe(state.inspection)
         if state.is_alive:
+            for hook in self._shared.hooks if self.container.anonymous_paths and state.inspection else ():
+                hook.observe_anonymous(self._setup.context, state.inspection)
             if self.is_leased:
                 self._lease.runs(state.id)
         elif state.phase is not ContainerPhase.CREATED:

@@ -135,6 +135,8 @@ class ContainerSetup:
             for hook in self._shared.hooks:
                 host_config["Mounts"] = await hook.prepare_mounts(self.context, host_config["Mounts"])
             await container.begin(self._call_create(container.name, body))
+            for hook in self._shared.hooks:
+                await hook.finish_create(self.context, host_config["Mounts"])
             for network, endpoint in connect.items():
                 await self._engine.call(
                     "POST",

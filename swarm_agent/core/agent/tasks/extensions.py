@@ -7,9 +7,11 @@ from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 from swarm_agent.core.agent.tasks.tmpfs_files import File
+from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.readiness import ReadyCheck
 from swarm_agent.core.objects.stored.records import Revision, Task
+from swarm_agent.core.rpc.messages import VolumeKeeping
 
 
 class TaskContext(NamedTuple):
@@ -18,8 +20,16 @@ class TaskContext(NamedTuple):
     expand: Callable[[], Revision]  # returns the revision with its templates expanded
     volumes: tuple[str, ...]  # the managed volumes that this node owns for the task
     donor: str  # the name of the task whose anonymous volumes it inherits
-    image_paths: tuple[str, ...] | None = None  # as in ``Assignment``
+    keeping: VolumeKeeping | None = None
     image: str = ""  # its name or id on this node, once it is pulled
+
+
+class UnrecordedPaths(Unavailable):
+    """The task's image has data at paths that the leader has to know before it places the task."""
+
+    def __init__(self, paths: tuple[str, ...]) -> None:
+        super().__init__(f"waiting for the leader to locate the data of {', '.join(paths)}")
+        self.paths = paths
 
 
 class Installer(Protocol):
@@ -76,6 +86,9 @@ class TaskHook:
         """Return the mounts with which a container is created."""
         return mounts
 
+    async def finish_create(self, context: TaskContext, mounts: list[Json], /) -> None:
+        """Act immediately after a container was created with these mounts. A crash skips this."""
+
     async def digest_created(self, _task: Task, _inspection: Json, /) -> dict[str, str]:
         """Return ``TaskStatus.digests_before`` for a container that was just created. Never raise."""
         return {}
@@ -85,6 +98,9 @@ class TaskHook:
 
     async def prepare_start(self, context: TaskContext, /) -> None:
         """Act immediately before a container starts."""
+
+    def observe_anonymous(self, context: TaskContext, inspection: Json, /) -> None:
+        """Take the engine's description of a running container whose volumes the next task inherits."""
 
     async def digest_stopped(self, _task: Task, _inspection: Json, /) -> dict[str, str]:
         """Return ``TaskStatus.digests_after`` for a task that was shut down. Never raise."""

@@ -20,7 +20,7 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import SwarmError, Unavailable
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.spec.hidden_values import hide_in_error
-from swarm_agent.core.objects.stored.records import Task, TaskStatus
+from swarm_agent.core.objects.stored.records import ContainerStatus, Task, TaskStatus
 
 log = logging.getLogger(__name__)
 
@@ -167,6 +167,7 @@ class Runner:
                 self._fail(str(err), await self._blame(err), err.cause_code)
             except (EngineUnreachable, Unavailable) as err:
                 self._note(str(err))
+                self._report_paths()
                 await asyncio.sleep(RETRY_S)
             except CannotMake as err:
                 await self._give_up(
@@ -366,8 +367,11 @@ class Runner:
     def _well(self, trouble: str) -> None:
         """The engine reports that the container is running. ``trouble``: what is wrong with its networks, or ""."""
         self._note(trouble)
-        seen, sent = self.controller.container, self.status.container
-        if sent and (seen.image_paths, seen.anonymous_paths) != (sent.image_paths, sent.anonymous_paths):
+        self._report_paths()
+
+    def _report_paths(self) -> None:
+        seen, sent = self.controller.container, self.status.container or ContainerStatus()
+        if (seen.image_paths, seen.anonymous_paths) != (sent.image_paths, sent.anonymous_paths):
             self.status = msgspec.structs.replace(self.status, container=seen)
             self._report(self.task.id, self.status)
 

@@ -172,7 +172,7 @@ class Worker:
         runner = self.runners.get(task.id)
         if runner is not None:
             runner.controller.set_ready_check(assignment.ready_check)
-            runner.controller.set_image_paths(assignment.image_paths)
+            runner.controller.set_keeping(assignment.keeping)
             runner.wanted_lease = task.lease
             runner.aim(task.desired_state, assignment.drain)
             return
@@ -191,7 +191,7 @@ class Worker:
             is_rollback=assignment.is_rollback,
         )
         controller.set_ready_check(assignment.ready_check)
-        controller.set_image_paths(assignment.image_paths)
+        controller.set_keeping(assignment.keeping)
         self.runners[task.id] = Runner(
             controller,
             self._report,

@@ -17,7 +17,7 @@ from swarm_agent.core.api.leader.service_rows import (
 )
 from swarm_agent.core.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.core.api.resolve import resolve
-from swarm_agent.core.control import filled_values, private_ports
+from swarm_agent.core.control import filled_values, private_ports, removed_volumes
 from swarm_agent.core.control.changes import AcceptedRollback, AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.orchestrator import stopping
@@ -179,7 +179,8 @@ async def remove(backend: Leader, command: RemoveService) -> Response:
 
     def decide() -> list[Put | Delete]:
         service = resolve(backend.store, Service, id_)
-        return [Delete("service", service.id, service.version)]
+        volumes = () if command.keeps_volumes else removed_volumes.list_writes(backend.store, service)
+        return [Delete("service", service.id, service.version), *volumes]
 
     await write_until(backend, id_, decide)
     return Response()

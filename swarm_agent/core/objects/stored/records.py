@@ -165,6 +165,17 @@ class VolumeDetails(Part, frozen=True, kw_only=True):
     digest: str = ""  # of its driver and options
 
 
+class AnonymousVolume(Part, frozen=True, kw_only=True):
+    """A volume that a node has named for a service whose spec does not."""
+
+    name: str
+    service_id: str
+    service: str
+    path: str
+    is_set_aside: bool = False  # it was renamed, because its service was removed
+    expires_at: int = 0  # on the node's clock; 0: never
+
+
 class NodeDescription(Part, frozen=True, kw_only=True):
     hostname: str = ""
     architecture: str = ""
@@ -204,6 +215,7 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     standby_needs: dict[str, bool] = {}
     # Feature level 15. True for the mount point of each network file system, False for local ones in those.
     network_mounts: dict[str, bool] = {}
+    anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # feature level 15
 
 
 class NodeStatus(Part, frozen=True, kw_only=True):
@@ -239,6 +251,7 @@ class Node(Record, frozen=True, kw_only=True, tag="node"):
     feature_level: int = 0  # the highest level its daemon knows; 0: not reported (objects/features.py)
     active_since: int = 0  # since when it takes tasks, nanoseconds; 0 while it is down or not active
     departure: Departure | None = None  # it is leaving the swarm (feature level 12)
+    removed_services: tuple[str, ...] = ()  # ids of those whose volumes it has to set aside (level 15)
 
     @property
     def conditions(self) -> tuple[NodeCondition, ...]:

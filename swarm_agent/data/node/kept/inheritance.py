@@ -1,4 +1,4 @@
-"""Moves the data of a slot's anonymous volumes into the kept volumes that replace them.
+"""Moves the data of anonymous volumes into the kept volumes that replace them.
 
 The folder is renamed, so the move is atomic, needs no space, and does not disturb a task that still runs.
 """
@@ -14,48 +14,91 @@ from swarm_agent.core.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec.specs import Mount
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
 from swarm_agent.core.objects.stored.records import Task
+from swarm_agent.data.node.kept import local_volumes
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
 
 
-async def inherit_volumes(
+async def inherit_from_task(
     engine: Engine, files: MountFolders, task: Task, donor: str, kept: Mapping[str, Mount]
 ) -> None:
     """``donor``: a task's name. ``kept``: by path, with expanded names. Safe to repeat.
 
-    Raises Unavailable, so that the task waits: failing tasks would push the data out of the task history.
+    The leader names the donor, because a node's newest container may have failed, or be outdated.
     """
+    for container in await _list_containers(engine, f"com.docker.swarm.service.id={task.service_id}"):
+        if f"/{donor}" in container["Names"]:
+            for anonymous, mount in _match(container, kept):
+                await move_data(engine, files, anonymous, mount)
+
+
+async def inherit_from_compose(
+    engine: Engine, files: MountFolders, task: Task, new: Mapping[str, Mount]
+) -> None:
+    """Fill new volumes from the replica's container in the Compose project that has the stack's name."""
+    if not new or not (stack := task.service_labels.get(STACK_LABEL)):
+        return
+    labels = (
+        f"com.docker.compose.project={stack}",
+        f"com.docker.compose.service={task.service_name.removeprefix(f'{stack}_')}",
+        f"com.docker.compose.container-number={task.slot or 1}",
+        "com.docker.compose.oneoff=False",
+    )
+    for container in await _list_containers(engine, *labels):
+        # A task has these labels too if its image was committed from such a container.
+        for anonymous, mount in () if _is_task(container) else _match(container, new):
+            if local_volumes.has_process(container):
+                raise Unavailable(
+                    f"container {local_volumes.get_name(container)} of the Compose project still uses the "
+                    f"data of {mount.target}: run docker compose stop"
+                )
+            await move_data(engine, files, anonymous, mount)
+
+
+def _is_task(container: Json) -> bool:
+    return "com.docker.swarm.task.id" in container["Labels"]
+
+
+async def _list_containers(engine: Engine, *labels: str) -> list[Json]:
+    query = {"all": "1", "filters": json.dumps({"label": labels})}
     try:
-        for old in await _list_previous_mounts(engine, task, donor):
-            mount = kept.get(kept_volumes.normalize(old.get("Destination")))
-            if mount is not None and kept_volumes.ANONYMOUS_NAME.fullmatch(old.get("Name") or ""):
-                await _move(engine, files, old["Name"], mount)
+        listed: list[Json] = await engine.call("GET", "/containers/json", query=query)
     except EngineError as err:
-        raise Unavailable(f"cannot take over the previous task's anonymous volumes: {err}") from err
+        raise Unavailable(f"cannot look for the anonymous volumes of an earlier container: {err}") from err
+    return listed
 
 
-async def _list_previous_mounts(engine: Engine, task: Task, donor: str) -> list[Json]:
-    """The leader names the donor, because a node's newest container may have failed, or be outdated."""
-    filters = json.dumps({"label": [f"com.docker.swarm.service.id={task.service_id}"]})
-    listed = await engine.call("GET", "/containers/json", query={"all": "1", "filters": filters})
-    return next((one["Mounts"] or [] for one in listed if f"/{donor}" in one["Names"]), [])
+def _match(container: Json, kept: Mapping[str, Mount]) -> list[tuple[str, Mount]]:
+    found = {kept_volumes.normalize(one.get("Destination")): one for one in container["Mounts"] or ()}
+    names = ((found[path].get("Name") or "", mount) for path, mount in kept.items() if path in found)
+    return [(name, mount) for name, mount in names if kept_volumes.ANONYMOUS_NAME.fullmatch(name)]
+
+
+async def move_data(engine: Engine, files: MountFolders, anonymous: str, mount: Mount) -> None:
+    """Raises Unavailable, so that the task waits: failing tasks would push the data out of the history."""
+    try:
+        await _move(engine, files, anonymous, mount)
+    except EngineError as err:
+        raise Unavailable(f"cannot take over the anonymous volume at {mount.target}: {err}") from err
 
 
 async def _move(engine: Engine, files: MountFolders, anonymous: str, mount: Mount) -> None:
     async def create(name: str) -> Path:
         labels = (mount.volume_options and mount.volume_options.labels) or {}
-        volume = await engine.call("POST", "/volumes/create", body={"Name": name, "Labels": labels})
-        if volume.get("Options") or volume["Driver"] != "local":
+        volume = await local_volumes.create_volume(engine, name, labels)
+        if not local_volumes.is_plain(volume):
             raise Unavailable(
                 f"cannot move the data of {mount.target} from volume {anonymous} into volume {name}, which "
                 "has driver options. Copy the data yourself, and remove the replica's stopped containers"
             )
-        return Path(volume["Mountpoint"])
+        return local_volumes.get_folder(volume)
 
-    source = Path((await engine.call("GET", f"/volumes/{anonymous}"))["Mountpoint"])
+    found = await local_volumes.find_volume(engine, anonymous)
+    if found is None or await files.is_moved(source := local_volumes.get_folder(found)):
+        return
     target = await create(mount.source or "")
     if await files.move_folder(source, target):
         return

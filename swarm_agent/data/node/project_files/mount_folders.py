@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import hashlib
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -11,6 +12,8 @@ from typing import Any, TypeVar
 
 from swarm_agent.core.agent.tasks.tmpfs_files import FilesError
 from swarm_agent.core.objects.data_surveys import FileFate, SeedTarget
+from swarm_agent.core.system import syscalls
+from swarm_agent.core.system.durable_files import sync_folder
 from swarm_agent.core.system.waiting import await_shielded
 from swarm_agent.data.node.project_files.seeded_folders import (
     SeedComparison,
@@ -64,6 +67,17 @@ class MountFolders:
         """Replace an empty folder with another one. Return False if both have files."""
         return await self._access(source, lambda: _move_folder(source, target))
 
+    async def is_moved(self, folder: Path) -> bool:
+        """Return whether ``move_folder`` has taken a folder away."""
+        return await self._access(folder, lambda: _is_moved(folder))
+
+    async def exchange_folders(self, one: Path, other: Path) -> None:
+        await self._access(one, lambda: _exchange_folders(one, other))
+
+    async def digest_folder(self, folder: Path, limit: int) -> tuple[str, int] | None:
+        """Return a digest that any write changes, and the number of files. None if there are more."""
+        return await self._access(folder, lambda: _digest_folder(folder, limit))
+
     async def _access(self, path: Path, call: Callable[[], T]) -> T:
         """Run one call for a path at a time, or the retries on a hung mount would take all threads."""
         try:
@@ -79,20 +93,41 @@ class MountFolders:
 
 def _move_folder(source: Path, target: Path) -> bool:
     try:
-        if source.name in (
-            one.name for one in source.parent.iterdir()
-        ):  # raises if the parent is missing too
+        if not _is_moved(source):
             source.rename(target)
     except OSError as err:
         if err.errno in (errno.ENOTEMPTY, errno.EEXIST):
             return not any(source.iterdir())
         raise
-    folder = os.open(target.parent, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
+    sync_folder(target.parent)
     return True
+
+
+def _is_moved(folder: Path) -> bool:
+    return folder.name not in (one.name for one in folder.parent.iterdir())  # raises without the parent
+
+
+def _exchange_folders(one: Path, other: Path) -> None:
+    syscalls.exchange_paths(one, other)
+    sync_folder(one.parent)
+
+
+def _digest_folder(folder: Path, limit: int) -> tuple[str, int] | None:
+    """No program can set the time of a file's last change. The folder's own changes with its name."""
+    lines, pending = [], [os.fspath(folder)]
+    try:
+        while pending:
+            with os.scandir(pending.pop()) as entries:
+                for entry in entries:
+                    found = entry.stat(follow_symlinks=False)
+                    lines.append(f"{entry.name!a} {found.st_ino} {found.st_size} {found.st_ctime_ns}")
+                    if len(lines) > limit:
+                        return None
+                    if entry.is_dir(follow_symlinks=False):
+                        pending.append(entry.path)
+    except FileNotFoundError:  # a task has just deleted it
+        return None
+    return hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest(), len(lines)
 
 
 def _make_writable(folder: Path, owner: tuple[int, int] | None) -> None:

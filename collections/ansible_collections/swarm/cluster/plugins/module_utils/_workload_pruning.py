@@ -72,6 +72,8 @@ class Pruner:
         if self._client.check_mode:
             return ""
         path = f"/{undeclared.kind}s/{undeclared.id}"
+        if undeclared.kind == "service":
+            path += "?keepVolumes=1"
         if undeclared.kind == "login":
             path = "/swarm-agent/logins/" + quote(undeclared.name, safe="")
         try:

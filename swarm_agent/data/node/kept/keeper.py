@@ -1,0 +1,152 @@
+"""Takes the volumes that a node names through their life, from the first task to their expiry."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.core.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.core.objects.errors import SwarmError, Unavailable
+from swarm_agent.core.objects.spec.specs import Mount, VolumeOptions
+from swarm_agent.core.objects.stored.records import Task
+from swarm_agent.core.rpc.messages import VolumeExpiry
+from swarm_agent.data.node.kept import expiry, inheritance, local_volumes
+from swarm_agent.data.node.kept.image_files import ImageFileKeeper
+from swarm_agent.data.node.kept.ledger import Donor, Entry, Ledger
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
+
+log = logging.getLogger(__name__)
+
+
+class VolumeKeeper:
+    """Every method can be repeated and cancelled. ``order`` is the leader's latest."""
+
+    def __init__(self, engine: Engine, folders: MountFolders, ledger: Ledger) -> None:
+        self._engine, self._folders, self._ledger = engine, folders, ledger
+        self._files = ImageFileKeeper(engine, folders, ledger)
+        self._new: dict[str, str] = {}  # by volume, the task whose container is about to create it
+        self.order = VolumeExpiry()
+
+    async def prepare(self, task: Task, donor: str, kept: Mapping[str, Mount]) -> None:
+        """Bring the slot's data, if it has any, into the volumes that its container is about to mount."""
+        async with self._ledger.lock:
+            try:
+                await self._prepare(task, donor, kept)
+            except EngineError as err:
+                raise Unavailable(f"cannot prepare the volumes of the task's image: {err}") from err
+
+    async def _prepare(self, task: Task, donor: str, kept: Mapping[str, Mount]) -> None:
+        names = {path: mount.source or "" for path, mount in kept.items()}
+        for name in names.values():
+            await self._take_over(name)
+            if self._is_removed(name):
+                await expiry.set_aside(self._engine, self._folders, self._ledger, name)
+        if donor:
+            await inheritance.inherit_from_task(self._engine, self._folders, task, donor, kept)
+        new = {p: kept[p] for p in kept if not await local_volumes.find_volume(self._engine, names[p])}
+        await inheritance.inherit_from_compose(self._engine, self._folders, task, new)
+        for path, name in names.items():
+            volume = await local_volumes.find_volume(self._engine, name)
+            self._new.pop(name, None)
+            if volume is None:
+                self._new[name] = task.id
+            elif not local_volumes.is_named_by_node(volume):
+                self._ledger.entries.pop(name, None)
+                continue
+            known = self._ledger.entries.get(name) if volume else None
+            entry = Entry(task.service_id, task.service_name, path, files=known.files if known else None)
+            self._ledger.entries[name] = entry
+        await self._ledger.save()
+
+    async def record_files(self, task: Task, image: str) -> None:
+        """Remember the image's files in the volumes that the task's container has just created."""
+        for name in [name for name, task_id in self._new.items() if task_id == task.id]:
+            async with self._ledger.lock:
+                if self._new.pop(name, "") == task.id:
+                    await self._files.record(name, image)
+
+    async def refresh_files(self, task: Task, names: Iterable[str], image: str) -> None:
+        """Give those volumes the image's files that have only the files of another one."""
+        async with self._ledger.lock:
+            for name in names:
+                self._new.pop(name, None)  # a task is about to write
+                if name in self._ledger.entries:
+                    await self._files.refresh(name, image, f"{name}-previous-{task.id[:12]}")
+
+    async def release(self, names: Iterable[str]) -> None:
+        """Treat volumes as named ones from now on, because a spec names them."""
+        if known := [name for name in names if name in self._ledger.entries]:
+            async with self._ledger.lock:
+                for name in known:
+                    await self._take_over(name)
+                    await self._ledger.drop(name)
+
+    def note_donor(self, task: Task, mount: Mount, container_id: str, anonymous: str) -> bool:
+        """Remember that a running container has the data of a kept volume. Return whether that is news."""
+        name, labels = mount.source or "", (mount.volume_options and mount.volume_options.labels) or {}
+        if name in self._ledger.entries:
+            return False
+        donor = Donor(container_id, task.name, anonymous, dict(labels))
+        self._ledger.entries[name] = Entry(task.service_id, task.service_name, mount.target or "", donor)
+        return True
+
+    async def rescue(self, container: str) -> None:
+        """Take a container's data before it is removed with its anonymous volumes. It is a name or an id."""
+        for name, entry in list(self._ledger.entries.items()):
+            if entry.donor and container in (entry.donor.id, entry.donor.name):
+                async with self._ledger.lock:
+                    await self._take_over(name)
+
+    async def _take_over(self, name: str) -> None:
+        entry = self._ledger.entries.get(name)
+        if entry is not None and (donor := entry.donor):
+            mount = Mount(source=name, target=entry.path, volume_options=VolumeOptions(labels=donor.labels))
+            await inheritance.move_data(self._engine, self._folders, donor.volume, mount)
+            await self._ledger.put(name, replace(entry, donor=None))
+
+    def _is_removed(self, name: str) -> bool:
+        entry = self._ledger.entries.get(name)
+        if entry is None or entry.is_set_aside or entry.replaced_from:
+            return False
+        return entry.service_id in self.order.removed_services
+
+    def is_busy(self) -> bool:
+        """Return whether a volume waits for the end of a container."""
+        return any(one.replaced_from or self._is_removed(name) for name, one in self._ledger.entries.items())
+
+    async def tidy(self, elapsed_s: Mapping[str, float]) -> None:
+        """Do what is due for each volume. ``elapsed_s``: by volume, the time to add to its expiry."""
+        for name in list(self._ledger.entries):
+            async with self._ledger.lock:
+                try:
+                    await self._tidy(name, elapsed_s.get(name, 0.0))
+                except Unavailable as err:
+                    log.debug("volume %s has to wait: %s", name, err)
+                except SwarmError as err:
+                    log.warning("cannot clean up volume %s yet: %s", name, err)
+        await self._ledger.save()
+
+    async def _tidy(self, name: str, elapsed_s: float) -> None:
+        if (entry := self._ledger.entries.get(name)) is None:
+            return
+        if entry.replaced_from:
+            await self._files.delete_replaced(name)
+        elif self._is_removed(name):
+            await self._take_over(name)
+            await expiry.set_aside(self._engine, self._folders, self._ledger, name)
+        elif name in self.order.expiring and not entry.donor:
+            await expiry.expire(self._engine, self._ledger, name, elapsed_s)
+        elif entry.idle_s:
+            self._ledger.entries[name] = replace(entry, idle_s=0.0)
+
+    async def forget_deleted(self, names: Iterable[str]) -> None:
+        """Drop the entries of those volumes that no longer exist."""
+        for name in names:
+            async with self._ledger.lock:
+                entry = self._ledger.entries.get(name)
+                if entry is not None and name not in self._new:
+                    holder = entry.donor.volume if entry.donor else name
+                    if await local_volumes.find_volume(self._engine, holder) is None:
+                        await self._ledger.drop(name)

@@ -1,0 +1,82 @@
+"""What a node remembers about the volumes that it has named. A volume without an entry never expires."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+
+from swarm_agent.core.system.durable_files import read_written, remove_written, write_atomically
+from swarm_agent.core.system.state_writer import StateWriter
+
+log = logging.getLogger(__name__)
+
+FILE = "anonymous-volumes.json"
+
+
+class Donor(msgspec.Struct, frozen=True):
+    """A container from before feature level 15, whose anonymous ``volume`` still has the data."""
+
+    id: str
+    name: str
+    volume: str
+    labels: dict[str, str]  # for the volume that takes the data
+
+
+class ImageFiles(msgspec.Struct, frozen=True):
+    """A volume's files as the image with this id has provided them."""
+
+    image: str
+    digest: str
+    count: int
+
+
+class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+    service_id: str
+    service: str
+    path: str
+    donor: Donor | None = None
+    files: ImageFiles | None = None  # None once a task has changed them
+    is_set_aside: bool = False
+    idle_s: float = 0.0  # how long it has been expiring, measured only while the agent runs
+    replaced_from: str = ""  # the volume whose earlier image's files it has
+    is_filling: bool = False  # until then, it has only the next image's files
+    readers: tuple[str, ...] = ()  # ids of the containers that were using those files
+
+
+class Ledger:
+    """``entries`` are by volume name. Hold ``lock`` while changing the volume of an entry."""
+
+    def __init__(self, state_dir: Path, write_state: StateWriter, report: Callable[[], None]) -> None:
+        self._path, self._write_state, self._report = state_dir / FILE, write_state, report
+        self.lock = asyncio.Lock()
+        self.entries: dict[str, Entry] = {}
+        try:
+            self.entries = msgspec.json.decode(read_written(self._path), type=dict[str, Entry])
+        except FileNotFoundError:
+            pass
+        except (OSError, msgspec.DecodeError) as err:
+            log.warning("cannot read %s, so the volumes that it lists will not expire: %s", self._path, err)
+        self._saved = dict(self.entries)
+
+    async def put(self, name: str, entry: Entry) -> None:
+        self.entries[name] = entry
+        await self.save()
+
+    async def drop(self, name: str) -> None:
+        self.entries.pop(name, None)
+        await self.save()
+
+    async def save(self) -> None:
+        """Raises OSError."""
+        if (entries := dict(self.entries)) != self._saved:
+            self._report()
+            await self._write_state(write_atomically, self._path, msgspec.json.encode(entries))
+            self._saved = entries
+
+    async def clear(self) -> None:
+        self.entries, self._saved = {}, {}
+        await self._write_state(remove_written, self._path)

@@ -29,7 +29,7 @@ class FakeFiles:
         self.held[task_id] = {file.name: file for file in files}
         return tuple(f"/fake/{task_id}/{file.name}" for file in files)
 
-    async def digest(self, path) -> str:
+    async def digest(self, path, limit=0) -> str:
         inside = sorted(
             (str(one), repr(data)) for one, data in self.folders.items() if one.is_relative_to(path)
         )
@@ -54,9 +54,6 @@ class FakeFiles:
     async def exchange_folders(self, one, other) -> None:
         taken = {to: self.folders.pop(at) for at, to in ((one, other), (other, one)) if at in self.folders}
         self.folders.update(taken)
-
-    async def digest_folder(self, folder, limit):
-        return hashlib.sha256(repr(self.folders.get(folder)).encode()).hexdigest(), 1
 
     async def seed(self, folder, seed) -> None:
         if seed.entries:

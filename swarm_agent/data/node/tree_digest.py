@@ -12,21 +12,22 @@ from swarm_agent.core.objects.volumes import EMPTY_DIGEST
 MAX_ENTRIES = 5000
 
 
-def digest_tree(root: Path) -> str:
-    """Return the digest of a folder or file; "" if it has too many entries. Raises OSError.
+def digest_tree(root: Path, limit: int = MAX_ENTRIES) -> str:
+    """Return the digest of a folder or file; "" if it has more entries than ``limit``. Raises OSError.
 
-    The folder's own metadata does not count, because the engine sets its owner for each container.
+    The folder's own name and metadata do not count, because the engine sets its owner for each container.
     No file is read: a program cannot write to one and keep its change time.
     """
     own = root.stat()
     if not stat.S_ISDIR(own.st_mode):
         return _hash([_describe("", own)])
-    found, folders = [], [os.fspath(root)]
+    start = os.fspath(root)
+    found, folders = [], [start]
     while folders:
         with os.scandir(folders.pop()) as entries:
             for entry in entries:
-                found.append(_describe(entry.path, entry.stat(follow_symlinks=False)))
-                if len(found) > MAX_ENTRIES:
+                found.append(_describe(entry.path.removeprefix(start), entry.stat(follow_symlinks=False)))
+                if len(found) > limit:
                     return ""
                 if entry.is_dir(follow_symlinks=False):
                     folders.append(entry.path)

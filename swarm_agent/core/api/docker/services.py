@@ -82,7 +82,7 @@ async def parse_update(backend: Reader, request: Request, wanted: str) -> Update
 
 
 async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveService:  # noqa: ARG001
-    return RemoveService(wanted, request.flag("keepVolumes"))
+    return RemoveService(wanted, flag(request, "keepVolumes"))
 
 
 def _decode_spec(body: bytes) -> ServiceSpec:

@@ -16,6 +16,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from swarm_agent.core.agent.engine.engine_client import Engine, missing_is_fine
+from swarm_agent.core.agent.tasks.tmpfs_files import FilesError
 from swarm_agent.core.objects.kept_volumes import ANONYMOUS_LABEL
 from swarm_agent.data.node.kept import local_volumes
 from swarm_agent.data.node.kept.ledger import Entry, ImageFiles, Ledger
@@ -55,8 +56,8 @@ class ImageFileKeeper:
         await self._ledger.put(other, replace(second, is_filling=True))
         staged = await self._fill(other, entry.path, image)
         new = await self._read(staged, image)
-        if new is not None and new.count == old.count == 0:
-            return new
+        if new is not None and new.digest == old.digest:
+            return new  # both are empty
         users = await local_volumes.list_users(self._engine, name)
         readers = tuple(one["Id"] for one in users if local_volumes.has_process(one))
         if not await self._is_unchanged(folder, old):
@@ -100,8 +101,12 @@ class ImageFileKeeper:
         return local_volumes.get_folder(volume) if volume and local_volumes.is_named_by_node(volume) else None
 
     async def _read(self, folder: Path, image: str) -> ImageFiles | None:
-        found = await self._folders.digest_folder(folder, MAX_FILES)
-        return ImageFiles(image, *found) if found else None
+        try:
+            digest = await self._folders.digest(folder, MAX_FILES)
+        except FilesError as err:  # as when a running task deletes a file meanwhile
+            log.info("%s counts as changed by a task: %s", folder, err)
+            return None
+        return ImageFiles(image, digest) if digest else None
 
     async def _is_unchanged(self, folder: Path, files: ImageFiles) -> bool:
-        return await self._folders.digest_folder(folder, files.count) == (files.digest, files.count)
+        return await self._read(folder, files.image) == files

@@ -31,7 +31,6 @@ class ImageFiles(msgspec.Struct, frozen=True):
 
     image: str
     digest: str
-    count: int
 
 
 class Entry(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -18,7 +18,7 @@ from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import AnonymousVolume, NodeDescription
-from swarm_agent.core.objects.volumes import list_mounts
+from swarm_agent.core.objects.volumes import EMPTY_DIGEST, list_mounts
 from swarm_agent.core.rpc.messages import VolumeExpiry
 from swarm_agent.core.system.supervision import LoopFunction
 from swarm_agent.core.system.waiting import wait_for_event
@@ -80,8 +80,8 @@ class NodeKeptVolumes(NodePart):
 
     def _build_mount(self, mount: Mount) -> Json:
         built, entry = build_mount(mount), self._ledger.entries.get(mount.source or "")
-        if entry and entry.files and not entry.files.count:  # the engine's copy would count as a change
-            built["VolumeOptions"]["NoCopy"] = True
+        if entry and entry.files and entry.files.digest == EMPTY_DIGEST:
+            built["VolumeOptions"]["NoCopy"] = True  # the engine's copy would count as a task's change
         return built
 
     async def _inspect_image(self, context: TaskContext) -> Json:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import hashlib
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -23,7 +22,7 @@ from swarm_agent.data.node.project_files.seeded_folders import (
     preview_changes,
     seed_folder,
 )
-from swarm_agent.data.node.tree_digest import digest_tree
+from swarm_agent.data.node.tree_digest import MAX_ENTRIES, digest_tree
 
 _DISK_TIMEOUT_S = 30.0
 T = TypeVar("T")
@@ -51,9 +50,9 @@ class MountFolders:
         """Return whether the volume still equals what ``seed`` has written."""
         return await self._access(folder, lambda: compare_with_record(folder, earlier))
 
-    async def digest(self, path: Path) -> str:
+    async def digest(self, path: Path, limit: int = MAX_ENTRIES) -> str:
         """Return the digest of a folder or file (``tree_digest``), or "" if it is too large."""
-        return await self._access(path, lambda: digest_tree(path))
+        return await self._access(path, lambda: digest_tree(path, limit))
 
     async def is_folder(self, path: Path) -> bool:
         """Return whether the source of a bind mount is a directory, or is yet to be created as one."""
@@ -73,10 +72,6 @@ class MountFolders:
 
     async def exchange_folders(self, one: Path, other: Path) -> None:
         await self._access(one, lambda: _exchange_folders(one, other))
-
-    async def digest_folder(self, folder: Path, limit: int) -> tuple[str, int] | None:
-        """Return a digest that any write changes, and the number of files. None if there are more."""
-        return await self._access(folder, lambda: _digest_folder(folder, limit))
 
     async def _access(self, path: Path, call: Callable[[], T]) -> T:
         """Run one call for a path at a time, or the retries on a hung mount would take all threads."""
@@ -110,24 +105,6 @@ def _is_moved(folder: Path) -> bool:
 def _exchange_folders(one: Path, other: Path) -> None:
     syscalls.exchange_paths(one, other)
     sync_folder(one.parent)
-
-
-def _digest_folder(folder: Path, limit: int) -> tuple[str, int] | None:
-    """No program can set the time of a file's last change. The folder's own changes with its name."""
-    lines, pending = [], [os.fspath(folder)]
-    try:
-        while pending:
-            with os.scandir(pending.pop()) as entries:
-                for entry in entries:
-                    found = entry.stat(follow_symlinks=False)
-                    lines.append(f"{entry.name!a} {found.st_ino} {found.st_size} {found.st_ctime_ns}")
-                    if len(lines) > limit:
-                        return None
-                    if entry.is_dir(follow_symlinks=False):
-                        pending.append(entry.path)
-    except FileNotFoundError:  # a task has just deleted it
-        return None
-    return hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest(), len(lines)
 
 
 def _make_writable(folder: Path, owner: tuple[int, int] | None) -> None:

@@ -35,6 +35,7 @@ from swarm_agent.core.objects.stored.records import (
     Task,
     UpdateStatus,
 )
+from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.core.store import Delete, Group, Store
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.levels import NEWEST
@@ -205,7 +206,8 @@ class ModelCluster(ClusterModel):
     def _tell_volumes(self, made: list[Task]) -> None:
         for task in made:
             node = self.node(task.node_id)
-            held = {*node.description.volumes, *get_mounts(self.store, task)}
+            volumes = (name for name in get_mounts(self.store, task) if not is_directory(name))
+            held = {*node.description.volumes, *volumes}
             if len(held) > len(node.description.volumes):
                 about = msgspec.structs.replace(node.description, volumes=tuple(sorted(held)))
                 self.write(msgspec.structs.replace(node, description=about))

@@ -32,6 +32,7 @@ from tests.lib.data_world import (
     refused,
     result,
 )
+from tests.unit.data.test_volume_claims import PREFER
 
 
 def schedule(world, service, **fields):
@@ -102,7 +103,8 @@ def test_task_waits_until_its_predecessor_has_stopped(world, labels):
     ("more", "waits"),
     [
         ({}, True),
-        ({"replicas": 2}, False),
+        ({"replicas": 2}, True),
+        ({"replicas": 2, "labels": PREFER}, False),
         ({"replicas": 2, "labels": REQUIRE}, True),
         ({"mounts": "a:ro"}, False),
     ],
@@ -118,14 +120,20 @@ def test_renamed_service_waits_for_its_task_under_the_old_name(world, more, wait
 @pytest.mark.parametrize(
     ("labels", "claim", "node", "outcome"),
     [
-        ({}, {}, {"availability": "drain"}, ""),
-        (REQUIRE, {}, {"availability": "drain"}, ".* n1, which is drained"),
-        ({}, {"pending": True}, {"availability": "drain"}, ".* drained"),
-        ({}, {}, {"state": NodeState.UNKNOWN}, ".* on node n1.*"),
-        ({}, {}, {"state": NodeState.UNKNOWN, "availability": "drain"}, ""),
-        ({}, {}, {"state": NodeState.DOWN}, ""),
-        ({}, {"awaits_host": True}, {"state": NodeState.DOWN}, ".* after a restore.*"),
-        ({}, {"awaits_host": True}, {}, "n1"),
+        (PREFER, {}, {"availability": "drain"}, ""),
+        (
+            REQUIRE,
+            {},
+            {"availability": "drain"},
+            ".* n1, which is drained: to keep the data, make n1 active again; .*",
+        ),
+        ({}, {}, {"state": NodeState.DOWN}, ".* down: to keep the data, bring n1 back; .* n2 --allow-empty"),
+        (PREFER, {"pending": True}, {"availability": "drain"}, ".* drained: .*"),
+        (PREFER, {}, {"state": NodeState.UNKNOWN}, ".* on node n1.*"),
+        (PREFER, {}, {"state": NodeState.UNKNOWN, "availability": "drain"}, ""),
+        (PREFER, {}, {"state": NodeState.DOWN}, ""),
+        (PREFER, {"awaits_host": True}, {"state": NodeState.DOWN}, ".* after a restore.*"),
+        (PREFER, {"awaits_host": True}, {}, "n1"),
     ],
 )
 def test_task_leaves_its_data_only_for_a_lasting_obstacle(world, labels, claim, node, outcome):
@@ -151,9 +159,9 @@ def test_task_leaves_its_data_only_for_a_lasting_obstacle(world, labels, claim, 
         (
             "gone",
             "gone",
-            "to get the data back, join gone again; to start empty, run swarmctl volume use a NODE",
+            "to get the data back, join gone again; to start empty, run swarmctl volume use a n1",
         ),
-        ("gone", "n2", "use a NODE --service db --slot 1"),
+        ("gone", "n2", "use a n1 --service db --slot 1"),
         ("n1", "n1", "n1: to start empty, run swarmctl volume use a n1 --service db --slot 1"),
     ],
 )

@@ -20,7 +20,7 @@ from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.metrics.manager_metrics import collect_volumes
 from tests.lib.levels import NEWEST
-from tests.unit.data.test_volume_claims import REQUIRE, Swarm, mount, with_options
+from tests.unit.data.test_volume_claims import PREFER, REQUIRE, Swarm, mount, with_options
 
 STRICT = {"swarm-agent.singleton": "strict"}
 
@@ -205,8 +205,8 @@ def test_deployment_follows_a_volume_that_moved_while_unused(swarm, used):
     assert (swarm.hosts(), swarm.warnings()) == (["n3"], "")
 
 
-def test_unlabelled_service_keeps_its_affinity_after_a_move(swarm):
-    swarm.start()
+def test_service_keeps_its_affinity_after_a_move(swarm):
+    swarm.start(PREFER)
     swarm.move("n2")
     swarm.change("n2", state=NodeState.DOWN)
     assert swarm.hosts() == [swarm.volume.owner] == ["n1"]
@@ -360,7 +360,7 @@ def test_writers_without_labels_move_together():
 
 
 def test_next_move_takes_the_copy_that_the_writers_use():
-    swarm = share_volume({})
+    swarm = share_volume(PREFER)
     swarm.move("n2")
     swarm.change("n1", availability="drain")
     swarm.change("n2", availability="drain")
@@ -378,7 +378,7 @@ def test_writers_with_separate_copies_do_not_move():
 @pytest.mark.parametrize(
     ("lose", "advice", "node"),
     [
-        (lambda s: s.remove_node("n1"), "join n1 again; to start empty, run {} NODE --allow-empty", "n2"),
+        (lambda s: s.remove_node("n1"), "join n1 again; to start empty, run {} n2 --allow-empty", "n2"),
         (lambda s: s.report("n1", volumes=()), "n1: to start empty, run {} n1 --allow-empty", "n1"),
         (
             lambda s: (s.report("n3", volumes=("data",)), s.remove_node("n1")),

@@ -45,5 +45,5 @@ def test_sharing_services_start_together(services, nodes):
     assert len(deploy(services)) == nodes
 
 
-def test_docker_stack_is_spread():
-    assert len(deploy([declare("a"), declare("a")], stack="other")) == 2
+def test_docker_stack_starts_together():
+    assert len(deploy([declare("a"), declare("a")], stack="other")) == 1

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.spec.normalise import normalise
-from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.spec.specs import ServiceSpec, UpdateConfig
 from swarm_agent.core.objects.volumes import classify
 from swarm_agent.core.store import Delete, Group
 from swarm_agent.data.findings import volumes
@@ -23,6 +23,7 @@ from tests.lib.model_cluster import GiB, ModelCluster
 
 NFS = {"type": "nfs", "o": "addr=192.0.2.9,password=hush", "device": ":/export"}
 REQUIRE = {"swarm-agent.volume-affinity": "require"}
+PREFER = {"swarm-agent.volume-affinity": "prefer"}
 
 
 def mount(source="data", **more):
@@ -95,7 +96,7 @@ def swarm():
 @pytest.fixture
 def moved(swarm):
     """The task runs on n2. Without its claim, the scheduler would choose the copy on n1."""
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     swarm.cycle("n1")
     assert swarm.hosts() == ["n2"]
     return swarm
@@ -159,16 +160,59 @@ def test_task_waits_until_the_previous_writer_has_stopped(swarm, stop):
     assert swarm.hosts() == ["n1"]
 
 
+@pytest.mark.parametrize("state", [TaskState.PREPARING, TaskState.STARTING])
+def test_first_task_that_was_starting_on_a_lost_node_may_have_written(swarm, state):
+    swarm.frozen.add("n1")
+    swarm.deploy()
+    (task,) = swarm.tasks(swarm.find().id)
+    swarm.write(replace(task, status=replace(task.status, state=state)))
+    swarm.change("n1", state=NodeState.DOWN)
+    assert swarm.hosts() == []
+    swarm.frozen.clear()
+    swarm.change("n1", state=NodeState.READY)
+    assert swarm.hosts() == ["n1"]
+
+
+def test_task_with_a_directory_waits_after_a_new_constraint_and_for_a_host_that_joined_again(swarm):
+    directory = [{"Type": "bind", "Source": "/srv/db-{{.Task.Slot}}/", "Target": "/data"}]
+    swarm.deploy(mounts=directory)
+    swarm.deploy(mounts=directory, Placement={"Constraints": ["node.hostname!=n1"]})
+    assert swarm.hosts() in ([], ["n1"])
+    swarm.deploy(mounts=directory)
+    swarm.remove_node("n1")
+    swarm.add_node("again")
+    swarm.report("again", hostname="n1")
+    (task,) = (one for one in swarm.tasks(swarm.find().id) if not one.node_id)
+    assert task.reasons[-1].text.endswith("its directory as it is, run swarmctl volume use /srv/db-1 n1")
+    selected = select_claims(swarm.store, "/srv/db-1")
+    swarm.write(*use_copy(swarm.store, swarm.controllers.usage, selected, swarm.node("again")))
+    swarm.advance(60)
+    assert (swarm.hosts(), swarm.warnings()) == (["again"], "")
+
+
+def test_start_first_update_with_a_directory_ends_where_only_one_task_fits(swarm):
+    directory = [{"Type": "bind", "Source": "/srv/app", "Target": "/data"}]
+    swarm.deploy(mounts=directory, Placement={"MaxReplicas": 1})
+    spec = swarm.find().spec
+    template = replace(spec.task_template, force_update=1)
+    swarm.update(
+        swarm.find().id,
+        replace(spec, task_template=template, update_config=UpdateConfig(order="start-first")),
+    )
+    swarm.advance(120)
+    assert (swarm.hosts(), swarm.find().update_status.state) == (["n1"], "completed")
+
+
 def test_task_waits_for_a_reconnecting_node(swarm):
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     swarm.change("n1", state=NodeState.UNKNOWN)
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     swarm.change("n1", state=NodeState.READY)
     assert (swarm.hosts(), swarm.warnings()) == (["n1"], "")
 
 
 def test_task_that_never_ran_does_not_move_the_claim(swarm):
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     swarm.outcome = lambda task: TaskState.RUNNING if task.node_id == "n1" else TaskState.FAILED
     swarm.cycle("n1")
     swarm.advance(600)
@@ -177,13 +221,13 @@ def test_task_that_never_ran_does_not_move_the_claim(swarm):
 
 @pytest.mark.parametrize("source", ["data", "data-{{.Task.Slot}}"])
 def test_each_replica_keeps_its_copy(swarm, source):
-    swarm.deploy(replicas=2, mounts=[mount(source)])
+    swarm.deploy(replicas=2, labels=PREFER, mounts=[mount(source)])
     swarm.cycle("n1")
     before = swarm.hosts()
     swarm.write(replace(swarm.find(), rebalancing=1))
     swarm.advance(60)
     swarm.undeploy()
-    swarm.deploy(replicas=2, mounts=[mount(source)])
+    swarm.deploy(replicas=2, labels=PREFER, mounts=[mount(source)])
     assert swarm.hosts() == before
     assert "db.1" in swarm.warnings()
     assert "db.2" not in swarm.warnings()
@@ -198,7 +242,7 @@ def test_another_service_follows_the_current_copy(moved, read_only):
 def test_renamed_service_on_the_older_copy_warns(moved):
     moved.undeploy()
     moved.change("n2", state=NodeState.DOWN)
-    moved.deploy("renamed")
+    moved.deploy("renamed", labels=PREFER)
     assert "in use on n1: earlier data was left on n2" in moved.warnings("renamed")
 
 
@@ -253,10 +297,10 @@ def test_options_of_an_existing_volume_are_reported_as_ignored(swarm):
 
 
 def test_pruned_volume_warns(swarm):
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     swarm.deploy(replicas=0)
     swarm.report("n1", volumes=())
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     assert "deleted from n1" in swarm.warnings()
 
 
@@ -279,7 +323,7 @@ def test_rejoined_host_keeps_its_claim(swarm):
 
 
 def test_reinstalled_host_is_not_mistaken_for_the_copy(swarm):
-    swarm.deploy(Placement={"Constraints": ["node.hostname==n1"]})
+    swarm.deploy(labels=PREFER, Placement={"Constraints": ["node.hostname==n1"]})
     swarm.remove_node("n1")
     swarm.add_node("again")
     swarm.report("again", hostname="n1")
@@ -350,19 +394,19 @@ def test_new_replica_does_not_take_the_place_of_a_waiting_one(swarm):
     assert swarm.hosts() == ["n1", "n2"]
 
 
-@pytest.mark.parametrize("stop", [Swarm.undeploy, lambda s: s.deploy(replicas=0)])
+@pytest.mark.parametrize("stop", [Swarm.undeploy, lambda s: s.deploy(replicas=0, labels=PREFER)])
 def test_slot_that_survived_scaling_down_is_resumed(swarm, stop):
-    swarm.deploy(replicas=2)
+    swarm.deploy(replicas=2, labels=PREFER)
     swarm.fail(swarm.tasks(swarm.find().id)[0])
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     assert swarm.hosts() == ["n2"]
     stop(swarm)
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     assert swarm.hosts() == ["n2"]
-    swarm.deploy(replicas=2)
-    swarm.deploy()
+    swarm.deploy(replicas=2, labels=PREFER)
+    swarm.deploy(labels=PREFER)
     stop(swarm)
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     assert swarm.hosts() == ["n1"]
 
 
@@ -378,7 +422,7 @@ def run_job(swarm):
 
 def test_job_follows_the_service_after_a_move(swarm):
     assert run_job(swarm).node_id == "n1"
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     assert run_job(swarm).node_id == "n1"
     swarm.cycle("n1")
     assert run_job(swarm).node_id == "n2"
@@ -393,12 +437,12 @@ def accept(swarm):
 
 @pytest.mark.parametrize("accepted", [False, True])
 def test_redeploy_after_the_only_node_was_removed_warns(swarm, accepted):
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     swarm.undeploy()
     swarm.remove_node("n1")
     if accepted:
         accept(swarm)
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     assert swarm.hosts() == ["n2"]
     assert ("left on n1" in swarm.warnings()) != accepted
 
@@ -427,7 +471,7 @@ def test_second_copy_after_a_restore_warns(swarm, known, resolve, host):
 
 @pytest.mark.parametrize("rejoins", [True, False])
 def test_restored_task_waits_for_its_host(swarm, rejoins):
-    swarm.deploy()
+    swarm.deploy(labels=PREFER)
     restore(swarm)
     swarm.change("n1", state=NodeState.DOWN)
     assert swarm.hosts() == []

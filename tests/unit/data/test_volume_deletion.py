@@ -15,6 +15,7 @@ from swarm_agent.data.backups.control import backups
 from swarm_agent.data.operations import planning
 from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
+from tests.unit.data.test_volume_claims import PREFER
 
 BACKED_UP = label("backup.repository=/backups backup.secret=password backup.consistency=stop")
 
@@ -29,7 +30,7 @@ def swarm(level):
     return ManagedSwarm(level)
 
 
-@pytest.mark.parametrize("labels", [None, MOVES])
+@pytest.mark.parametrize("labels", [PREFER, MOVES])
 @pytest.mark.parametrize("removed", [False, True])
 def test_prune_keeps_the_last_copy(swarm, labels, removed):
     swarm.start(labels)
@@ -40,7 +41,7 @@ def test_prune_keeps_the_last_copy(swarm, labels, removed):
         swarm.deploy(labels=labels, replicas=0)
     swarm.report("n2", volumes=())
     swarm.start(labels)
-    if labels:
+    if labels is MOVES:
         assert swarm.hosts() == []
         swarm.use("n2", allow_empty=True)
     else:
@@ -111,7 +112,7 @@ def test_claim_of_a_removed_service_does_not_override_a_later_one(swarm):
     swarm.start()
     swarm.undeploy()
     swarm.move("n2")
-    swarm.deploy("renamed")
+    swarm.deploy("renamed", labels=PREFER)
     swarm.cycle("n2")
     swarm.undeploy("renamed")
     assert swarm.volume.owner == "n1"

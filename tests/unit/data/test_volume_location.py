@@ -12,7 +12,7 @@ from swarm_agent.data.map import claims
 from swarm_agent.data.operations import operations, selection
 from swarm_agent.wiring.dispatcher import DISPATCHER
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm
-from tests.unit.data.test_volume_claims import mount
+from tests.unit.data.test_volume_claims import PREFER, mount
 
 
 @pytest.fixture
@@ -165,7 +165,7 @@ def test_pinned_record_overrules_a_stale_claim(swarm):
 
 def test_record_follows_a_writer_that_is_running_on_another_copy(swarm):
     """Otherwise backups would store the owner's stale copy, and the next task would start on it."""
-    swarm.start()
+    swarm.start(PREFER)
     swarm.move("n2")
     stale = swarm.volume
     swarm.change("n2", state=NodeState.DOWN)

@@ -492,7 +492,7 @@ def test_a_required_volume_is_waited_for() -> None:
     cluster.advance(60)
     (waiting,) = [t for t in cluster.tasks(db) if not t.node_id]
     assert ("volume", 1, 'volume "data" is on node n2, which is down') in [
-        (r.code, r.nodes, r.text) for r in waiting.reasons
+        (r.code, r.nodes, r.text.partition(":")[0]) for r in waiting.reasons
     ]
     assert 'volume "data" is on node n2, which is down' in waiting.status.err
     cluster.frozen.clear()

@@ -267,8 +267,9 @@ class MaintenanceModule:
             ]
         else:
             advice = ["The node is down. swarmctl doctor shows how to fail over or restore the data."]
+        data = _removal.name_data(volumes)
         lines = [
-            f"{self.hostname} was not removed: it has the only current copy of {_removal.name_data(volumes)}.",
+            f"{self.hostname} was not removed: it has the only current copy of {data}.",
             *advice,
             f"To give up the data instead, run: {_removal.format_override(self.node)}",
         ]

@@ -465,7 +465,7 @@ class ContainerController:
 
     def _build_status(self, state: ContainerState) -> ContainerStatus:
         of_image, anonymous = self.container.image_paths, self.container.anonymous_paths
-        if state.inspection.get("Mounts") and self._setup.context.image_paths is not None:
+        if state.inspection.get("Mounts") and self._setup.context.keeping is not None:
             template = self.revision.template
             of_image = kept_volumes.list_image_paths(self.task, template, state.inspection)
             anonymous = tuple(kept_volumes.list_anonymous(self.task, template, state.inspection))

@@ -5,6 +5,8 @@ import asyncio
 import pytest
 
 from swarm_agent.core.dispatcher.hostnames import derive_hostnames
+from tests.lib.fake_engine import Program
+from tests.lib.sim_project import open_project
 from tests.sim.core.test_levels import upgrade
 from tests.sim.data.test_sim_volumes import AUTOMATIC, BACKED_UP, PREFIX, simulate
 from tests.sim.stacks.test_sim_image_volumes import crash, database, play
@@ -94,3 +96,19 @@ def test_data_of_an_anonymous_volume_keeps_its_name_in_the_named_one():
         assert read_name(c, "shop_db") == name
 
     play(story)
+
+
+def test_data_in_the_volume_of_an_image_keeps_its_name_through_a_crash_and_a_removal(tmp_path):
+    services = {"mq": {"image": "rabbitmq:4"}}
+    with open_project(tmp_path) as project:
+        engine = project.cluster["m1"].engine
+        engine.registry["rabbitmq:4"] = Program(config={"Volumes": {"/var/lib/rabbitmq": {}}})
+        project.up(services)
+        name, (first,) = read_name(project.cluster, "shop_mq"), engine.running()
+        project.act(engine.fail, first)
+        project.sleep(30)
+        assert (read_name(project.cluster, "shop_mq"), first.running) == (name, False)
+        project.succeed("stack rm shop")
+        project.sleep(30)
+        project.up(services)
+        assert read_name(project.cluster, "shop_mq") == name

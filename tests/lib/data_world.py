@@ -25,6 +25,7 @@ from swarm_agent.core.objects.stored.volume_records import (
     VolumeOperation,
     VolumeStandby,
 )
+from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.data.departures.plan import plan_departures
 from swarm_agent.data.map import claims
 from swarm_agent.data.operations.planning import VolumePlanner
@@ -195,8 +196,9 @@ class DataWorld(ModelCluster):
     def claim(self, service, volume, node, slot=1, **fields):
         self.now += 1
         claim = claims.make_claim(slot_volumes.sketch_task(service, slot), volume, self.copy(node))
-        self.write(replace(claim, used_at=self.now, confirmed=True, **fields))
-        self.report(volume, node)
+        self.write(replace(claim, used_at=self.now, confirmed=not is_directory(volume), **fields))
+        if not is_directory(volume):
+            self.report(volume, node)
 
     def place(self, name, mounts, node, labels=None, **more):
         """Create a service whose task runs on a node, and has claimed the volumes that it writes to."""

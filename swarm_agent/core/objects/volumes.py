@@ -228,7 +228,7 @@ def list_volume_keys(service: Service) -> set[str]:
 
 def resolve_mounts(template: TaskTemplate, task: Task) -> dict[str, Mount]:
     """The mounts of a task's slot by volume name, except volumes that are named after a node or a task."""
-    found = {}
+    found: dict[str, Mount] = {}
     for mount in list_mounts(template):
         name = _expand_source(mount.source or "", task)
         if name and "/" not in name:

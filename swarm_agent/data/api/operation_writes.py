@@ -31,7 +31,7 @@ from swarm_agent.data.backups.control import retention as backup_retention
 from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.leader.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.data.map import data_map, managed
-from swarm_agent.data.operations import planning, stack_data
+from swarm_agent.data.operations import planning, selection, stack_data
 
 MEASURE_TIMEOUT_S = 5.0
 LIST_TIMEOUT_S = 25.0
@@ -115,7 +115,9 @@ def _plan(backend: Leader, command: StartVolumeOperation, id_: str) -> list[Mana
             source = resolve(store, Node, command.source).id if command.source else ""
             volume = store.volumes.get(name)
             arrived = volume is not None and volume.owner == node_id  # a repeated request
-            return planner.plan_move(planner.load(name, "" if arrived else source), node)
+            moved = planner.plan_move(planner.load(name, "" if arrived else source), node)
+            selection.check_directories(store, moved)
+            return moved
         case "failover":
             return planner.plan_failover(load_exactly(planner, name), node_id, command.max_loss, force=force)
         case "backup":

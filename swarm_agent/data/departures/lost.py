@@ -349,7 +349,9 @@ class _LostNode(LeavingDraft):
             is_complete = standbys or "--allow-empty" in text or advice.describe_prerequisite(view, name)
             text += "" if is_complete else f"; {self._offer_empty(name)}"
         elif data_map.list_claimed(view, name):
-            text += f": {self._offer_empty(name)}"
+            recovery = advice.format_moved_recovery(view, name, self._node)
+            ways = (recovery, "" if "--allow-empty" in recovery else self._offer_empty(name))
+            text += f": {'; '.join(filter(None, ways))}"
         self._refuse("no-copy", name, text, may_leave=not volume.is_awaited)
 
     def _offer_empty(self, name: str) -> str:

@@ -23,9 +23,9 @@ from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.spec import project_files
 from swarm_agent.core.objects.spec.defaults import SECOND
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim, VolumeCopy
-from swarm_agent.core.objects.volumes import has_copy, is_directory, is_shared
+from swarm_agent.core.objects.volumes import has_copy, is_shared
 from swarm_agent.core.store import View
-from swarm_agent.data.map import claims, data_map, managed, node_ranking
+from swarm_agent.data.map import claims, data_map, managed, node_ranking, task_data
 from swarm_agent.data.map.data_map import PlaceEvidence
 from swarm_agent.data.map.groups import VolumeUser
 from swarm_agent.data.operations import selection
@@ -77,7 +77,8 @@ def _leave(tx: Transaction, name: str) -> bool:
         return False
     records = filter(None, map(store.volumes.get, (*names, *needed)))
     is_busy = any(volume.operation and (volume.id in names or volume.operation.holds) for volume in records)
-    target = None if is_busy or _awaits_directory(store, names) else _choose_target(tx, names, needed)
+    is_bound = any(claim.current.node_id == source.id for claim in task_data.list_directories(store, names))
+    target = None if is_busy or is_bound else _choose_target(tx, names, needed)
     if target is None:
         tx.wake(Key(KeyKind.VOLUME, name), tx.now + RETRY)
         return False
@@ -87,15 +88,6 @@ def _leave(tx: Transaction, name: str) -> bool:
         ):
             tx.put(_note_left(store, row, source) if isinstance(row, VolumeClaim) else row)
     return True
-
-
-def _awaits_directory(view: View, names: Iterable[str]) -> bool:
-    for user in data_map.list_group_users(view, names):
-        task = slot_volumes.sketch_task(user.service, user.slot)
-        awaited = claims.list_awaited(view, user.service, task)
-        if any(is_directory(c.volume) and invalid_node(view.nodes.get(c.current.node_id)) for c in awaited):
-            return True
-    return False
 
 
 def _note_left(view: View, claim: VolumeClaim, source: Node) -> VolumeClaim:

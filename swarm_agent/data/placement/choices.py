@@ -8,10 +8,10 @@ from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirem
 from swarm_agent.core.control.scheduler.rejections import refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects.stored.records import Node, VolumeClaim
-from swarm_agent.core.objects.volumes import is_directory
+from swarm_agent.core.objects.stored.records import Node, VolumeClaim, VolumeDetails
+from swarm_agent.core.objects.volumes import find_details, is_directory
 from swarm_agent.core.store import View
-from swarm_agent.data.map import claims, data_map
+from swarm_agent.data.map import claims, data_map, task_data
 from swarm_agent.data.operations import advice
 from swarm_agent.data.placement.host_paths import replace_filter
 
@@ -26,12 +26,8 @@ def format_choices(
     host = advice.name_node(view, target.id) if target else "NODE"
     command = f"swarmctl volume use {shlex.quote(claim.volume)} {host}{scope}"
     has_copy = target is not None and target is not node and claims.may_have_data(target, claim)
-    if (
-        is_directory(claim.volume)
-        and has_copy
-        and target
-        and target.description.hostname == claim.current.hostname
-    ):
+    is_same_host = target is not None and target.description.hostname == claim.current.hostname
+    if is_directory(claim.volume) and has_copy and is_same_host:
         return f"a host of that name has joined again. To continue with its directory as it is, run {command}"
     if has_copy:
         copy = "another task's copy" if target and target.id in used else "the older copy"
@@ -42,7 +38,19 @@ def format_choices(
         )
     else:
         without = f"to start empty, run {command} --allow-empty"
-    return without if claim.current.deleted else f"{_format_return(claim, node)}; {without}"
+    if claim.current.deleted:
+        return without
+    may_move = node and target and not has_copy and _may_move(view, claim, node, target)
+    move = f", or run swarmctl volume move {claim.volume} {host}" if may_move else ""
+    return f"{_format_return(claim, node)}{move}; {without}"
+
+
+def _may_move(view: View, claim: VolumeClaim, source: Node, target: Node) -> bool:
+    """Return whether a move can take the slot's only copy, and leaves none of its data behind."""
+    name, has_tools = claim.volume, all("rsync" in one.description.volume_tools for one in (source, target))
+    if lost_node(source) or not has_tools or find_details(source, name) != VolumeDetails():
+        return False
+    return data_map.list_claimed(view, name) == {source.id} and not task_data.list_directories(view, [name])
 
 
 def _choose_target(

@@ -15,7 +15,7 @@ from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volume_steps import VolumeReport
 from swarm_agent.data.findings import managed_volumes
-from swarm_agent.data.operations import admission, operations
+from swarm_agent.data.operations import admission, operations, selection
 from swarm_agent.data.operations.planning import VolumePlanner
 from swarm_agent.diagnostics.findings import what_if
 from swarm_agent.diagnostics.metrics.manager_metrics import collect_volumes
@@ -357,6 +357,25 @@ def test_writers_without_labels_move_together():
     swarm.advance(60)
     assert swarm.hosts() == swarm.hosts("worker") == ["n2"]
     assert (swarm.warnings(), swarm.warnings("worker")) == ("", "")
+
+
+def test_task_on_a_drained_node_is_offered_a_move_that_starts_it(swarm):
+    swarm.start()
+    swarm.change("n1", availability="drain")
+    (task,) = (one for one in swarm.tasks(swarm.find().id) if not one.node_id)
+    assert "again, or run swarmctl volume move data n2; to start empty" in task.reasons[-1].text
+    swarm.move("n2")
+    assert (swarm.hosts(), swarm.warnings()) == (["n2"], "")
+
+
+def test_neither_a_move_nor_a_choice_parts_a_volume_from_a_host_directory(swarm):
+    swarm.start(mounts=[mount(), {"Type": "bind", "Source": "/srv/app", "Target": "/uploads"}])
+    moved = swarm.planner.plan_move(swarm.planner.load("data"), swarm.node("n2"))
+    with pytest.raises(UserError, match="db also writes to host path /srv/app on n1"):
+        selection.check_directories(swarm.store, moved)
+    selected = selection.select_claims(swarm.store, "/srv/app")
+    with pytest.raises(UserError, match="volume data, which would start empty on n2"):
+        selection.use_copy(swarm.store, swarm.controllers.usage, selected, swarm.node("n2"), allow_empty=True)
 
 
 def test_next_move_takes_the_copy_that_the_writers_use():

@@ -427,7 +427,7 @@ def test_job_follows_the_service_after_a_move(swarm):
     swarm.cycle("n1")
     assert run_job(swarm).node_id == "n2"
     swarm.change("n2", availability="pause")
-    assert "older copy on n1" in run_job(swarm).reasons[0].text
+    assert run_job(swarm).node_id == "", "n1 has only an older copy"
 
 
 def accept(swarm):

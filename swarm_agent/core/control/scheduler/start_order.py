@@ -2,7 +2,8 @@
 
 For an update or a rollback, the first rule that applies decides:
 
-1. A strict singleton stops first, and so does a database server with data.
+1. A strict singleton stops first, and so does a database server with data. So does a service whose new task
+   would wait for the old one's node, where only one of them fits.
 2. The spec states the order.
 3. A routed service without a ``rollback_config`` rolls back in its update order, so that it loses no request.
 4. A routed service starts first if nothing keeps two of its tasks from running at once, unless its updates
@@ -12,7 +13,7 @@ For an update or a rollback, the first rule that applies decides:
 
 from __future__ import annotations
 
-from swarm_agent.core.control import impairment
+from swarm_agent.core.control import impairment, slot_volumes
 from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.recommended import is_recommended
@@ -33,7 +34,7 @@ def choose_settings(service: Service, *, back: bool) -> defaults.Update:
 def choose_order(service: Service, *, back: bool = False) -> str:
     """Return the order of an update or, with ``back``, of a rollback."""
     spec, wanted = service.spec, options(service.spec.labels)
-    if wanted.singleton or is_server(service):
+    if wanted.singleton or is_server(service) or _blocks_itself(service):
         return STOP_FIRST
     if stated := get_stated_order(spec, back=back):
         return stated
@@ -43,6 +44,15 @@ def choose_order(service: Service, *, back: bool = False) -> str:
         return choose_order(service)
     is_free = not service.kept_paths and may_start_first(spec) and get_stated_order(spec) != STOP_FIRST
     return START_FIRST if is_free else STOP_FIRST
+
+
+def _blocks_itself(service: Service) -> bool:
+    """Return whether the old task would keep the new one from its data. A label is the user's own choice."""
+    spec, placement = service.spec, service.spec.task_template.placement
+    ports = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
+    has_port = any(defaults.publish_mode(port) == "host" and port.published_port for port in ports)
+    is_alone = has_port or (placement is not None and placement.max_replicas == 1)
+    return is_alone and not options(spec.labels).volume_affinity and slot_volumes.waits_for_data(service)
 
 
 def get_stated_order(spec: ServiceSpec, *, back: bool = False) -> str:

@@ -78,7 +78,7 @@ def _list_volumes(view: View) -> Iterator[DataItem]:
 
 
 def _list_lost_directories(view: View) -> Iterator[DataItem]:
-    for path in sorted(filter(is_directory, view.volume_claims.keys("volume"))):
+    for path in sorted({claim.volume for claim in view.volume_claims.all() if is_directory(claim.volume)}):
         if waiting := {claim.service for claim in list_lost_claims(view, path)}:
             users = waiting.union(one.spec.name or "" for one in host_paths.list_users(view, path))
             yield DataItem("host path", path, "missing", tuple(sorted(users)), volume=path)

@@ -272,7 +272,7 @@ EXTENSIONS = {
     "x-swarm-backup": "[Backs up the stack's data](../backups.md) to the named target.",
     "x-swarm-data": "[Sends the files of these mounts only once](../stacks.md#declare-a-mount-as-data).",
     "x-swarm-data-placement": "Starts the stack's new data on one node (`together`), or on several (`spread`).",
-    "x-swarm-defaults": "Chooses the [defaults](../stacks.md#recommended-defaults): `recommended` or `docker`.",
+    "x-swarm-defaults": "Chooses the file's [meaning](../stacks.md#recommended-defaults): Compose's (`recommended`) or Swarm's (`docker`).",
     "x-swarm-standbys": "Gives the stack's data 1 to 4 [standbys](../failover.md), or none with `0`. "
     "The long form has `count` and `volumes`.",
 }

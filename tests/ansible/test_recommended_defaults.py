@@ -6,6 +6,7 @@ import pytest
 
 from swarm_agent.core.control.scheduler.start_order import choose_order
 from swarm_agent.core.objects import features
+from swarm_agent.core.objects.kept_volumes import build_name
 from tests.ansible import test_outcomes
 from tests.ansible.test_workloads import Lists, service, stack
 from tests.lib.fake_engine import Program
@@ -173,6 +174,23 @@ def lists(swarm, monkeypatch):
     found = Lists(swarm)
     monkeypatch.setattr(swarm, "exchange", found.exchange)
     return found
+
+
+def test_lists_leave_a_service_as_an_earlier_release_filled_it_in(lists):
+    def fill(spec):
+        filled = {"swarm-agent.logs": "rotate", "swarm-agent.volume-affinity": "require"}
+        spec["Labels"] |= {"swarm-agent.defaults": "recommended", **filled}
+        spec["SwarmAgentDefaults"] = {"Labels": list(filled)}
+        kept = {"Type": "volume", "Source": build_name("web", "/uploads"), "Target": "/uploads"}
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = [kept]
+
+    swarm, services = lists.swarm, [service("web", "db:1")]
+    lists.run(services=services)
+    swarm.sim.run(swarm.cluster.update("web", fill))
+    swarm.sleep(30)
+    before = swarm.cluster.service("web").spec, swarm.cluster.running("web")[0].id
+    assert lists.run(services=services)["changes"] == []
+    assert (swarm.cluster.service("web").spec, swarm.cluster.running("web")[0].id) == before
 
 
 def mount_suggested(message):

@@ -87,7 +87,7 @@ def _claim_converged(user):
     if user.option == "add":
         chosen = _read_defaults(user, "status")
         user.claim(
-            [] if chosen == {user.state.swarm_defaults} else [f"the service has the defaults {chosen}"]
+            [] if chosen == {""} else [f"the swarm's setting has given the service the label {chosen}"]
         )
     else:
         user.claim(health.compare_status_pages(user.lab))
@@ -128,7 +128,7 @@ def defaults(user):
     chosen, (web,) = _read_defaults(user, *_STACK_SERVICES), _inspect(user, "notes_web")
     user.claim([] if chosen == {"recommended"} else [f"the stack has the defaults {chosen}"])
     order = web.get("UpdateConfig", {}).get("Order")
-    user.claim([] if order == "start-first" else [f"the web servers have the order {order}"])
+    user.claim([f"the order {order} has been written into the web servers' spec"] if order else [])
 
 
 def group(user):

@@ -85,7 +85,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         metavar="FILE",
         help="a Compose file, - for stdin; later files override earlier ones "
         "(default: compose.yaml or docker-compose.yml, and its override file; "
-        "with the recommended defaults, COMPOSE_FILE comes first)",
+        "with x-swarm-defaults: recommended, COMPOSE_FILE comes first)",
     )
     command.add_argument(
         "--env-file",

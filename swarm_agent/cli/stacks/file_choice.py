@@ -1,6 +1,6 @@
 """Chooses the Compose files of a project if the command names none.
 
-With the recommended defaults, they are those that ``docker compose`` reads. Other stacks ignore
+With Compose's meaning, they are those that ``docker compose`` reads. Other stacks ignore
 ``COMPOSE_FILE``, and read an override file only in the spelling of the main file: anything else would change
 stacks that already run.
 """

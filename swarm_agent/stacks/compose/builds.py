@@ -3,7 +3,7 @@
 1. A service without ``image:`` is built.
 2. A service with both is built on request, and from then on while it runs a built image, unless it has
    ``pull_policy: always``. Services that name the same ``image:`` share the build.
-3. With the recommended defaults, a new one is also built if its ``pull_policy`` forbids pulling or the
+3. With Compose's meaning, a new one is also built if its ``pull_policy`` forbids pulling or the
    registry lacks its image, as under Compose. A deployed one is not, or a mistyped tag would end its pulls.
 4. A secret that only builds use is neither read nor stored: it stays with the client.
 """

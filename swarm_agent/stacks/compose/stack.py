@@ -120,7 +120,7 @@ def _set_name(sources: Sources, name: str) -> Sources:
 
 
 def _provide_name(reading: Reading, stated: str) -> str:
-    """With the recommended defaults, set Compose's variable to the stack's name. Return the name to use.
+    """With Compose's meaning, set its variable to the stack's name. Return the name to use.
 
     A switch of the defaults must not change its value, which may be a part of a volume's name.
     """

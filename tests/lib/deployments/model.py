@@ -646,6 +646,6 @@ class Model:
         require(not lost, "no volume is deleted", lost)
         copies = Counter(name for _, name in swarm.written if name not in self.spread)
         require(max(copies.values(), default=1) == 1, "no task starts on an empty copy", swarm.written)
-        require(not (self.story.is_recommended and swarm.unkept), "an image's volume is kept", swarm.unkept)
+        require(not swarm.unkept, "an image's volume is kept", swarm.unkept)
         for name, volumes in swarm.stores.items():
             require(len(volumes) <= self.most_replicas[name], "a replica returns to its volume", volumes)

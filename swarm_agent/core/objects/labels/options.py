@@ -59,7 +59,7 @@ SWARM_LABELS = {
     EXEC: "`true` allows `swarmctl exec` in every task.",
     ENCRYPTED: "`true` [encrypts](../networking.md) all networks between hosts.",
     KEEP_IMAGES: "`true` has managers [keep a copy](../images.md#survive-a-registry-outage) of each deployed image.",
-    RECOMMENDED_DEFAULTS: "`true` gives new stacks and services the [recommended defaults](../stacks.md#recommended-defaults).",
+    RECOMMENDED_DEFAULTS: "`true` gives the files of new stacks [the meaning of Compose](../stacks.md#recommended-defaults).",
 }
 """Labels of the swarm, not of a service, with their descriptions; "true" or "false"."""
 SOCKET_LABEL = "swarm-agent-socket"
@@ -115,7 +115,7 @@ class Options(NamedTuple):
     strategy: str = "spread"
     affinities: tuple[Affinity, ...] = ()
     peers: str = ""  # "": as "alike", but a plan with standbys names the assumption
-    data_placement: str = ""  # "": together with the recommended defaults, otherwise spread
+    data_placement: str = ""  # "": together with the meaning of Compose, otherwise spread
     volume_affinity: str = ""  # "": see ``slot_volumes.waits_for_data``
     required_paths: tuple[str, ...] = ()
     created_paths: tuple[str, ...] = ()

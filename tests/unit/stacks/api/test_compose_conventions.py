@@ -54,7 +54,7 @@ def test_host_access_follows_the_file(shop):
 
 def test_switch_grants_no_host_access_until_asked(shop):
     async def story(s):
-        assert "or use the recommended defaults" in await deploy(s, "privileged: true", DOCKER)
+        assert "or write x-swarm-defaults: recommended" in await deploy(s, "privileged: true", DOCKER)
         for _ in range(2):
             assert "already runs without it" in await deploy(s, "privileged: true")
             assert get_access(s) == (None, None)

@@ -96,18 +96,17 @@ def test_conflict_with_a_dropped_service_suggests_pruning(shop, claim):
     shop(story)
 
 
-def test_service_keeps_waiting_after_a_rollback_of_the_switch(shop):
+def test_rollback_of_the_switch_leaves_no_label(shop):
     async def story(s):
         for choice in (DOCKER, RECOMMENDED):
             s.write("compose.yaml", choice + FILE)
             await s.deploy()
         await s.run("rollback", "shop", "-d")
-        waiting = {"defaults": "docker", "volume-affinity": "require"}
-        assert (list_labels(s, "db"), list_labels(s, "web")) == (waiting, {})
+        assert (list_labels(s, "db"), list_labels(s, "web")) == ({}, {})
         assert await s.ctl("diff", "shop") == "shop is as it was deployed\n"
         s.write("compose.yaml", DOCKER + FILE)
         await s.deploy()
-        assert list_labels(s, "db") == waiting
+        assert list_labels(s, "db") == {}
 
     shop(story)
 

@@ -8,7 +8,7 @@ from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirem
 from swarm_agent.core.control.scheduler.rejections import refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects.stored.records import Node, VolumeClaim, VolumeDetails
+from swarm_agent.core.objects.stored.records import Node, VolumeClaim
 from swarm_agent.core.objects.volumes import find_details, is_directory
 from swarm_agent.core.store import View
 from swarm_agent.data.map import claims, data_map, task_data
@@ -48,7 +48,8 @@ def format_choices(
 def _may_move(view: View, claim: VolumeClaim, source: Node, target: Node) -> bool:
     """Return whether a move can take the slot's only copy, and leaves none of its data behind."""
     name, has_tools = claim.volume, all("rsync" in one.description.volume_tools for one in (source, target))
-    if lost_node(source) or not has_tools or find_details(source, name) != VolumeDetails():
+    details = find_details(source, name)
+    if is_directory(name) or lost_node(source) or not has_tools or (details and details.digest):
         return False
     return data_map.list_claimed(view, name) == {source.id} and not task_data.list_directories(view, [name])
 

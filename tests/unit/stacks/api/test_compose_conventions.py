@@ -234,7 +234,8 @@ def test_each_risk_is_reported_once(shop, capsys):
         set_engines(s, host1="20.10.24", host2="28.0.0")
         fields = "volumes: ['/srv/a:/a:z'], cpu_shares: 2, environment: [A=$UNSET_VARIABLE], scale: 3"
         more = (
-            ", healthcheck: {test: x, start_interval: 1s}, deploy: {placement: {constraints: [node.id==x]}}"
+            ", healthcheck: {test: x, start_interval: 1s}, deploy: {placement: {constraints: [node.id==x]}, "
+            "labels: [swarm-agent.health.start-timeout=0]}"
         )
         text = f"services:\n  a: {{image: a, {fields}{more}}}\n  b: {{image: b, {fields}}}"
         s.write("compose.yaml", text)

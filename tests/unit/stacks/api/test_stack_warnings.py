@@ -97,13 +97,17 @@ def test_traefik_labels_get_a_hint(shop, labels, has_proxy, is_hinted):  # noqa:
     shop(story)
 
 
+STOP_FIRST = {"update_config": {"order": "stop-first"}}
+
+
 @pytest.mark.parametrize(
     ("more", "is_noted"),
     [
-        ({}, True),
-        ({"replicas": 2}, False),
-        ({"update_config": {"order": "start-first"}}, False),
-        ({"labels": {**ROUTE, "swarm-agent.http.hold": "30s"}}, False),
+        ({}, False),
+        (STOP_FIRST, True),
+        ({"placement": {"max_replicas_per_node": 1}}, True),
+        ({**STOP_FIRST, "replicas": 2}, False),
+        ({**STOP_FIRST, "labels": {**ROUTE, "swarm-agent.http.hold": "30s"}}, False),
         ({"labels": {}}, False),
     ],
 )

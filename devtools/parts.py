@@ -157,7 +157,7 @@ _WITHOUT_HOSTS = (
         + _MEMBER
         + _FINDINGS
         + _API
-        + _daemon("https/certificates/ cli/stacks/ stacks/recommended/")
+        + _daemon("https/certificates/ cli/stacks/")
         + _collection("plugins/module_utils/"),
     ),
     Part(
@@ -256,7 +256,7 @@ _FEATURES = (
         + _SCHEDULER
         + _TASKS
         + _DEPLOYMENTS
-        + _daemon("stacks/recommended/ stacks/compose/"),
+        + _daemon("stacks/compose/"),
     ),
     _cluster(
         "parity",

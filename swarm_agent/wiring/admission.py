@@ -17,6 +17,7 @@ from swarm_agent.data.placement.predecessors import record_predecessors
 from swarm_agent.https.control import http_admission, route_secrets
 from swarm_agent.images import catalog
 from swarm_agent.images.api import image_writes
+from swarm_agent.stacks.api.service_images.image_paths import check_volume_labels
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.planning import standbys, update_forecast
 from swarm_agent.takeover import guard as takeover_guard
@@ -39,7 +40,10 @@ ADMISSION = Admission(
         Rule(ClusterSpec, state_backups.check_swarm),
     ),
     secret_uses=(backups.uses_secret, route_secrets.uses_secret),
-    probes=(check_new_servers,),
+    probes=(
+        check_new_servers,
+        check_volume_labels,
+    ),
     amendments=(record_predecessors,),
     policies=(stack_policies,),
     surveys=(SharedDataCheck,),

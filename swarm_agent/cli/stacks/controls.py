@@ -44,7 +44,9 @@ def register(commands: Any, *, is_short: bool) -> None:
             about = f"name of a service{first} (default: all services of the stack)"
             command.add_argument("names", metavar="SERVICE", nargs="*", help=about)
         if action in ("stop", "restart"):
-            command.add_argument("--force", action="store_true", help="even if anonymous volumes are lost")
+            command.add_argument(
+                "--force", action="store_true", help="has no effect, because volumes are kept"
+            )
         add_stack_option(command)
         command.add_argument("--dry-run", action="store_true", help="show the effect, and change nothing")
         add_waiting_options(command)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects.enums import NodeState, TaskState
+from swarm_agent.core.objects.kept_volumes import complete_template
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored import conditions
 from swarm_agent.core.objects.stored.records import Node, Task
-from swarm_agent.core.objects.volumes import resolve_mounts
 from swarm_agent.core.store import View
 
 CAUSE: Final = "node impaired"
@@ -47,7 +48,11 @@ def is_expected_back(node: Node | None) -> bool:
 
 def list_writable_mounts(view: View, task: Task) -> list[Mount]:
     revision = view.revisions.get(task.revision_id)
-    mounts = defaults.container(revision.template).mounts if revision is not None else None
+    if revision is None:
+        return []
+    mounts = defaults.container(
+        complete_template(view.services.get(task.service_id), revision.template)
+    ).mounts
     return [mount for mount in mounts or () if not mount.read_only and mount.type != "tmpfs"]
 
 
@@ -77,9 +82,9 @@ def find_hold_time(view: View, node: Node | None, task: Task, now: int) -> int:
 
 
 def _writes_replicated(view: View, task: Task) -> bool:
-    revision = view.revisions.get(task.revision_id)
-    mounts = resolve_mounts(revision.template, task) if revision else {}
-    written = (view.volumes.get(name) for name, mount in mounts.items() if not mount.read_only)
+    written = (
+        view.volumes.get(name) for name, mount in get_mounts(view, task).items() if not mount.read_only
+    )
     return any(volume and volume.replicated for volume in written)
 
 

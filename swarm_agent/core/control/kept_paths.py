@@ -23,12 +23,16 @@ def is_enabled(view: View) -> bool:
     return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_15
 
 
+def runs_once(view: View, service: Service) -> bool:
+    may_end = defaults.restart(service.spec.task_template).condition != "any"
+    return defaults.is_job(service.spec) or (
+        may_end and not service.image_paths and is_awaited(view, service)
+    )
+
+
 def keeps_volumes(view: View, service: Service) -> bool:
     """Return whether nodes name the anonymous volumes of the service's tasks."""
-    if not is_enabled(view) or defaults.is_job(service.spec):
-        return False
-    may_end = defaults.restart(service.spec.task_template).condition != "any"
-    return bool(service.image_paths) or not (may_end and is_awaited(view, service))
+    return is_enabled(view) and not runs_once(view, service)
 
 
 def record(view: View, service: Service, found: Iterable[str] = ()) -> Service:
@@ -44,6 +48,7 @@ def record(view: View, service: Service, found: Iterable[str] = ()) -> Service:
     return replace(service, image_paths=of_images, kept_paths=kept)
 
 
-def record_change(view: View, stored: Service, changed: Service) -> Service:
+def record_change(view: View, stored: Service, changed: Service, found: Iterable[str] = ()) -> Service:
     """Like ``record``, for a new spec. It need not repeat the kept volumes that the stored one names."""
-    return record(view, changed, kept_volumes.list_kept(stored.spec.name, stored.spec.task_template))
+    named = kept_volumes.list_kept(stored.spec.name, stored.spec.task_template)
+    return record(view, changed, (*named, *found))

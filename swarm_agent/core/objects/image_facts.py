@@ -17,10 +17,17 @@ class ImageFacts(Part, frozen=True, kw_only=True):
     entrypoint: tuple[str, ...] = ()
     cmd: tuple[str, ...] = ()
     has_healthcheck: bool = False
+    workdir: str = ""
 
-    def build_config(self) -> dict[str, tuple[str, ...]]:
+    def build_config(self) -> dict[str, tuple[str, ...] | str]:
         """Return the facts under the keys of an image's ``Config``."""
-        return {"Env": self.env, "Entrypoint": self.entrypoint, "Cmd": self.cmd, "Volumes": self.volumes}
+        return {
+            "Env": self.env,
+            "Entrypoint": self.entrypoint,
+            "Cmd": self.cmd,
+            "Volumes": self.volumes,
+            "WorkingDir": self.workdir,
+        }
 
 
 class _Healthcheck(msgspec.Struct, frozen=True, rename="pascal"):
@@ -33,6 +40,7 @@ class _Execution(msgspec.Struct, frozen=True, rename="pascal"):
     entrypoint: tuple[str, ...] | str | None = None
     cmd: tuple[str, ...] | str | None = None
     healthcheck: _Healthcheck | None = None
+    working_dir: str | None = None
 
 
 def parse_facts(config: object) -> ImageFacts:
@@ -45,6 +53,7 @@ def parse_facts(config: object) -> ImageFacts:
         entrypoint=_to_words(found.entrypoint),
         cmd=_to_words(found.cmd),
         has_healthcheck=test[0] != "NONE",
+        workdir=found.working_dir or "",
     )
 
 

@@ -85,11 +85,11 @@ def is_anonymous(mount: Mount) -> bool:
 
 
 def list_unkept(labels: Labels, template: TaskTemplate, image_volumes: Iterable[str] = ()) -> list[str]:
-    """Return the paths with data that each new task loses, except where that is intended."""
+    """Return the paths of anonymous volumes with data, except where it is meant to end with its task."""
     anonymous = [one.target for one in defaults.container(template).mounts or () if is_anonymous(one)]
-    paths = set(map(normalize, (*anonymous, *image_volumes))) - list_covered(template)
+    paths = list_unmounted_paths(template, map(normalize, (*anonymous, *image_volumes)))
     ephemeral = set(options(labels).ephemeral_volumes)
-    return sorted(path for path in paths if _may_have_data(path) and ephemeral.isdisjoint((path, "all")))
+    return [path for path in paths if ephemeral.isdisjoint((path, "all"))]
 
 
 def complete_template(service: Service | None, template: TaskTemplate) -> TaskTemplate:
@@ -146,7 +146,12 @@ def list_image_paths(task: Task, template: TaskTemplate, inspection: Json) -> tu
             or name.startswith(build_name(task.service_name, path, is_global=True))
         )
     }
-    return tuple(sorted(filter(_may_have_data, paths - list_covered(template))))
+    return tuple(list_unmounted_paths(template, paths))
+
+
+def list_unmounted_paths(template: TaskTemplate, paths: Iterable[str]) -> list[str]:
+    """Return those of an image's paths that may have data, and at which the spec mounts nothing lasting."""
+    return sorted(filter(_may_have_data, set(map(normalize, paths)) - list_covered(template)))
 
 
 def list_anonymous(task: Task, template: TaskTemplate, inspection: Json) -> dict[str, str]:
@@ -227,16 +232,29 @@ def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
     return add_kept(earlier, kept) if kept else earlier
 
 
-def list_warnings(before: ServiceSpec | None, after: ServiceSpec) -> list[str]:
+def list_warnings(service: Service) -> list[str]:
     """Name the kept volumes that an update leaves behind, and new ones that two tasks would write at once."""
+    after, before = complete_spec(service), service.previous_spec
+    stated = list_kept(before.name, before.task_template) if before else {}
+    if before and not defaults.is_job(before):
+        paths = list_unkept(before.labels, before.task_template, service.image_paths)
+        before = complete_spec(replace(service, spec=before, kept_paths=tuple(paths)))
     old = list_kept(before.name, before.task_template) if before else {}
     new = list_kept(after.name, after.task_template)
-    overlaps = after.update_config is not None and after.update_config.order == "start-first"
+    was_overlapping = before is not None and _starts_first(before)
+    shared = new.keys() - (old.keys() if was_overlapping else set()) if _starts_first(after) else ()
     return [
         f"with the order start-first, the old and the new task write to {path} at once: "
         f"use stop-first, or list the path in {PREFIX}ephemeral-volumes"
-        for path in sorted(new.keys() - old.keys() if overlaps else ())
-    ] + [describe_unmounted(old[path]) for path in sorted(list_unmounted(before, [after]) if before else ())]
+        for path in sorted(shared)
+    ] + [
+        describe_unmounted(old[path], expires=path not in stated)
+        for path in sorted(list_unmounted(before, [after]) if before else ())
+    ]
+
+
+def _starts_first(spec: ServiceSpec) -> bool:
+    return spec.update_config is not None and spec.update_config.order == "start-first"
 
 
 def list_unmounted(before: ServiceSpec, after: Iterable[ServiceSpec]) -> dict[str, Mount]:
@@ -263,8 +281,9 @@ def list_written(spec: ServiceSpec) -> set[str]:
     return {get_first_volume(mount) for mount in mounts if not mount.read_only}
 
 
-def describe_unmounted(mount: Mount) -> str:
+def describe_unmounted(mount: Mount, *, expires: bool = False) -> str:
+    kept = "is kept for seven days" if expires else "is kept"
     return (
-        f"the data of {normalize(mount.target)} is no longer mounted, but is kept in volume "
+        f"the data of {normalize(mount.target)} is no longer mounted, but {kept} in volume "
         f"{(mount.source or '').replace(_PER_SLOT, '_SLOT')}, which swarmctl volume ls lists"
     )

@@ -223,6 +223,7 @@ def list_volume_keys(service: Service) -> set[str]:
     """Return the names of a service's volumes."""
     sources = (mount.source or "" for mount in list_mounts(service.spec.task_template))
     names = {TEMPLATED if TEMPLATED in source else source for source in sources}
+    names.update([TEMPLATED] if service.kept_paths else ())
     return names.union(backup_scope.list_path_volumes(service.spec.labels))
 
 

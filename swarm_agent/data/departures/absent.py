@@ -125,12 +125,12 @@ class _AbsentNode(LeavingDraft):
     def _add_anonymous(self) -> None:
         if self._scope.images is None or lost_node(self._node):
             return
-        for service, path in data.list_anonymous(self._view, self._node, self._scope.images):
+        for service, path, remedy in data.list_anonymous(self._view, self._node, self._scope.images):
             self._refuse(
                 "anonymous-volume",
                 f"{service}:{path}",
                 f"service {service} has an anonymous volume at {path} on {self._host}, which cannot move",
-                "Switch the service to the recommended defaults, which keep that data. If it is of no value, "
+                f"{remedy}. If the data is of no value, "
                 "list the path in the label swarm-agent.ephemeral-volumes",
             )
 

@@ -16,10 +16,10 @@ from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import at_work, get_mounts, live, lost_node
-from swarm_agent.core.objects import kept_volumes, wording
+from swarm_agent.core.objects import features, kept_volumes, wording
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.labels import backup_scope
@@ -124,12 +124,23 @@ def list_replicated(view: View, node: Node) -> list[Service]:
     return sorted(found, key=lambda one: one.spec.name or "")
 
 
-def list_anonymous(view: View, node: Node, images: Mapping[str, ImageFacts]) -> Iterator[tuple[str, str]]:
-    """Yield the service and the path of each anonymous volume whose data a drain would discard."""
-    for spec in (service.spec for service in list_replicated(view, node)):
-        facts = images.get(defaults.container(spec.task_template).image or "")
-        for path in kept_volumes.list_unkept(spec.labels, spec.task_template, facts.volumes if facts else ()):
-            yield spec.name or "", path
+def list_anonymous(
+    view: View, node: Node, images: Mapping[str, ImageFacts]
+) -> Iterator[tuple[str, str, str]]:
+    """Yield the service and the path of each volume that cannot move without a name, and how it gets one."""
+    is_naming = kept_paths.is_enabled(view) and node.feature_level >= features.LEVEL_15
+    for service in list_replicated(view, node):
+        spec, name = service.spec, service.spec.name or ""
+        if is_naming:
+            tasks = (task for task in view.tasks.by("node", node.id) if task.service_id == service.id)
+            remedy = f"Replace its task once, with docker service update --force {name}"
+            yield from (
+                (name, path, remedy) for path in sorted(slot_volumes.list_uninherited(service, tasks))
+            )
+        else:
+            facts = images.get(defaults.get_image(spec))
+            paths = kept_volumes.list_unkept(spec.labels, spec.task_template, facts.volumes if facts else ())
+            yield from ((name, path, "Upgrade all hosts first, which keeps that data") for path in paths)
 
 
 def list_left_behind(view: View, node: Node, known: Container[str]) -> Iterator[str]:

@@ -11,6 +11,7 @@ from swarm_agent.core.control.orchestrator.update import going
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import live
 from swarm_agent.core.objects.findings import INFO
+from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.path_records import HostPath
@@ -96,7 +97,7 @@ def list_warnings(view: View, service: Service) -> list[str]:
 
 def _list_anonymous(view: View, service: Service) -> Iterator[str]:
     """The spec's own anonymous volumes inside a named one, until a task has been inspected."""
-    template = service.spec.task_template
+    template = complete_spec(service).task_template
     known = {place.path for volume in list_written(view, service) for place in volume.outside}
     for mount in defaults.container(template).mounts or ():
         path = PurePosixPath(mount.target or "")

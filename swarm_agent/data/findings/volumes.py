@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.changes import AcceptedService
 from swarm_agent.core.control.tasks import get_mounts
 from swarm_agent.core.objects import kept_volumes, volumes
@@ -95,7 +95,8 @@ def _defines_volume(mount: Mount) -> bool:
 
 def list_change_warnings(view: View, accepted: AcceptedService) -> list[str]:
     service = accepted.service
-    return list_warnings(view, service) + kept_volumes.list_warnings(service.previous_spec, service.spec)
+    kept = kept_volumes.list_warnings(service) if kept_paths.keeps_volumes(view, service) else []
+    return list_warnings(view, service) + kept
 
 
 def list_warnings(view: View, service: Service) -> list[str]:

@@ -17,6 +17,7 @@ from swarm_agent.core.dispatcher.extensions import SessionPart
 from swarm_agent.core.dispatcher.node_session import NodeSession
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.gotemplate import TemplateError
+from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels.volume_options import BackupPolicy
 from swarm_agent.core.objects.spec import contents, defaults, templates
 from swarm_agent.core.objects.spec.specs import ContainerSpec, Mount, VolumeOptions
@@ -233,7 +234,7 @@ def _mount_as_volume(mount: Mount, name: str, path: str) -> Mount:
 
 def _describe_writer(user: VolumeUser, node: Node, name: str, path: str) -> ContainerSpec | None:
     """Other variables may be passwords, and the node of a test restore need not run the service."""
-    spec = defaults.container(user.service.spec.task_template)
+    spec = defaults.container(complete_spec(user.service).task_template)
     env = tuple(line for line in spec.env or () if line.partition("=")[0] in LAYOUT_VARIABLES)
     mounts = tuple(
         replace(m, volume_options=m.volume_options and VolumeOptions(subpath=m.volume_options.subpath))

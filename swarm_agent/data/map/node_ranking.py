@@ -30,7 +30,7 @@ from swarm_agent.core.control.scheduler.feasibility import demand_of, options_of
 from swarm_agent.core.control.scheduler.rejections import refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage, NodeUsage, takes_tasks
 from swarm_agent.core.control.tasks import lost_node
-from swarm_agent.core.objects.kept_volumes import list_local_data
+from swarm_agent.core.objects.kept_volumes import complete_spec, list_local_data
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.data_peers import find_peers
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
@@ -199,7 +199,7 @@ def _lacks_tool(service: Service, node: Node) -> bool:
 def _score_load(view: View, usage: ClusterUsage) -> NodeScore:
     load: Counter[str] = Counter()
     for service_id, node_ids in usage.hosting.items():
-        if (service := view.services.get(service_id)) and list_local_data(service.spec):
+        if (service := view.services.get(service_id)) and list_local_data(complete_spec(service)):
             load.update(node_ids.keys())
     for volume in view.volumes.all():  # their tasks are still to come
         load.update(data_map.locate_arrival(view, volume.id).keys())

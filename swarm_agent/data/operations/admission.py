@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarm_agent.access.policy.permissions import SHARED_VOLUMES
-from swarm_agent.core.control import slot_volumes
+from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.changes import NodeRemoval
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.objects.databases.server_data import ServerData, list_server_data
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, PermissionDenied
 from swarm_agent.core.objects.image_facts import ImageFacts
+from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels.backup_scope import NO_BACKUP, PER_VOLUME, READ_PATHS, is_path_volume
 from swarm_agent.core.objects.labels.host_paths import BACKUP
 from swarm_agent.core.objects.labels.options import options
@@ -31,6 +32,14 @@ from swarm_agent.data.operations import other_stacks
 _REPLICA_ADVICE = (
     "use one replica, or put {{.Task.Slot}} in its name to give each replica a new, empty volume"
 )
+NO_VOLUME = "the service has no writable mount of a named local volume, and no volume of its image"
+
+
+def lacks_volume(service: Service) -> bool:
+    """Return whether a service has volume labels, but is not known to write to any local volume."""
+    if options(service.spec.labels).volume is None:
+        return False
+    return all(mount.read_only for mount in data_map.resolve_slot(service, 1).mounts.values())
 
 
 def check_service(view: View, service: Service) -> None:
@@ -139,7 +148,7 @@ def _check_writers(view: View, service: Service, slots: list[VolumeUser], name: 
 
 
 def _list_database_data(service: Service, images: Mapping[str, ImageFacts]) -> set[ServerData]:
-    spec = service.spec
+    spec = complete_spec(service)
     return (
         set() if defaults.is_job(spec) else list_server_data(defaults.container(spec.task_template), images)
     )
@@ -264,8 +273,11 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: Volu
         return problem
     if is_placed(service) and (problem := _find_second_server(service, written, {})):
         return problem
-    if not written:
-        return "the service has no writable mount of a named local volume"
+    if not written:  # only its image shows whether nodes will keep a volume
+        may_keep = (
+            kept_paths.keeps_volumes(view, service) and "all" not in options(spec.labels).ephemeral_volumes
+        )
+        return "" if may_keep else NO_VOLUME
     if all(classify_mount(mount).digest for mount in written.values()):
         return f"volume {min(written)} has driver options, so its data is stored outside Docker"
     return backups.find_problem(view, service, backup, written) if backup else ""

@@ -23,6 +23,7 @@ from swarm_agent.core.objects.commands import CreateOneOff
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.core.objects.gotemplate import TemplateBudget, TemplateError, expand
+from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels import host_paths
 from swarm_agent.core.objects.labels.options import PID, PREFIX, PRIVILEGED, SOCKET_LABEL
 from swarm_agent.core.objects.spec import defaults, project_files, specs, templates
@@ -62,7 +63,7 @@ def derive_job(view: View, source: Service, command: CreateOneOff, id_: str) -> 
     node_id = volumes[0].owner if volumes else _find_node(view, source, slot)
     written = {v.id for v in volumes if not mounts[v.id].read_only and managed.is_exclusive(view, v.id)}
     busy = {name for name in written if _has_writer(view, name)}
-    template = source.spec.task_template
+    template = _complete_template(view, source, slot)
     container = _expand(view, defaults.container(template), replace(slot, node_id=node_id))
     protected = (replace(m, read_only=True) if m.source in busy else m for m in container.mounts or ())
     container = _set_command(replace(container, mounts=tuple(protected) or None), command)
@@ -85,6 +86,18 @@ def derive_job(view: View, source: Service, command: CreateOneOff, id_: str) -> 
         for name in sorted(busy)
     ]
     return OneOffDraft(spec, bool(written - busy), warnings)
+
+
+def _complete_template(view: View, source: Service, slot: Task) -> specs.TaskTemplate:
+    """Return the template with the kept volumes. Raises UserError if one does not have its data yet."""
+    tasks = (task for task in view.tasks.by("service", source.id) if task.slot == slot.slot)
+    if paths := slot_volumes.list_uninherited(source, tasks):
+        name = source.spec.name
+        raise FailedPrecondition(
+            f"the data of {min(paths)} is in an anonymous volume, which only its own task can mount. "
+            f"Replace that task once, with docker service update --force {name}"
+        )
+    return complete_spec(source).task_template
 
 
 def describe_wait(view: View, task: Task) -> str:
@@ -149,7 +162,7 @@ def _find_node(view: View, source: Service, slot: Task) -> str:
             )
     if own:
         return max(own, key=lambda claim: (claim.pending, claim.used_at)).current.node_id
-    mounts = defaults.container(source.spec.task_template).mounts or ()
+    mounts = defaults.container(complete_spec(source).task_template).mounts or ()
     local = [m for m in mounts if m.source and (m.type != "volume" or not classify_mount(m).shared)]
     ran = [t for t in view.tasks.by("service", source.id) if t.slot == slot.slot and _has_run(t)]
     if all(mount.read_only for mount in local):

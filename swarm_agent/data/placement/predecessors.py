@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects import features
-from swarm_agent.core.objects.kept_volumes import list_written
+from swarm_agent.core.objects.kept_volumes import complete_spec, list_written
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.volumes import is_within
 from swarm_agent.core.store import View
@@ -21,10 +21,10 @@ def record_predecessors(view: View, service: Service, removed: Iterable[Service]
     """
     if view.cluster is None or view.cluster.feature_level < features.LEVEL_12:
         return service
-    taken, stored = list_written(service.spec), view.services.get(service.id)
+    taken, stored = list_written(complete_spec(service)), view.services.get(service.id)
     if stored is not None and any(task.ready for task in view.tasks.by("service", service.id)):
-        taken -= list_written(stored.spec)
-    writers = [one for one in removed if _overlaps(taken, list_written(one.spec))]
+        taken -= list_written(complete_spec(stored))
+    writers = [one for one in removed if _overlaps(taken, list_written(complete_spec(one)))]
     if not writers:
         return service
     # A removed service may itself have been waiting, as when a rename is rolled back.

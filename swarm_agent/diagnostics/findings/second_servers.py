@@ -14,7 +14,7 @@ from swarm_agent.core.objects.volumes import list_mounts
 from swarm_agent.core.store import View
 from swarm_agent.data.map import data_map, managed
 from swarm_agent.data.map.groups import VolumeUser
-from swarm_agent.stacks.recommended.successors import get_repository
+from swarm_agent.stacks.planning.successors import get_repository
 from swarm_agent.status.findings import Finding, finding
 
 

@@ -334,7 +334,9 @@ class Doctor:
             self._dirty.update(
                 service.id
                 for service in self._store.services.all()
-                if self._all_dirty or defaults.container(service.spec.task_template).mounts
+                if self._all_dirty
+                or service.kept_paths
+                or defaults.container(service.spec.task_template).mounts
             )
         self._all_dirty = self._volumes_changed = False
 

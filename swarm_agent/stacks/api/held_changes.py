@@ -17,12 +17,10 @@ from swarm_agent.core.objects.spec import contents
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
 from swarm_agent.core.objects.stored.records import Config, Secret, Service
 from swarm_agent.core.store import View
-from swarm_agent.data.backups.control import stack_labels
-from swarm_agent.data.failover import stack_standbys
 from swarm_agent.stacks.api.stack_draft import find_named, with_ids
 from swarm_agent.stacks.deployments.history import with_network_names
 from swarm_agent.stacks.deployments.restoration import specs_differ
-from swarm_agent.stacks.planning import selection
+from swarm_agent.stacks.planning import expected_volumes, selection
 
 
 def describe_held(view: View, name: str, files: StackSpec, only: Collection[str]) -> Json:
@@ -30,7 +28,7 @@ def describe_held(view: View, name: str, files: StackSpec, only: Collection[str]
     if not only:
         return {}
     try:
-        stack = stack_standbys.fill_labels(name, stack_labels.fill_labels(files))
+        stack = expected_volumes.fill_labels(view, name, files, {})
         return {"HeldChanges": dict(sorted(_list_changes(view, name, stack, only)))}
     except UserError:  # a fault in what is held back must not fail this deployment
         return {}

@@ -21,7 +21,10 @@ from swarm_agent.core.objects.spec import name_servers
 from swarm_agent.core.objects.spec.diff import service_diff
 from swarm_agent.core.store import Group, Put
 from swarm_agent.data.findings import volumes
+from swarm_agent.stacks.api.filled_services import find_stored
+from swarm_agent.stacks.api.service_images.image_paths import read_image_paths
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
+from swarm_agent.stacks.planning.expected_volumes import has_kept
 from swarm_agent.stacks.planning.succession import SuccessionPlanner
 from swarm_agent.stacks.planning.update_forecast import list_update_warnings
 
@@ -86,7 +89,13 @@ async def plan(backend: Leader, command: PlanService) -> Response:
 
 async def plan_services(backend: Reader, command: PlanServices) -> Response:
     await backend.read_barrier()
-    return json_response(msgspec.to_builtins(SuccessionPlanner(backend.store, command).plan()))
+    store, names = backend.store, (*command.removed, *command.dropped, *command.prunable)
+    dropped = (one for name in names for one in store.services.by("name", name.lower()))
+    specs = (
+        [spec for entry in command.entries for spec in entry.services] if any(map(has_kept, dropped)) else []
+    )
+    paths = await read_image_paths(backend, [spec for spec in specs if find_stored(store, spec) is None])
+    return json_response(msgspec.to_builtins(SuccessionPlanner(store, command, paths).plan()))
 
 
 def shown_step(backend: Leader, step: PlanStep) -> Json:

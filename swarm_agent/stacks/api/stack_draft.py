@@ -14,7 +14,7 @@ from swarm_agent.core.api.leader import network_writes, registry_auth, service_r
 from swarm_agent.core.api.leader.secret_writes import version_of
 from swarm_agent.core.api.leader.writes import check_policies, get_author
 from swarm_agent.core.api.resolve import content_of
-from swarm_agent.core.control import kept_paths, private_ports
+from swarm_agent.core.control import private_ports, slot_volumes
 from swarm_agent.core.control.changes import AcceptedService, DeclaredService
 from swarm_agent.core.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.core.control.filled_values import list_filled
@@ -24,7 +24,6 @@ from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.commands import ApplyStack
-from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import (
     AlreadyExists,
     AlreadyInUse,
@@ -36,7 +35,7 @@ from swarm_agent.core.objects.errors import (
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.http_routes import HOSTS_LABEL
-from swarm_agent.core.objects.labels.options import PREFIX
+from swarm_agent.core.objects.labels.options import PREFIX, options
 from swarm_agent.core.objects.spec import contents, driver_options, stack_checks
 from swarm_agent.core.objects.spec.diff import service_diff
 from swarm_agent.core.objects.spec.specs import (
@@ -76,9 +75,16 @@ from swarm_agent.stacks.api import recovery_writes
 from swarm_agent.stacks.deployments import history, outcome, recording, restoration, retries, texts
 from swarm_agent.stacks.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.stacks.deployments.service_state import has_rolled_itself_back
-from swarm_agent.stacks.planning import change_details, databases, selection, stack_warnings, standbys
+from swarm_agent.stacks.planning import (
+    change_details,
+    databases,
+    expected_volumes,
+    selection,
+    stack_warnings,
+    standbys,
+)
 from swarm_agent.stacks.planning.second_writers import check_second_writers
-from swarm_agent.stacks.recommended.successors import check_successors
+from swarm_agent.stacks.planning.successors import check_successors
 from swarm_agent.status import labels
 
 MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network
@@ -98,7 +104,6 @@ class StackDraft:
     """The store as it would be after one call of ``deploy`` or ``restore``, and what is different.
 
     ``before``: the stack's services before the change, if a part of it has been written already.
-    ``image_paths``: the ``VOLUME`` paths of services' images, by service name.
     """
 
     def __init__(
@@ -106,7 +111,7 @@ class StackDraft:
         backend: Leader,
         name: str,
         before: history.States | None = None,
-        image_paths: Mapping[str | None, Iterable[str]] | None = None,
+        image_paths: expected_volumes.ImagePaths | None = None,
     ) -> None:
         self._image_paths = image_paths or {}
         self._backend = backend
@@ -208,7 +213,11 @@ class StackDraft:
         """Compare the services with those that stay. A held one has not left the files."""
         before = {name: one.spec for name, one in self.before.items()}
         selection.check_held(self.view, spec.services, held, before)
-        check_successors([one for name, one in before.items() if name not in self._held], spec.services)
+        store, paths = self._backend.store, self._image_paths
+        present = (one for one in list_services(store, self._name) if one.spec.name not in self._held)
+        expected = expected_volumes.complete(store, self._name, spec, paths)
+        unread = {name for name in paths if paths[name] is None}
+        check_successors(list(map(kept_volumes.complete_spec, present)), expected.services, unread)
         added = [one for one in spec.services if one.name not in before]
         dropped = [one for one in kept if one.name not in self._held]
         for warning, conflicts in check_second_writers(dropped, added).items():
@@ -398,9 +407,11 @@ class StackDraft:
         store = self._backend.store
         previous = list(filter(None, (store.services.get(one.id) for one, _ in self.services)))
         self.warnings += standbys.list_ended(store, self.view, previous)
-        remaining = [one.spec for one in list_services(self.view, self._name)] if self.removed else []
+        remaining = list(
+            map(kept_volumes.complete_spec, list_services(self.view, self._name) if self.removed else ())
+        )
         for service in self.removed:
-            unmounted = kept_volumes.list_unmounted(service.spec, remaining).values()
+            unmounted = kept_volumes.list_unmounted(kept_volumes.complete_spec(service), remaining).values()
             found = list(map(kept_volumes.describe_unmounted, unmounted))
             self.warnings += stack_warnings.name_service(service.spec, found)
 
@@ -477,7 +488,7 @@ class StackDraft:
             repeats = after_rollback or (there.spec.name or "").lower() in awaited
             once = restoration.runs_once(there.spec, awaited)
             rerun = repeats and once and dependencies.has_failed_for_good(self.view, there)
-            rerun = rerun or self._repeats_migration(there) or self._ends_wait_for_image(there, given)
+            rerun = rerun or self._repeats_migration(there) or self._names_volumes(there, given)
         # A rollback or a partial deployment has set newer versions of contents aside.
         if there is not None and (after_rollback or has_rolled_itself_back(there) or self._was_held(there)):
             versions = change_details.choose_declared_versions(
@@ -498,13 +509,11 @@ class StackDraft:
         self.warnings += [f"{one.text}, so this deployment repeats it" for one in undone]
         return bool(undone)
 
-    def _ends_wait_for_image(self, service: Service, given: ServiceSpec) -> bool:
-        """A task keeps the label that holds it back, so it has to be replaced if only labels change."""
-        label = kept_volumes.UNREAD_IMAGE
-        if label in given.labels or label not in service.spec.labels:
+    def _names_volumes(self, service: Service, given: ServiceSpec) -> bool:
+        """New backups or standbys need the named volumes that only the next task gets."""
+        if options(given.labels).volume is None or options(service.spec.labels).volume is not None:
             return False
-        tasks = [t for t in self.view.tasks.by("service", service.id) if t.revision_id == service.revision_id]
-        return bool(tasks) and all(task.status.state < TaskState.READY for task in tasks)
+        return bool(slot_volumes.list_uninherited(service, self.view.tasks.by("service", service.id)))
 
     def _carry_volumes(self, spec: ServiceSpec) -> ServiceSpec:
         there: Service | None = self._theirs(Service, spec.name)
@@ -536,12 +545,12 @@ class StackDraft:
         backend, view = self._backend, self.view
         there: Service | None = self._theirs(Service, given.name)
         spec = service_rows.resolved(view, with_ids(view, given))
+        paths = self._image_paths.get(spec.name) or ()
         if there is None:
             service_rows.acceptable(backend, view, spec)
             service, revision = service_rows.created(
-                backend, view, backend.new_id(), spec, auth, versions=versions
+                backend, view, backend.new_id(), spec, auth, versions=versions, image_paths=paths
             )
-            service = kept_paths.record(view, service, self._image_paths.get(spec.name, ()))
             self._note("create", "service", spec.name, ID=service.id)
         else:
             force = there.spec.task_template.force_update
@@ -550,7 +559,9 @@ class StackDraft:
             template = msgspec.structs.replace(spec.task_template, force_update=force)
             spec = keep_stored_spelling(msgspec.structs.replace(spec, task_template=template), there.spec)
             service_rows.acceptable(backend, view, spec, there.spec)
-            service, revision = service_rows.updated(backend, view, there, spec, auth, versions=versions)
+            service, revision = service_rows.updated(
+                backend, view, there, spec, auth, versions=versions, image_paths=paths
+            )
             self.warnings += private_ports.list_warnings(there.spec, spec)
             fields = service_diff(there.spec, keep_live_count(spec, there.spec))
             resumes = rerun or is_paused_at_gate(view, there)  # its job may have been repaired

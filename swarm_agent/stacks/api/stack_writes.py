@@ -35,12 +35,11 @@ from swarm_agent.images import catalog
 from swarm_agent.stacks.api.filled_services import complete_stack
 from swarm_agent.stacks.api.held_changes import describe_held
 from swarm_agent.stacks.api.plans import MAX_TASKS, shown_step
-from swarm_agent.stacks.api.service_images import hidden_files
-from swarm_agent.stacks.api.service_images.discards import list_discards
-from swarm_agent.stacks.api.service_images.image_paths import read_image_paths
+from swarm_agent.stacks.api.service_images.image_paths import read_for_stack
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.api.stack_draft import StackDraft, find_named, list_of_stack
-from swarm_agent.stacks.planning import selection
+from swarm_agent.stacks.planning import expected_volumes, selection
+from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 from swarm_agent.stacks.planning.live_files import LiveFileCheck, LiveFiles
 
 MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry, below feature level 10
@@ -54,23 +53,31 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
         only = selection.select_services(command.name, command.spec, names)
         command = msgspec.structs.replace(command, only=only)
         spec = complete_stack(backend.store, command.spec)
-        labelled = stack_standbys.fill_labels(command.name, stack_labels.fill_labels(spec))
+        paths = await read_for_stack(backend, msgspec.structs.replace(command, spec=spec))
+        labelled = expected_volumes.fill_labels(backend.store, command.name, spec, paths)
+        expected = expected_volumes.complete(backend.store, command.name, spec, paths)
         # The entries may name volumes of images, which are not read for held services.
-        warnings = [] if only else stack_labels.list_unused(spec) + stack_standbys.list_unused(spec)
+        warnings = [] if only else stack_labels.list_unused(expected) + stack_standbys.list_unused(expected)
         held = [one for one in labelled.services if only and one.name not in only]
         labelled = selection.narrow(command.name, labelled, only) if only else labelled
         standby_needs.check_services(backend.store, labelled.services)
-        return await _apply(backend, msgspec.structs.replace(command, spec=labelled), warnings, held, spec)
+        command = msgspec.structs.replace(command, spec=labelled)
+        return await _apply(backend, command, warnings, held, spec, image_paths=paths)
 
 
 async def _apply(
-    backend: Leader, command: ApplyStack, warnings: list[str], held: list[ServiceSpec], files: StackSpec
+    backend: Leader,
+    command: ApplyStack,
+    warnings: list[str],
+    held: list[ServiceSpec],
+    files: StackSpec,
+    *,
+    image_paths: ImagePaths,
 ) -> Response:
     size = sum(len(content.data or "") for _, content in _contents(command.spec))
     is_divided = size > MAX_CONTENTS and backend.store.feature_level < features.LEVEL_10
     done: list[Json] = []
     before = None
-    image_paths = await read_image_paths(backend, command)
 
     def prepare() -> StackDraft:
         draft = StackDraft(backend, command.name, before, image_paths)
@@ -91,7 +98,6 @@ async def _apply(
     await run_surveys(backend, command.spec.services)
     changed = [service for service, _ in draft.services]
     probed = await check_new_servers(backend, draft.view, changed, command.registry_auth)
-    probed += await hidden_files.list_warnings(backend, [service.spec for service in changed])
     warnings += probed
     if probed or backend.store.index != index:
         draft = prepare()
@@ -136,12 +142,7 @@ async def _describe_plan(backend: Leader, draft: StackDraft, command: ApplyStack
     specs = [service.spec for service in list_of_stack(draft.view, Service, command.name)]
     if coverage.uses_backups(backend.store) or any(options(spec.labels).volume for spec in specs):
         images = await read_image_facts(backend, specs, command.registry_auth, stack=command.name)
-    plan = draft.describe(placements, images)
-    discards = await list_discards(backend, draft.services, draft.removed)
-    for change in plan["Changes"]:
-        if change["Kind"] == "service" and change["Name"] in discards:
-            change["Discards"] = discards[change["Name"]]
-    return plan
+    return draft.describe(placements, images)
 
 
 def _check_uploaded(backend: Leader, draft: StackDraft) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from swarm_agent.core.objects.databases.catalogue import BY_IMAGE
 from swarm_agent.core.objects.databases.server_data import is_database_path
 from swarm_agent.core.objects.databases.servers import get_image_name
-from swarm_agent.core.objects.kept_volumes import list_kept
+from swarm_agent.core.objects.kept_volumes import complete_spec, list_kept
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec, StackSpec
@@ -19,11 +19,11 @@ from swarm_agent.data.host_names import slots
 
 def list_replaced_volumes(view: View, stack: StackSpec) -> list[str]:
     """Warn of each deployed database that would get another volume, as when two projects share a name."""
-    deployed = {service.spec.name: service.spec for service in view.services.all()}
+    deployed = {service.spec.name: complete_spec(service) for service in view.services.all()}
     warnings = []
     for spec in (one for one in stack.services if one.name in deployed):
         old, new = _map_data(deployed[spec.name]), _map_data(spec)
-        # The leader adds an image's volumes later, so only a mount at their path replaces them.
+        # Nodes add an image's volumes, so only a mount at their path replaces them.
         kept = {one.source for one in list_kept(spec.name, deployed[spec.name].task_template).values()}
         left = [one for one in sorted(old.keys() - new.keys()) if one not in kept or old[one] in new.values()]
         if left and (added := sorted(new.keys() - old.keys())):

@@ -15,7 +15,7 @@ from swarm_agent.core.objects.databases.server_data import may_be_server
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import ServiceSpec
-from swarm_agent.stacks.recommended.successors import get_repository
+from swarm_agent.stacks.planning.successors import get_repository
 
 _PER_SERVICE = (".Service.", ".Task.ID", ".Task.Name")  # in templates
 

@@ -14,7 +14,7 @@ from swarm_agent.core.objects.commands import ApplyStack
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.kept_volumes import AFFINITY, list_local_data
+from swarm_agent.core.objects.kept_volumes import AFFINITY, complete_spec, list_local_data
 from swarm_agent.core.objects.labels import backup_scope, http_routes
 from swarm_agent.core.objects.labels.volume_options import GROUP_LABEL
 from swarm_agent.core.objects.leases import LEASE_S
@@ -217,10 +217,10 @@ def _list_volumes(
     view: View, services: Sequence[Service], groups: Sequence[ProtectedGroup]
 ) -> Iterator[tuple[str, bool]]:
     """Yield a text for each written volume without a standby, and whether it has opted out."""
-    obstacles = stack_standbys.list_obstacles([one.spec for one in services])
+    obstacles = stack_standbys.list_obstacles(list(map(complete_spec, services)))
     members = {one.id for group in groups for one in group.services}
     for service in services:
-        spec, slots = service.spec, data_map.list_slots(view, service)
+        spec, slots = complete_spec(service), data_map.list_slots(view, service)
         for mount in list_local_data(spec):
             names = [n for user in slots for n, one in user.mounts.items() if one.source == mount.source]
             name = names[0] if len(names) == 1 else mount.source or ""

@@ -24,14 +24,17 @@ import msgspec
 from swarm_agent.core.objects import ports
 from swarm_agent.core.objects.commands import PlanServices
 from swarm_agent.core.objects.errors import Conflict
+from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store import PendingView, Store, View
 from swarm_agent.core.store.uniqueness import list_taken_ports, list_taken_routes
 from swarm_agent.https.control import http_admission
+from swarm_agent.stacks.planning import expected_volumes
+from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 from swarm_agent.stacks.planning.second_writers import list_second_writers, list_shared_data
-from swarm_agent.stacks.recommended.successors import list_empty_starts
+from swarm_agent.stacks.planning.successors import list_empty_starts
 
 
 class ServiceConflict(Conflict, frozen=True):
@@ -69,7 +72,8 @@ def _list_stated_ports(spec: ServiceSpec) -> set[ports.PortKey]:
 class SuccessionPlanner:
     """Lives for one request. Stored services are identified by their names as stored."""
 
-    def __init__(self, store: Store, request: PlanServices) -> None:
+    def __init__(self, store: Store, request: PlanServices, image_paths: ImagePaths) -> None:
+        self._image_paths = image_paths
         self._store, self._entries = store, request.entries
         self._rows = [[self._build_row(spec) for spec in entry.services] for entry in request.entries]
         self._specs = [spec for entry in request.entries for spec in entry.services]
@@ -159,8 +163,10 @@ class SuccessionPlanner:
                 yield ServiceConflict("second_writer", "data", name, old.name or "", spec.name or "")
 
     def _list_empty_starts(self) -> Iterator[ServiceConflict]:
-        deployed = self._find_all(spec.name for spec in self._specs) | self._dropped
-        for spec, old, volumes in list_empty_starts(deployed.values(), self._specs):
+        names, paths = self._find_all(spec.name for spec in self._specs) | self._dropped, self._image_paths
+        deployed = [complete_spec(one) for one in map(self._find, names) if one]
+        wanted = [complete_spec(expected_volumes.expect(self._store, spec, paths)) for spec in self._specs]
+        for spec, old, volumes in list_empty_starts(deployed, wanted, {n for n in paths if paths[n] is None}):
             for path, volume in volumes.items() if old.name in self._dropped else ():
                 yield ServiceConflict("empty_start", "data", path, old.name or "", spec.name or "", volume)
 

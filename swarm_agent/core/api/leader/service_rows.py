@@ -72,6 +72,7 @@ def created(
     auth: str,
     *,
     versions: Mapping[str, int] | None = None,
+    image_paths: tuple[str, ...] = (),
 ) -> tuple[Service, Revision]:
     """A new service with an ``acceptable`` spec, as it would be stored, and its revision. Raises if it conflicts with other objects."""
     spec = with_defaults_checked(backend, keep_live_count(spec, None), None)
@@ -89,7 +90,7 @@ def created(
         registry_auth=auth,
         tracked=contents.tracked,
     )
-    service = kept_paths.record(view, service)
+    service = kept_paths.record(view, service, image_paths)
     with _admit(backend.admission, view, service):
         must_be_free(view, service)
         _no_circle(view, service)
@@ -104,6 +105,7 @@ def updated(
     auth: str,
     *,
     versions: Mapping[str, int] | None = None,
+    image_paths: tuple[str, ...] = (),
 ) -> tuple[Service, Revision]:
     """A service after an update with an ``acceptable`` spec, as it would be stored, and its revision.
 
@@ -133,7 +135,7 @@ def updated(
     )
     if backend.store.feature_level >= features.LEVEL_11:
         changed = private_ports.remember_addresses(now, changed)
-    changed = kept_paths.record_change(view, now, assign_logins(view, now, changed, auth))
+    changed = kept_paths.record_change(view, now, assign_logins(view, now, changed, auth), image_paths)
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)

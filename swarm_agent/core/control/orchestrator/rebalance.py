@@ -30,6 +30,7 @@ from swarm_agent.core.control.scheduler.usage import takes_tasks
 from swarm_agent.core.control.tasks import at_work, draining, live, moved_on, same_for_tasks, shifted
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.core.objects.enums import NodeState, TaskState
+from swarm_agent.core.objects.kept_volumes import complete_spec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Node, Revision, Service, Task
@@ -174,7 +175,7 @@ def _has_own_volumes(service: Service) -> bool:
             or "local"
         )
         == "local"
-        for m in defaults.container(service.spec.task_template).mounts or ()
+        for m in defaults.container(complete_spec(service).task_template).mounts or ()
     )
 
 

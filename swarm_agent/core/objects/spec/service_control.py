@@ -14,7 +14,7 @@ class ControlServices(Command, frozen=True):
 
     ``services``: full names, or short ones of ``stack``. Without any, all services of the stack are meant.
     ``replicas``: for scaling, the count of each entry of ``services``.
-    ``force``: stop or restart them even if that deletes anonymous volumes.
+    ``force`` has an effect only on a leader before 0.13.0, which deletes anonymous volumes.
     """
 
     action: ControlAction

@@ -15,7 +15,7 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.backup_choice import ORIGINAL, BackupOwner
 from swarm_agent.core.objects.errors import Conflict, InvalidSpec, Unimplemented
 from swarm_agent.core.objects.image_facts import ImageFacts
-from swarm_agent.core.objects.kept_volumes import is_kept
+from swarm_agent.core.objects.kept_volumes import complete_spec, is_kept
 from swarm_agent.core.objects.labels.backup_scope import (
     EVERYTHING,
     PER_VOLUME,
@@ -122,7 +122,7 @@ def _is_incidental(service: Service, mount: Mount) -> bool:
 
     A volume that the service names comes before one with project files, and that before one of the image.
     """
-    spec = service.spec
+    spec = complete_spec(service)
     if f"{PREFIX}backup.volumes" in spec.labels:
         return False
     filled = list_writable_archives(spec.task_template).values()
@@ -182,7 +182,7 @@ def choose_method(
 ) -> BackupMethod:
     """Predict the method that the node will choose. Without ``image``, the image's name stands for it."""
     config = image.build_config() if image else None
-    container = defaults.container(service.spec.task_template)
+    container = defaults.container(complete_spec(service).task_template)
     source = next((one.source for one in container.mounts or () if one.target == mount.target), "")
     return methods.choose_method(policy, source or "", container, config)
 

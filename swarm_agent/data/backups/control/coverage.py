@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from swarm_agent.core.control.orchestrator import dependencies
+from swarm_agent.core.control import kept_paths, slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.image_facts import ImageFacts
@@ -15,7 +15,7 @@ from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.project_files import list_data_volumes
 from swarm_agent.core.objects.spec.specs import Mount
 from swarm_agent.core.objects.stored.records import Service
-from swarm_agent.core.objects.volumes import classify_mount, is_shared, is_within, list_binds
+from swarm_agent.core.objects.volumes import classify_mount, is_shared, is_within, list_binds, list_mounts
 from swarm_agent.core.store import View
 from swarm_agent.data.backups.control import backups
 from swarm_agent.data.backups.methods import methods
@@ -58,8 +58,10 @@ def list_stores(
 
     ``images``: by their names in the specs. The name of an image that is not there stands for it.
     """
-    unkept = list(_list_unkept(view, service, images or {}))
-    mounts = defaults.container(service.spec.task_template).mounts or ()
+    facts = (images or {}).get(defaults.get_image(service.spec))
+    service = kept_paths.record(view, service, facts.volumes if facts else ())
+    unkept = list(_list_unkept(view, service, facts))
+    mounts = defaults.container(kept_volumes.complete_spec(service).task_template).mounts or ()
     if all(mount.read_only and mount.type == "volume" for mount in mounts):
         return unkept
     found = (*_list_volumes(view, service), *_list_paths(view, service), *_list_read(view, service), *unkept)
@@ -100,8 +102,9 @@ def _list_methods(
 
 def _list_volumes(view: View, service: Service) -> Iterator[DataStore]:
     slots = data_map.list_slots(view, service)
-    for mount in defaults.container(service.spec.task_template).mounts or ():
-        if mount.type != "volume" or not mount.source or mount.read_only or _is_tmpfs(mount):
+    anonymous = slot_volumes.list_uninherited(service, view.tasks.by("service", service.id))
+    for mount in list_mounts(kept_volumes.complete_spec(service).task_template):
+        if mount.read_only or _is_tmpfs(mount) or mount.target in anonymous:
             continue
         kind = _classify(service, mount)
         names = (name for user in slots for name, one in user.mounts.items() if one.source == mount.source)
@@ -109,24 +112,21 @@ def _list_volumes(view: View, service: Service) -> Iterator[DataStore]:
         yield from found or [_judge_untracked(service, kind, mount)]
 
 
-def _list_unkept(view: View, service: Service, images: Mapping[str, ImageFacts]) -> Iterator[DataStore]:
-    """Yield the anonymous volumes, of the spec or the image. A job's are meant to end with its run."""
-    spec, container = service.spec, defaults.container(service.spec.task_template)
-    of_image = facts.volumes if (facts := images.get(container.image or "")) else ()
-    ends = defaults.restart(spec.task_template).condition != "any"
-    if of_image and ends and dependencies.is_awaited(view, service):
-        of_image = ()  # a migration is like a job, and x-swarm-backup does not keep its image's volumes
-    for path in (
-        [] if defaults.is_job(spec) else kept_volumes.list_unkept(spec.labels, spec.task_template, of_image)
-    ):
+def _list_unkept(view: View, service: Service, image: ImageFacts | None) -> Iterator[DataStore]:
+    """Yield the volumes that are still anonymous. A job's and a migration's are meant to end with its run."""
+    spec = service.spec
+    if kept_paths.is_enabled(view):
+        paths = sorted(slot_volumes.list_uninherited(service, view.tasks.by("service", service.id)))
+        problem = f"it gets a name with the next task: run docker service update --force {spec.name}"
+    else:
+        of_image = image.volumes if image else ()
+        paths = kept_volumes.list_unkept(spec.labels, spec.task_template, of_image)
+        paths = [] if kept_paths.runs_once(view, service) else paths
+        problem = "below feature level 15, each task gets a new, empty volume: upgrade all managers"
+    for path in paths:
         store = DataStore("anonymous volume", f"{spec.name}:{path}")
-        if backups.is_excluded(service, path, Mount(type="volume", target=path)):
-            yield store._replace(is_excluded=True)
-        else:
-            yield store._replace(
-                problem="each task gets a new, empty volume: add x-swarm-backup: TARGET, or mount a named "
-                "volume"
-            )
+        is_excluded = backups.is_excluded(service, path, Mount(type="volume", target=path))
+        yield store._replace(is_excluded=True) if is_excluded else store._replace(problem=problem)
 
 
 def _is_tmpfs(mount: Mount) -> bool:

@@ -23,8 +23,7 @@ ControlEffect = Literal["stop", "start", "restart", "scale", "run", "none"]
 class ControlRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
     """Services has full names, or short ones of Stack. Without any, all services of the stack are meant.
 
-    The action scale takes the names from Replicas instead. Force allows a stop or restart that deletes the
-    data in anonymous volumes.
+    The action scale takes the names from Replicas instead. Force has no effect.
     """
 
     action: ControlAction

@@ -95,7 +95,7 @@ def _list_holders(store: Store, name: str) -> list[Node]:
 
 def _list_mounted(store: Store, service: Service) -> Iterator[tuple[str, Mount]]:
     """Include the volumes of replicas that were scaled away, and those that are named after a node."""
-    template = service.spec.task_template
+    template = kept_volumes.complete_spec(service).task_template
     slots = {claim.slot for claim in store.volume_claims.by("service", service.spec.name)}
     slots.update(task.slot for task in store.tasks.by("service", service.id))
     for task in (slot_volumes.sketch_task(service, slot) for slot in slots or (1,)):

@@ -5,7 +5,6 @@
 3. Restarting replaces the tasks like an update. A service without tasks is started instead. A restart of a
    whole stack does not interrupt a job or a migration.
 4. Starting, restarting and scaling up also start the stopped services that these depend on.
-5. Stopping and restarting are refused if they would delete anonymous volumes, which Compose keeps.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from swarm_agent.core.control.replica_count import keep_live_count, list_scaling
 from swarm_agent.core.control.tasks import at_work
 from swarm_agent.core.http.server import Response, json_response
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
-from swarm_agent.core.objects.labels.options import PREFIX, options
+from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.service_control import ControlServices
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec, StackSpec
@@ -38,7 +37,6 @@ from swarm_agent.stacks.api.service_control.requests import (
     ControlledView,
     select_services,
 )
-from swarm_agent.stacks.api.service_images.discards import list_discards
 from swarm_agent.stacks.deployments.restoration import list_awaited, runs_once
 from swarm_agent.stacks.deployments.service_state import ServiceState, classify_service
 from swarm_agent.stacks.planning.stack_warnings import list_full_networks
@@ -47,8 +45,6 @@ from swarm_agent.status.slots import StateReason
 
 async def control(backend: Leader, command: ControlServices) -> Response:
     await backend.read_barrier()
-    if command.action in ("stop", "restart") and not command.force:
-        await _check_discards(backend, command)
     while True:
         draft = _ControlDraft(backend, command)
         groups = draft.view.groups()
@@ -60,17 +56,6 @@ async def control(backend: Leader, command: ControlServices) -> Response:
     change = f"{command.action}-{backend.store.index}-{draft.now}"
     effects = list(draft.effects.values())
     return json_response(ControlledView(services=effects, warnings=draft.warnings, change=change))
-
-
-async def _check_discards(backend: Leader, command: ControlServices) -> None:
-    ending = _ControlDraft(backend, command).list_ending()
-    if discards := await list_discards(backend, (), ending):
-        lost = "; ".join(f"{name} in {', '.join(paths)}" for name, paths in discards.items())
-        raise FailedPrecondition(
-            f"nothing was changed, because a {command.action} would delete the data of {lost}. An anonymous "
-            "volume is deleted with its task. To keep the data, deploy with x-swarm-defaults: recommended. "
-            f"To discard it, pass --force, or list the path in the label {PREFIX}ephemeral-volumes"
-        )
 
 
 class _ControlDraft:
@@ -103,11 +88,6 @@ class _ControlDraft:
             for service in services:
                 (self._start if command.action == "start" else self._restart)(service)
         self._start_dependencies(services)
-
-    def list_ending(self) -> list[Service]:
-        """Return the services whose present tasks are stopped or replaced."""
-        ids = (id_ for id_, one in self.effects.items() if one.effect in ("stop", "restart"))
-        return [one for one in map(self._store.services.get, ids) if one and self._has_tasks(one)]
 
     def _note(self, service: Service, effect: ControlEffect, message: str = "") -> None:
         name = service.spec.name or ""

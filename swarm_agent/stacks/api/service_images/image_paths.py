@@ -1,25 +1,79 @@
-"""Reads where the images of a deployment have volumes, for decisions that precede their first tasks."""
+"""Reads where images have data, for the decisions that precede their first tasks."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+
 from swarm_agent.core.api.backend import Reader
+from swarm_agent.core.control import kept_paths
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.commands import ApplyStack
+from swarm_agent.core.objects.databases.undeclared import list_undeclared
+from swarm_agent.core.objects.errors import InvalidSpec
+from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.labels.volume_options import PREFIX
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import get_image
+from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.stored.records import Service
+from swarm_agent.core.store import View
 from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.data.map.homes import wants_one_node
+from swarm_agent.data.operations import admission
 from swarm_agent.stacks.api.filled_services import find_stored
+from swarm_agent.stacks.planning import expected_volumes
+from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 
 
-async def read_image_paths(backend: Reader, command: ApplyStack) -> dict[str | None, tuple[str, ...]]:
-    """Return the ``VOLUME`` paths of each new service that starts on its stack's home if it has data."""
-    specs = [
-        spec
-        for spec in command.spec.services
-        if not command.only or spec.name in command.only
-        if wants_one_node(spec) and not defaults.is_job(spec) and find_stored(backend.store, spec) is None
-    ]
-    images = (
-        await read_image_facts(backend, specs, command.registry_auth, stack=command.name) if specs else {}
+async def read_image_paths(
+    backend: Reader, specs: Sequence[ServiceSpec], logins: Mapping[str, str] | None = None, stack: str = ""
+) -> ImagePaths:
+    if not (specs and kept_paths.is_enabled(backend.store)):
+        return {}
+    images = await read_image_facts(backend, specs, logins, stack=stack)
+    found: dict[str | None, tuple[str, ...] | None] = dict.fromkeys(spec.name for spec in specs)
+    for spec in specs:
+        if facts := images.get(get_image(spec)):
+            paths = (*facts.volumes, *list_undeclared(spec.task_template, facts.build_config(), ()))
+            found[spec.name] = tuple(kept_volumes.list_unmounted_paths(spec.task_template, paths))
+    return found
+
+
+async def read_for_stack(backend: Reader, command: ApplyStack) -> ImagePaths:
+    """Read the images whose volumes get backups or standbys, choose a home, or may continue a service."""
+    stack, store = command.spec, backend.store
+    names = {spec.name for spec in stack.services}
+    drops_data = any(
+        one.spec.name not in names and expected_volumes.has_kept(one)
+        for one in store.services.by("stack", command.name)
     )
-    return {spec.name: images[get_image(spec)].volumes for spec in specs if get_image(spec) in images}
+
+    def is_needed(spec: ServiceSpec) -> bool:
+        if stack.backup or stack.standbys or options(spec.labels).volume is not None:
+            return True
+        return find_stored(store, spec) is None and (drops_data or wants_one_node(spec))
+
+    lasting = expected_volumes.list_lasting(store, command.name, stack.services)
+    specs = [spec for spec in lasting if (not command.only or spec.name in command.only) and is_needed(spec)]
+    paths = await read_image_paths(backend, specs, command.registry_auth, command.name)
+    for spec in specs:
+        _check_has_data(store, spec, paths)
+    return paths
+
+
+async def check_volume_labels(
+    backend: Reader, view: View, services: Sequence[Service], logins: Mapping[str, str]
+) -> list[str]:
+    """Refuse new services with volume labels for which neither their spec nor their image has a volume."""
+    specs = [one.spec for one in services if admission.lacks_volume(one) and not defaults.is_job(one.spec)]
+    paths = await read_image_paths(backend, specs, logins)
+    for spec in specs:
+        _check_has_data(view, spec, paths)
+    return []
+
+
+def _check_has_data(view: View, spec: ServiceSpec, paths: ImagePaths) -> None:
+    if paths.get(spec.name) is not None and admission.lacks_volume(
+        expected_volumes.expect(view, spec, paths)
+    ):
+        raise InvalidSpec(f"service {spec.name}: labels {PREFIX}*: {admission.NO_VOLUME}", "Labels")

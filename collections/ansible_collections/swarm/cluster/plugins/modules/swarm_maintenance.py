@@ -125,7 +125,6 @@ from collections.abc import Callable
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
-    _anonymous_volumes,
     _client,
     _former_nodes,
     _last_proxy,
@@ -161,7 +160,6 @@ class MaintenanceModule:
         self.hostname = self.node["Description"]["Hostname"]
         self.deadline = time.monotonic() + module.params["wait_timeout"]
         self.replicas = dict(module.params["replicas"])
-        self.anonymous_volumes = _anonymous_volumes.AnonymousVolumeFinder(self.client)
         self.result: Json = {"changed": False}
 
     def run(self) -> Json:
@@ -197,7 +195,6 @@ class MaintenanceModule:
                 f"This data stays on {self.hostname}: {', '.join(sorted(found))}. "
                 "Tasks that move to another node start without it."
             )
-        self.report_anonymous_volumes(services)
 
     def check_movable(self) -> None:
         staying = [v for v in self.list_awaited() if not _maintenance.moves_on_drain(v, self.node)]
@@ -292,7 +289,6 @@ class MaintenanceModule:
             else spec["Availability"]
         )
         on_node = self.list_services_on_node()
-        self.report_anonymous_volumes(on_node)
         services = self.select_stateful(on_node)
         self.result["replicas"] = {service["ID"]: self.count_running(service) for service in services}
         added = {AVAILABILITY_LABEL: before}
@@ -365,12 +361,7 @@ class MaintenanceModule:
         if not names:  # an empty list would select all services
             return
         moves = self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names})["Moves"]
-        wanted = {move["Service"] for move in moves if move[direction] == self.hostname}
-        names = sorted(
-            service["Spec"]["Name"]
-            for service in services
-            if service["Spec"]["Name"] in wanted and self.check_anonymous_volumes(service)
-        )
+        names = sorted({move["Service"] for move in moves if move[direction] == self.hostname})
         if not names:
             return
         self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names, "Apply": True})
@@ -380,43 +371,6 @@ class MaintenanceModule:
             lambda: not any(s["Rebalancing"] for s in self.client.get("/swarm-agent/progress", query))
         ):
             raise ApiError("timed out")
-
-    def check_anonymous_volumes(self, service: Json) -> bool:
-        """Warn and return False unless the service has no anonymous volume, which a move would delete."""
-        name = service["Spec"]["Name"]
-        try:
-            paths = self.anonymous_volumes.find_paths(service)
-        except ApiError as error:
-            problem = f"a move would delete any anonymous volume that it has ({error})"
-        else:
-            if not paths:
-                return True
-            problem = f"a move deletes its anonymous volume at {', '.join(paths)}"
-        self.module.warn(
-            f"Service {name} was not rebalanced, because {problem}. "
-            f"If that data is disposable, run swarmctl rebalance --apply {name}"
-        )
-        return False
-
-    def report_anonymous_volumes(self, services: list[Json]) -> None:
-        if self.node["Status"]["State"] != "ready":
-            return
-        try:
-            found = sorted(
-                f"{path} ({service['Spec']['Name']})"
-                for service in services
-                for path in self.anonymous_volumes.find_paths(service, self.node["ID"])
-            )
-        except ApiError as error:
-            self.module.warn(
-                f"Anonymous volumes are deleted with their tasks, and could not be checked: {error}"
-            )
-            return
-        if found:
-            self.module.warn(
-                f"Stopping the tasks on {self.hostname} deletes these anonymous volumes: {', '.join(found)}. "
-                "To keep such data, switch the services to the recommended defaults."
-            )
 
     def list_services_on_node(self) -> list[Json]:
         tasks = self.client.get("/tasks", {"filters": {"node": {self.node_id: True}}})

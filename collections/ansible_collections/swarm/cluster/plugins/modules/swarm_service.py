@@ -54,7 +54,7 @@ options:
     version_added: 0.9.0
   force:
     description:
-      - With O(state=stopped) or O(state=restarted), continue even if that deletes the data of an anonymous volume.
+      - Has no effect from version 0.13.0, in which O(state=stopped) and O(state=restarted) keep anonymous volumes.
       - To replace the tasks with O(state=present), use O(force_update).
     type: bool
     default: false

@@ -67,7 +67,7 @@ options:
     version_added: 0.10.0
   force:
     description:
-      - With O(state=stopped) or O(state=restarted), continue even if that deletes the data of an anonymous volume.
+      - Has no effect from version 0.13.0, in which O(state=stopped) and O(state=restarted) keep anonymous volumes.
     type: bool
     default: false
     version_added: 0.10.0

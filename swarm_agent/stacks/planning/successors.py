@@ -2,11 +2,12 @@
 
 The name of a kept volume depends on the service's name and mode, so a change of either loses track of it.
 Whether a new service continues a dropped one is unknown, and only the user can decide that.
+All specs have the mounts that nodes add. ``unread`` has the names of services whose images are unknown.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Container, Iterator, Sequence
 
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import Conflict, FailedPrecondition
@@ -15,15 +16,17 @@ from swarm_agent.core.objects.spec.defaults import get_image
 from swarm_agent.core.objects.spec.specs import ServiceSpec
 
 
-def check_successors(deployed: Collection[ServiceSpec], wanted: Sequence[ServiceSpec]) -> None:
+def check_successors(
+    deployed: Collection[ServiceSpec], wanted: Sequence[ServiceSpec], unread: Container[str | None]
+) -> None:
     """Raise if a service would get a new kept volume at the path of one that its stack stops mounting."""
-    for spec, old, volumes in list_empty_starts(deployed, wanted):
+    for spec, old, volumes in list_empty_starts(deployed, wanted, unread):
         conflicts = (Conflict("empty_start", "data", path, old.name or "") for path in sorted(volumes))
         raise FailedPrecondition(_describe_refusal(spec, old, volumes)).with_conflicts(*conflicts)
 
 
 def list_empty_starts(
-    deployed: Collection[ServiceSpec], wanted: Sequence[ServiceSpec]
+    deployed: Collection[ServiceSpec], wanted: Sequence[ServiceSpec], unread: Container[str | None]
 ) -> Iterator[tuple[ServiceSpec, ServiceSpec, dict[str, str]]]:
     """Yield each such service, the one that has the data, and the volumes that it should mount, by path."""
     names = {(spec.name or "").lower() for spec in wanted}
@@ -33,7 +36,7 @@ def list_empty_starts(
         successors = {old_name} if old_name in names else names - existing
         unmounted = kept_volumes.list_unmounted(old, wanted)
         for spec in (one for one in wanted if unmounted and (one.name or "").lower() in successors):
-            if paths := sorted(unmounted.keys() & _list_needed(spec, old)):
+            if paths := sorted(unmounted.keys() & _list_needed(spec, old, unread)):
                 is_global = defaults.is_global(spec)
                 volumes = {
                     path: kept_volumes.get_first_volume(mount) if is_global else mount.source or ""
@@ -43,10 +46,10 @@ def list_empty_starts(
                 yield spec, old, volumes
 
 
-def _list_needed(spec: ServiceSpec, old: ServiceSpec) -> set[str]:
+def _list_needed(spec: ServiceSpec, old: ServiceSpec, unread: Container[str | None]) -> set[str]:
     """An image that cannot be read is assumed to have the volumes of another tag of its repository."""
     paths = set(kept_volumes.list_kept(spec.name, spec.task_template))
-    if kept_volumes.UNREAD_IMAGE in spec.labels and get_repository(spec) == get_repository(old):
+    if spec.name in unread and get_repository(spec) == get_repository(old):
         assumed = kept_volumes.list_kept(old.name, old.task_template)
         paths.update(kept_volumes.list_unkept(spec.labels, spec.task_template, assumed))
     return paths

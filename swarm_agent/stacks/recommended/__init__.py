@@ -1,1 +1,0 @@
-"""The recommended defaults of ``swarmctl stack`` and the Ansible modules. Pure."""

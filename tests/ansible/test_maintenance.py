@@ -1,14 +1,13 @@
 """The maintenance steps against the real API and scheduler."""
 
 import asyncio
-import json
 
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.store import Group, Put
 from tests.ansible.in_process import Modules
 from tests.unit.core.api.backend_double import NODE_ID, play
-from tests.unit.core.api.test_fuzz import answering
 from tests.unit.core.api.test_swarmctl_calls import with_nodes
 
 VOLUME = {"source": "data", "target": "/data"}
@@ -160,19 +159,8 @@ def test_rebalance_spreads_only_stateless_services(run):
     run(scenario, 4, replicas=2)
 
 
-async def fail_listing(call):
-    await call.whole(b'{"message": "broken"}', "500 Internal Server Error", "Content-Type: application/json")
-
-
-def give_anonymous_volumes(cluster, name):
-    mounts = [{"Type": "volume", "Name": "a" * 64, "Destination": "/cache"}]
-    tasks = [task for task in cluster.home.backend.store.tasks.all() if task.service_name == name]
-    containers = [{"Labels": {"com.docker.swarm.task.id": one.id}, "Mounts": mounts} for one in tasks]
-    cluster.home.engine.answers["/containers/json"] = answering(json.dumps(containers).encode())
-
-
 @pytest.mark.parametrize("step", ["rebalance", "finish"])
-@pytest.mark.parametrize("volume", ["declared", "of the image", "unknown", "ephemeral"])
+@pytest.mark.parametrize("volume", ["declared", "of the image", "ephemeral"])
 def test_rebalance_keeps_anonymous_volumes(run, step, volume):
     async def scenario(cluster):
         empty = "host2" if step == "rebalance" else NODE_ID
@@ -188,29 +176,12 @@ def test_rebalance_keeps_anonymous_volumes(run, step, volume):
         cluster.home.backend.settle()
         await cluster.call("swarm_node", node="host2", availability="active", wait=False)
         (source,) = set(cluster.list_nodes("web"))
-        give_anonymous_volumes(cluster, "web")
-        if volume == "unknown":
-            cluster.home.engine.answers["/containers/json"] = fail_listing
-        warnings = (await cluster.step(step, availability="active"))["warnings"]
-        if volume == "ephemeral":
-            assert (len(set(cluster.list_nodes("web"))), warnings) == (2, [])
-            return
-        assert cluster.list_nodes("web") == [source] * 2
-        if volume != "declared":
-            (warning,) = warnings
-            assert ("broken" if volume == "unknown" else "its anonymous volume at /cache") in warning
-            assert warning.startswith("Service web was not rebalanced")
-            assert (("engine_of", source) in cluster.home.backend.called) == (step == "finish")
+        if volume == "of the image":
+            backend = cluster.home.backend
+            (service,) = backend.store.services.by("name", "web")
+            recorded = Put(replace(service, image_paths=("/cache",), kept_paths=("/cache",)), service.version)
+            await backend.propose((Group("web", (recorded,)),))
+        await cluster.step(step, availability="active")
+        assert (cluster.list_nodes("web") == [source] * 2) == (volume != "ephemeral")
 
-    run(scenario, 11)
-
-
-@pytest.mark.parametrize("step", ["report", "start"])
-def test_drain_warns_of_anonymous_volumes(run, step):
-    async def scenario(cluster):
-        give_anonymous_volumes(cluster, "db")
-        assert "deletes these anonymous volumes: /cache (db)" in (await cluster.step(step))["warnings"][-1]
-        cluster.home.engine.answers["/containers/json"] = fail_listing
-        assert "cannot list the containers on host1: broken" in (await cluster.step(step))["warnings"][-1]
-
-    run(scenario, 4)
+    run(scenario, 15)

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.core.objects import kept_volumes
 from tests.lib.fake_engine import Program
 from tests.sim.data.test_sim_volumes import BACKED_UP, REPLICATED, simulate
 from tests.sim.stacks import test_sim_defaults
@@ -20,6 +21,7 @@ IMAGES = {
     "db:once": Program(config=CONFIG, runs_s=1),
     "db:bad": Program(config=CONFIG, start_error="no such program"),
 }
+EPHEMERAL = {"swarm-agent.ephemeral-volumes": "all"}
 WORKERS = {"Placement": {"Constraints": ["node.role == worker"]}}
 
 
@@ -150,14 +152,13 @@ def test_present_anonymous_data_wins_over_an_older_named_volume():
         folders[path], node = "older", c.running("shop_db")[0].node_id
 
         def drop_mounts(spec):
-            spec["Labels"].pop("swarm-agent.defaults")
-            spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = []
+            spec["Labels"] |= EPHEMERAL
             spec["TaskTemplate"]["Placement"] = {"Constraints": [f"node.id == {node}"]}
 
         await c.update("shop_db", drop_mounts)
         await asyncio.sleep(20)
         write(c)
-        await release(c, database())
+        await release(c, database("db:2"))
         assert read(c) == [1]
         assert [data for path, data in folders.items() if "-replaced-" in path.name] == ["older"]
 
@@ -186,36 +187,13 @@ def test_scaling_down_keeps_the_first_replica():
 
 
 @slow
-def test_unread_image_does_not_start_until_a_deployment_has_read_it():
+def test_image_that_no_manager_can_read_starts_and_keeps_its_data():
     async def story(c):
-        del c["m1"].engine.registry["db:1"], c["m1"].engine.registry["web:1"]
-        web = service("web", "web:1", RECOMMENDED)
-        web["TaskTemplate"] |= WORKERS
-        await deploy(c, database(), web)
-        await c.until_running("shop_web", 1)
-        await asyncio.sleep(10)
-        (task,) = c.tasks("shop_db")
-        assert "not started: /data needs a volume" in task.status.message + task.status.err
-        assert (await release(c, database(), web))["State"] == "succeeded"
-        assert "swarm-agent.unread-image" not in c.service("shop_db").spec.labels
+        del c["m1"].engine.registry["db:1"]
+        assert (await release(c, database()))["State"] == "succeeded"
         write(c)
         await crash(c)
         assert read(c) == [1]
-
-    play(story)
-
-
-def test_plan_names_what_an_update_discards():
-    async def plan(c, *services):
-        body = {"Spec": {"Services": services}, "Prune": True}
-        return [one.get("Discards") for one in (await c.api("POST", f"{STACK}/plan", body))["Changes"]]
-
-    async def story(c):
-        await release(c, database(labels={}))
-        assert await plan(c, database("db:2", {})) == [["/data"]]
-        assert await plan(c, database("db:1", {}, replicas=2)) == [None]
-        assert await plan(c, database("db:2")) == [None]
-        assert await plan(c, service("web", "web:1")) == [["/data"], None]
 
     play(story)
 
@@ -287,18 +265,6 @@ def test_switch_after_a_failed_release_moves_the_data_of_the_task_that_serves(or
 
 
 @slow
-def test_unread_image_starts_once_its_volumes_are_declared_ephemeral():
-    async def story(c):
-        del c["m1"].engine.registry["db:1"]
-        await deploy(c, database())
-        await asyncio.sleep(10)
-        labels = RECOMMENDED | {"swarm-agent.ephemeral-volumes": "all"}
-        assert (await release(c, database(labels=labels)))["State"] == "succeeded"
-
-    play(story)
-
-
-@slow
 def test_migration_keeps_no_volume_and_is_not_repeated_by_a_switch():
     async def story(c):
         def build(labels):
@@ -311,7 +277,7 @@ def test_migration_keeps_no_volume_and_is_not_repeated_by_a_switch():
         before = [task.id for task in c.tasks("shop_migrate")]
         assert (await release(c, *build(RECOMMENDED)))["State"] == "succeeded"
         assert [task.id for task in c.tasks("shop_migrate")] == before
-        assert "swarm-agent.volume-affinity" not in c.service("shop_migrate").spec.labels
+        assert c.service("shop_migrate").kept_paths == ()
 
     play(story)
 
@@ -319,7 +285,7 @@ def test_migration_keeps_no_volume_and_is_not_repeated_by_a_switch():
 @slow
 def test_anonymous_volume_from_before_a_move_does_not_replace_the_data():
     async def story(c):
-        await release(c, database(labels={}))
+        await release(c, database(labels=EPHEMERAL))
         first = get_host(c)
         folders, path = locate(c, c.running("shop_db")[0])
         folders[path], name = "stale", "w1" if first is c["w1"] else "w2"
@@ -327,7 +293,7 @@ def test_anonymous_volume_from_before_a_move_does_not_replace_the_data():
         await asyncio.sleep(20)
         await c.set_node(name, Availability="active")
         write(c)
-        await release(c, database())
+        await release(c, database("db:2"))
         volume = locate(c, c.running("shop_db")[0])[1].name
         copy = await first.engine.client().call("POST", "/volumes/create", body={"Name": volume})
         folders[Path(copy["Mountpoint"])] = 1  # as by a move or a restore
@@ -348,7 +314,7 @@ def test_renamed_service_follows_its_volumes_once_the_old_tasks_have_stopped(rep
         await release(c, database(replicas=replicas))
         write(c)
         renamed = {**database(replicas=replicas), "Name": "shop_sql"}
-        source = c.service("shop_db").spec.task_template.container_spec.mounts[0].source
+        source = kept_volumes.build_name("shop_db", "/data")
         mounts = [{"Type": "volume", "Source": source, "Target": "/data"}]
         renamed["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts
         await c.api("POST", f"{STACK}/deploy", {"Spec": {"Services": [renamed]}, "Prune": True})

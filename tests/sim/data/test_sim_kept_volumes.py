@@ -9,7 +9,9 @@ import pytest
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.data.node.kept import expiry, part
 from tests.lib.fake_engine import Program
+from tests.lib.sim_host import ApiError
 from tests.lib.sim_project import open_project
+from tests.sim.data.test_sim_volumes import BACKED_UP
 
 REDIS = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["redis-server"], "WorkingDir": "/data"}
 IMAGES = {
@@ -244,6 +246,36 @@ def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_pa
         else:
             site.crash()
         assert (site.read(), site.list_filled()) == (["rows"], [NAME])
+
+
+def test_service_on_an_older_agent_runs_as_before_until_that_is_upgraded(tmp_path):
+    def hold_back(host):
+        equip(host)
+        host.feature_level = features.LEVEL_14 if host.name == "w1" else None
+
+    with open_project(tmp_path, 1, equip=hold_back) as project:
+        site, host = Site(project), project.cluster["w1"]
+        site.create("web:1", ANONYMOUS)
+        site.crash()
+        assert (len(site.list_running()), site.cluster.service("shop_db").kept_paths) == (1, ())
+        site.do(host.stop(), 0)
+        host.feature_level = None
+        project.act(host.start)
+        site.sleep(10)
+        assert site.cluster.service("shop_db").kept_paths == ("/data",)
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_backup_labels_apply_to_the_volume_of_an_image(site, is_readable):
+    if not is_readable:
+        del site.cluster["m1"].engine.registry["store:1"]
+    site.do(site.cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="}), 0)
+    site.create(Labels=BACKED_UP)
+    site.sleep(20)
+    assert [(one.id, bool(one.last_backup)) for one in site.cluster.store.volumes.all()] == [(NAME, True)]
+    assert len(site.cluster.tasks("shop_db")) == len(site.project.starts) == 1
+    with pytest.raises(ApiError, match="no volume of its image"):
+        site.create("web:1", name="web", Labels=BACKED_UP)
 
 
 def test_stack_inherits_the_anonymous_volume_of_its_compose_project(tmp_path):

@@ -151,11 +151,12 @@ def test_present_anonymous_data_wins_over_an_older_named_volume():
         folders, path = locate(c, c.running("shop_db")[0])
         folders[path], node = "older", c.running("shop_db")[0].node_id
 
-        def drop_mounts(spec):
+        def opt_out(spec):
             spec["Labels"] |= EPHEMERAL
+            spec["TaskTemplate"]["ForceUpdate"] = 1
             spec["TaskTemplate"]["Placement"] = {"Constraints": [f"node.id == {node}"]}
 
-        await c.update("shop_db", drop_mounts)
+        await c.update("shop_db", opt_out)
         await asyncio.sleep(20)
         write(c)
         await release(c, database("db:2"))

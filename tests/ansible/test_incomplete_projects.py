@@ -30,7 +30,7 @@ def test_incomplete_project_is_refused_until_it_is_allowed(swarm, tmp_path, modu
     assert "env_files: [.env]" in deploy()["msg"]
     (tmp_path / ".env").unlink()
     shutil.rmtree(tmp_path / "dist")
-    assert "would lose the deployed values of PW" in deploy()["msg"]
+    assert "variable PW is not set, but its value is deployed" in deploy()["msg"]
     assert "allow_empty: [./dist]" in deploy(allow_empty=[".env"])["msg"]
     result = deploy(allow_empty=[".env", "./dist"])
     assert (result["changed"], result.get("failed")) == (True, None)

@@ -31,7 +31,13 @@ def test_numeric_user_runs_files_and_writes_data(lab, tmp_path):  # noqa: F811
     (tmp_path / "run.sh").write_text("#!/bin/sh\necho shipped\n")
     (tmp_path / "run.sh").chmod(0o700)
     (tmp_path / "blank").touch()
-    mounts = [".:/app", "/app/modules", "./data:/app/data", "./run.sh:/app/bin/run", "./blank:/blank"]
+    mounts = [
+        ".:/app:ro",
+        "/app/modules",
+        "./data:/app/data",
+        "./run.sh:/app/bin/run:ro",
+        "./blank:/blank:ro",
+    ]
     service = {"image": SHELL, "command": "sleep 10000", "user": "1000:100", "stop_grace_period": "0s"}
     socket = str(lab[1].socket)
     until(lambda: call(socket, "GET", "/info")["Swarm"]["FeatureLevel"] >= 10, "feature level 10")

@@ -9,6 +9,7 @@ import re
 import sys
 from itertools import zip_longest
 from pathlib import Path
+from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.docker_logins import find_logins
@@ -26,7 +27,7 @@ from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.text_files import decode_text
 from swarm_agent.core.system.bounded_read import MAX_PROJECT_FILE_BYTES, read_file
 from swarm_agent.stacks.compose.budget import ExpansionBudget, ProjectTooLarge
-from swarm_agent.stacks.compose.env_file import parse_env_file
+from swarm_agent.stacks.compose.env_file import VariableUses, parse_env_file
 from swarm_agent.stacks.compose.nodes import ComposeError, Place
 from swarm_agent.stacks.compose.used_variables import is_about_unused, list_used
 
@@ -42,13 +43,14 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     names, unread = (arguments.compose_file, "") if arguments.compose_file else _choose_files(path, arguments)
     warnings: list[str] = []
     surprises: list[tuple[Place, str]] = []
-    body = _build_request(names, arguments, surprises)
+    uses = VariableUses()
+    body = _build_request(names, arguments, surprises, uses)
     folders = [Path(body["Files"][0]).parent, *(() if arguments.compose_file else [Path.cwd()])]
     env_files = [Path(name).absolute() for name in arguments.env_file or [one / ".env" for one in folders]]
     target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1&cautions=1"
     # Only a swarm before 0.13.0 needs this to notice a missing .env.
     is_read = arguments.env_file or any(file.is_file() for file in env_files)
-    target += f"&env_file={'read' if is_read else 'missing'}"
+    target += f"&env_file={'read' if is_read else 'missing'}{_format_uses(uses)}"
     newer = {"AllowEmpty": arguments.allow_empty, "SendFiles": arguments.send_files, "Only": arguments.only}
     body |= {name: values for name, values in newer.items() if values}  # older agents reject these fields
     if body["Digests"]:
@@ -91,6 +93,13 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     return answer
 
 
+def _format_uses(uses: VariableUses) -> str:
+    """Return the query with the variables that .env refers to, because the agent gets only its values."""
+    effective = {name for name, has_effect in uses.given.items() if has_effect}
+    names = {"env_set": effective, "env_unset": uses.quotable}
+    return "".join(f"&{key}={quote(','.join(sorted(found)))}" for key, found in names.items() if found)
+
+
 def _split_by_use(
     surprises: list[tuple[Place, str]], body: Json, env_files: list[Path]
 ) -> tuple[list[str], list[str]]:
@@ -128,13 +137,16 @@ def _read_files(path: str, target: str, body: Json) -> Json:
 
 
 def _build_request(
-    names: list[str], arguments: argparse.Namespace, warnings: list[tuple[Place, str]]
+    names: list[str],
+    arguments: argparse.Namespace,
+    warnings: list[tuple[Place, str]],
+    uses: VariableUses | None = None,
 ) -> Json:
     files = [_standard_input() if name == "-" else Path(name).absolute() for name in names]
-    environment = _environment(arguments, files[0].parent, warnings)
+    environment = _environment(arguments, files[0].parent, warnings, uses)
     if not (arguments.compose_file or arguments.env_file) and files[0].parent != Path.cwd():
         # This .env may have named the files, and Compose prefers it.
-        environment |= _environment(arguments, Path.cwd(), warnings)
+        environment |= _environment(arguments, Path.cwd(), warnings, uses)
     contents = {os.path.normpath(file): _content(file) for file in files}
     return {
         "Files": [os.path.normpath(file) for file in files],
@@ -220,11 +232,14 @@ def _content(file: Path) -> str | None:
 
 
 def _environment(
-    arguments: argparse.Namespace, folder: Path, warnings: list[tuple[Place, str]]
+    arguments: argparse.Namespace,
+    folder: Path,
+    warnings: list[tuple[Place, str]],
+    uses: VariableUses | None = None,
 ) -> dict[str, str]:
     """The variables of this process and, where it has none, of the file .env beside the first Compose file.
 
-    ``warnings``: receives those about that file.
+    ``warnings``: receives those about that file, and ``uses`` the variables that it refers to.
     """
     found: dict[str, str] = {}
     # As UTF-8 in any locale; one variable that is no text must not fail the request.
@@ -239,6 +254,7 @@ def _environment(
                 lambda place, said: warnings.append((place, said)),
                 ExpansionBudget(),
                 found,
+                uses,
             )
         except (FileNotFoundError, IsADirectoryError) as err:  # .env may be a virtual environment
             if arguments.env_file:

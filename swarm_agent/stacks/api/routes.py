@@ -45,7 +45,7 @@ ROUTES = (
     route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
           "Convert Compose files to a stack spec", stack_views.ComposeReadView,
           takes=compose_inputs.ComposeRequest,
-          query=("build", "mounts", "resolve", "only", "env_file", "cautions")),
+          query=("build", "mounts", "resolve", "only", "env_file", "env_set", "env_unset", "cautions")),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks", stacks.list_,
           "List stacks", [stack_views.StackListedView]),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks/{id}", stacks.inspect,

@@ -57,6 +57,7 @@ async def read(backend: Reader, request: Request) -> Response:
     With ``mounts=1``, it describes the paths of ``NeededMounts`` under ``Mounts``.
     ``resolve`` decides which tags keep their digest. With ``only=defaults``, the response has only ``Defaults``.
     ``env_file`` has no effect since 0.13.0, because the stack records which variables were set.
+    ``env_set`` and ``env_unset`` list the variables to which an env file refers that the client has expanded.
     With ``cautions=1``, warnings that do not fail ``--strict`` are under ``Cautions`` instead of ``Notes``.
     """
     options = _parse_options(request)
@@ -106,6 +107,8 @@ def _parse_options(request: Request) -> ComposeOptions:
         build=build,
         resolve=resolve,
         describes_mounts=request.query.get("mounts") == "1",
+        env_set=tuple(filter(None, request.query.get("env_set", "").split(","))),
+        env_unset=tuple(filter(None, request.query.get("env_unset", "").split(","))),
     )
 
 

@@ -28,6 +28,9 @@ def load_project(reading: Reading) -> YamlNode:
     if not sources.files:
         raise ComposeError(Place("", 0), "no Compose file was given")
     start = Place(sources.files[0], 1)
+    reading.variables.given |= dict.fromkeys(sources.env_set, True)
+    for name in sources.env_unset:
+        reading.variables.add_defaulted(start, name)
     variables = _read_variables(reading, sources.env_files, sources.environment, start, required=True)
     reading.sources = replace(sources, environment=variables)
     folder = Folder(posixpath.dirname(sources.files[0]), variables.get("HOME", ""), reading.input)

@@ -26,6 +26,9 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
     contents: Mapping[str, bytes | None]
     environment: Mapping[str, str] = {}
     env_files: tuple[str, ...] = ()  # with defaults for the variables
+    # The variables that an env file refers to, if the client has expanded that into ``environment``.
+    env_set: tuple[str, ...] = ()
+    env_unset: tuple[str, ...] = ()
     profiles: tuple[str, ...] = ()
     build: str = ""  # which services the client builds: none, "missing" (those without image:) or "all"
     max_values: int = MAX_VALUES

@@ -63,14 +63,15 @@ def test_live_files_return_with_a_rollback_and_stay_as_data(tmp_path):
 
         shop.check_out("test2")
         (shop.folder / "data/photo").unlink()
-        warnings = shop.deploy()
+        assert "use --yes" in shop.deploy(code=2)
+        warnings = shop.deploy("--yes")
         assert "cannot check" not in warnings
         assert all(f": {path}\n" in warnings for path in ("/data/db.json", "/data/photo", "/acme.json"))
         assert shop.execute(READ) == ["test2", "test2"]
         shop.run("rollback")
         assert shop.execute(READ) == ["live", "photo", "keys"]
 
-        shop.deploy("--rollback-on-failure", script="echo corrupt > /data/db.json; exit 1", code=3)
+        shop.deploy("--yes", "--rollback-on-failure", script="echo corrupt > /data/db.json; exit 1", code=3)
         assert shop.execute(READ) == ["live", "photo", "keys"]
 
         (shop.folder / "data/upload").write_bytes(bytes(6 << 20))
@@ -102,7 +103,7 @@ def test_restored_files_outlast_the_changes_since_their_backup(tmp_path):
 
         shop.check_out("test2")
         (shop.folder / "data/photo").unlink()
-        shop.deploy(backup="offsite")
+        shop.deploy("--yes", backup="offsite")
         assert shop.execute(READ) == ["test2", "test2"]
         shop.run("restore", "--force")
         assert shop.execute(READ) == ["live", "photo", "keys"]

@@ -36,6 +36,11 @@ KEPT = ["shop_nfs", "shop_outside", "shop_shared"]
 def project(tmp_path):
     with open_project(tmp_path, workers=1) as project:
         project.call("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
+        manager = next(iter(project.cluster.hosts.values()))
+        project.swarm.sim.run(
+            manager.engine.client().call("POST", "/volumes/create", body={"Name": "shop_outside"})
+        )
+        project.sleep(2)
         project.up(SERVICES, volumes=VOLUMES)
         mounts = [{"Type": "volume", "Source": "shop_shared", "Target": "/b"}]
         project.swarm.sim.run(project.cluster.create("blog_web", 0, Container={"Mounts": mounts}))

@@ -47,9 +47,12 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     ``build``: ``missing`` or ``all`` for a client that builds images. ``resolve``: which tags keep their
     digest. ``describes_mounts``: the client can respond to ``NeededMounts``.
+    ``env_set`` and ``env_unset``: see ``Sources``.
     """
 
     is_admin: bool
     build: str = ""
     resolve: str = "always"
     describes_mounts: bool = False
+    env_set: tuple[str, ...] = ()
+    env_unset: tuple[str, ...] = ()

@@ -91,6 +91,8 @@ class StackPreparation:
             contents=given.contents,
             environment=given.environment,
             env_files=given.env_files,
+            env_set=self._options.env_set,
+            env_unset=self._options.env_unset,
             profiles=given.profiles,
             build=self._options.build,
             max_values=MAX_ADMIN_VALUES if self._options.is_admin else MAX_VALUES,

@@ -112,6 +112,20 @@ def test_variable_of_another_shell_is_refused_unless_it_is_empty(run, monkeypatc
     run(story)
 
 
+def test_variable_that_only_the_env_file_refers_to_is_missed_too(run, monkeypatch):
+    async def story(shop):
+        shop.write(".env", "URL=pg://app:${PW}@db")
+        monkeypatch.setenv("PW", "hush")
+        await shop.mount(more="environment: {URL: '${URL}'}")
+        monkeypatch.delenv("PW")
+        assert "variable PW is not set, but" in await deploy(shop)
+        assert "shop_web updated" in await deploy(shop, "--allow-empty", ".env")
+        shop.write(".env", "URL=pg://app:${PW}@other")
+        assert "shop_web updated" in await deploy(shop)
+
+    run(story)
+
+
 def test_modules_refuse_an_env_file_that_they_were_not_given(run, capsys):
     async def story(shop):
         await deploy_and_lose_env_file(shop, {"environment": {"PW": "${PW:-changeme}"}})

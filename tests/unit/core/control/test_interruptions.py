@@ -180,14 +180,19 @@ def test_retried_update_resumes_only_once_its_failed_slot_works(
         ("pause", {"errors": 9, "routed_service": "proxy"}, "completed", "completed"),
         ("rollback", {"errors": 9, "routed_service": "proxy"}, "rollback_completed", "rollback_completed"),
         ("pause", {}, "updating", "completed"),  # a suspicion holds it for three minutes
-        ("pause", {"rolls_back": False}, "completed", "completed"),
+        (
+            "rollback",
+            {"errors": 9, "routed_service": "proxy", "routed_label": "warn"},
+            "completed",
+            "completed",
+        ),
     ],
 )
 def test_failing_requests_stop_an_update(cluster, action, fields, after_20_s, at_last):
     web = deploy(cluster, a_spec(2))
     cluster.update(web, a_spec(2, "web:2", update=UpdateConfig(delay=5 * SECOND, failure_action=action)))
     cluster.advance(1)
-    errors = RouteErrors(revision_id=cluster.service(web).revision_id, since=cluster.now, rolls_back=True)
+    errors = RouteErrors(revision_id=cluster.service(web).revision_id, since=cluster.now)
     change(cluster, web, route_errors=replace(errors, **fields))
     cluster.advance(20)
     assert get_status(cluster, web).state == after_20_s

@@ -56,7 +56,10 @@ def prepare_write(spec: ServiceSpec, stored: ServiceSpec | None, level: int) -> 
         return replace(spec, defaulted=None)
     # Another spelling of the same record would count as a change.
     unchanged = replace(spec, defaulted=stored.defaulted if stored else None)
-    return unchanged if list_filled(unchanged) == spec.defaulted == before else spec
+    is_same = list_filled(unchanged) == spec.defaulted == before
+    # ``start_order`` reads only the record, so a changed service that lacks one gets it.
+    needs_record = unchanged.defaulted is None and before != _NOTHING and unchanged != stored
+    return unchanged if is_same and not needs_record else spec
 
 
 def check_order(spec: ServiceSpec) -> ServiceSpec:

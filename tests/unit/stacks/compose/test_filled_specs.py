@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.core.control import filled_values
+from swarm_agent.core.control.scheduler.start_order import get_stated_order
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.kept_volumes import AFFINITY, UNREAD_IMAGE, set_mounts
 from swarm_agent.core.objects.labels.options import DEFAULTS, LOGS, START_TIMEOUT
@@ -143,6 +144,11 @@ def test_stated_order_stays_although_it_equals_the_default():
 @pytest.mark.parametrize("level", LEVELS)
 def test_spec_that_docker_repeats_is_stored_unchanged(level):
     assert update_with_docker(store_routed(level)) == store_routed(level)
+
+
+def test_filled_order_without_a_record_gets_one_with_a_new_image():
+    written = deploy(build(ROUTE, image="b"), store_routed(features.LEVEL_11))
+    assert (written.update_config.order, get_stated_order(written)) == ("start-first", "")
 
 
 def test_partial_update_keeps_the_origin_of_values():

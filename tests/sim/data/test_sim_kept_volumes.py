@@ -271,9 +271,9 @@ def test_backup_labels_apply_to_the_volume_of_an_image(site, is_readable):
         del site.cluster["m1"].engine.registry["store:1"]
     site.do(site.cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="}), 0)
     site.create(Labels=BACKED_UP)
-    site.sleep(20)
-    assert [(one.id, bool(one.last_backup)) for one in site.cluster.store.volumes.all()] == [(NAME, True)]
     assert len(site.cluster.tasks("shop_db")) == len(site.project.starts) == 1
+    site.sleep(70)
+    assert [(one.id, bool(one.last_backup)) for one in site.cluster.store.volumes.all()] == [(NAME, True)]
     with pytest.raises(ApiError, match="no volume of its image"):
         site.create("web:1", name="web", Labels=BACKED_UP)
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.data.node.kept import local_volumes
-from swarm_agent.data.node.kept.ledger import Entry, Ledger
+from swarm_agent.data.node.kept.ledger import Ledger, LedgerEntry
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
@@ -32,7 +32,7 @@ async def set_aside(engine: Engine, folders: MountFolders, ledger: Ledger, name:
             )
         aside = f"{name}-removed-{entry.service_id[:12]}"
         target = local_volumes.get_folder(await local_volumes.create_volume(engine, aside, volume["Labels"]))
-        await ledger.put(aside, Entry(entry.service_id, entry.service, entry.path, is_set_aside=True))
+        await ledger.put(aside, LedgerEntry(entry.service_id, entry.service, entry.path, is_set_aside=True))
         if not await folders.move_folder(local_volumes.get_folder(volume), target):
             raise Unavailable(f"cannot set volume {name} aside, because volume {aside} is not empty")
         await local_volumes.delete_volume(engine, name)

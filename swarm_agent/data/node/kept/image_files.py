@@ -19,7 +19,7 @@ from swarm_agent.core.agent.engine.engine_client import Engine, missing_is_fine
 from swarm_agent.core.agent.tasks.tmpfs_files import FilesError
 from swarm_agent.core.objects.kept_volumes import ANONYMOUS_LABEL
 from swarm_agent.data.node.kept import local_volumes
-from swarm_agent.data.node.kept.ledger import Entry, ImageFiles, Ledger
+from swarm_agent.data.node.kept.ledger import ImageFiles, Ledger, LedgerEntry
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
@@ -52,7 +52,7 @@ class ImageFileKeeper:
         self, name: str, other: str, folder: Path, old: ImageFiles, image: str
     ) -> ImageFiles | None:
         entry = self._ledger.entries[name]
-        second = Entry(entry.service_id, entry.service, entry.path, replaced_from=name)
+        second = LedgerEntry(entry.service_id, entry.service, entry.path, replaced_from=name)
         await self._ledger.put(other, replace(second, is_filling=True))
         staged = await self._fill(other, entry.path, image)
         new = await self._read(staged, image)

@@ -14,7 +14,7 @@ from swarm_agent.core.objects.stored.records import Task
 from swarm_agent.core.rpc.messages import VolumeExpiry
 from swarm_agent.data.node.kept import expiry, inheritance, local_volumes
 from swarm_agent.data.node.kept.image_files import ImageFileKeeper
-from swarm_agent.data.node.kept.ledger import Donor, Entry, Ledger
+from swarm_agent.data.node.kept.ledger import Donor, Ledger, LedgerEntry
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
@@ -56,7 +56,9 @@ class VolumeKeeper:
                 self._ledger.entries.pop(name, None)
                 continue
             known = self._ledger.entries.get(name) if volume else None
-            entry = Entry(task.service_id, task.service_name, path, files=known.files if known else None)
+            entry = LedgerEntry(
+                task.service_id, task.service_name, path, files=known.files if known else None
+            )
             self._ledger.entries[name] = entry
         await self._ledger.save()
 
@@ -89,7 +91,9 @@ class VolumeKeeper:
         if name in self._ledger.entries:
             return False
         donor = Donor(container_id, task.name, anonymous, dict(labels))
-        self._ledger.entries[name] = Entry(task.service_id, task.service_name, mount.target or "", donor)
+        self._ledger.entries[name] = LedgerEntry(
+            task.service_id, task.service_name, mount.target or "", donor
+        )
         return True
 
     async def rescue(self, container: str) -> None:

@@ -33,7 +33,7 @@ class ImageFiles(msgspec.Struct, frozen=True):
     digest: str
 
 
-class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+class LedgerEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     service_id: str
     service: str
     path: str
@@ -52,16 +52,16 @@ class Ledger:
     def __init__(self, state_dir: Path, write_state: StateWriter, report: Callable[[], None]) -> None:
         self._path, self._write_state, self._report = state_dir / FILE, write_state, report
         self.lock = asyncio.Lock()
-        self.entries: dict[str, Entry] = {}
+        self.entries: dict[str, LedgerEntry] = {}
         try:
-            self.entries = msgspec.json.decode(read_written(self._path), type=dict[str, Entry])
+            self.entries = msgspec.json.decode(read_written(self._path), type=dict[str, LedgerEntry])
         except FileNotFoundError:
             pass
         except (OSError, msgspec.DecodeError) as err:
             log.warning("cannot read %s, so the volumes that it lists will not expire: %s", self._path, err)
         self._saved = dict(self.entries)
 
-    async def put(self, name: str, entry: Entry) -> None:
+    async def put(self, name: str, entry: LedgerEntry) -> None:
         self.entries[name] = entry
         await self.save()
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from http import HTTPStatus
 from pathlib import Path
 
-from swarm_agent.core.agent.engine.engine_client import Engine, missing_is_fine
+from swarm_agent.core.agent.engine.engine_client import Engine, EngineError, missing_is_fine
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.kept_volumes import ANONYMOUS_LABEL
 
@@ -24,10 +25,13 @@ def get_folder(volume: Json) -> Path:
 
 
 async def find_volume(engine: Engine, name: str) -> Json | None:
-    with missing_is_fine():
+    try:
         volume: Json = await engine.call("GET", f"/volumes/{name}")
-        return volume
-    return None
+    except EngineError as err:
+        if err.status == HTTPStatus.NOT_FOUND:
+            return None
+        raise
+    return volume
 
 
 async def create_volume(engine: Engine, name: str, labels: Mapping[str, str]) -> Json:

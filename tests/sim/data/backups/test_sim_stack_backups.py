@@ -448,9 +448,9 @@ def test_volume_of_an_image_is_reported_until_the_line_covers_it(play):
             host.engine.registry["wiki:1"] = Program(config={"Volumes": {"/pages": {}, "/cache": {}}})
         services = {"wiki": service("files:/u:ro", image="wiki:1")}
         await site.deploy(services, None)
-        assert [text.partition(",")[0] for text in await site.list_findings()] == [
-            "anonymous volume shop_wiki:/cache",
-            "anonymous volume shop_wiki:/pages",
+        assert [text.partition("-")[0] for text in await site.list_findings()] == [
+            "image volume shop_wiki_cache",
+            "image volume shop_wiki_pages",
         ]
         (before,) = site.cluster.running("shop_wiki")
         backup = {"target": "offsite", "volumes": {"wiki:/cache": False}}
@@ -458,7 +458,7 @@ def test_volume_of_an_image_is_reported_until_the_line_covers_it(play):
         assert (cache["Excluded"], pages["Kind"], pages["Method"]) == (True, "image volume", LIVE)
         await site.until("the first backup", lambda: site.backups[pages["Volume"]])
         (after,) = site.cluster.running("shop_wiki")
-        assert (after.node_id, await site.list_findings()) == (before.node_id, [])
+        assert (after.id, await site.list_findings()) == (before.id, [])
         assert (await site.deploy(services, backup))["Changes"] == []
 
     play(story)

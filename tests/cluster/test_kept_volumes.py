@@ -1,0 +1,139 @@
+"""A node's work on the volumes that it names, with a real engine and real folders, but without a swarm."""
+
+import shutil
+import tarfile
+import uuid
+
+import pytest
+import uvloop
+
+from swarm_agent.core.agent.engine.engine_client import EngineClient
+from swarm_agent.core.objects import kept_volumes
+from swarm_agent.core.objects.spec.specs import TaskTemplate
+from swarm_agent.core.rpc.messages import VolumeExpiry
+from swarm_agent.core.system.state_writer import StateWriter
+from swarm_agent.data.node.kept import expiry
+from swarm_agent.data.node.kept.keeper import VolumeKeeper
+from swarm_agent.data.node.kept.ledger import Ledger
+from swarm_agent.data.node.project_files.mount_folders import MountFolders
+from tests.cluster.network.lab import Host
+from tests.cluster.swarm_lab import build_shell
+from tests.lib.direct_log import make_task
+
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-volumes")]
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("kept")
+    shell, host = build_shell(folder), Host(1, folder / "host")
+    try:
+        host.start_engine()
+        for number in "123":
+            archive, page = shutil.copy(shell, folder / f"{number}.tar"), folder / "page"
+            page.write_text(number)
+            with tarfile.open(archive, "a") as tar:
+                tar.add(page, "v/page")
+            host.docker("import", "-c", "VOLUME /v", str(archive), f"swarm-test-pages:{number}")
+        yield host
+    finally:
+        host.close()
+
+
+class Slot:
+    """Each call has a new keeper, as if the agent had restarted."""
+
+    def __init__(self, host, state_dir):
+        self.host, self.state_dir, self.service = host, state_dir, f"s{uuid.uuid4().hex[:8]}"
+        self.order = VolumeExpiry()
+
+    def call(self, step):
+        async def run():
+            engine = EngineClient(self.host.engine_socket)
+            keeper = VolumeKeeper(engine, MountFolders(), Ledger(self.state_dir, StateWriter(), lambda: None))
+            keeper.order = self.order
+            try:
+                await step(keeper)
+            finally:
+                await engine.close()
+
+        uvloop.run(run())
+
+    def start(self, number, donor=""):
+        task = make_task(uuid.uuid4().hex, service_id=self.service, service_name=self.service)
+        kept, image = (
+            kept_volumes.build_task_mounts(task, TaskTemplate(), ["/v"]),
+            f"swarm-test-pages:{number}",
+        )
+        mount = f"src={kept['/v'].source},dst=/v,volume-label={kept_volumes.ANONYMOUS_LABEL}=/v"
+
+        async def prepare(keeper):
+            await keeper.prepare(task, donor, kept)
+            self.host.docker(
+                "create", "--net=none", "--name", task.name, "--mount", mount, image, "sleep", "99"
+            )
+            await keeper.record_files(task, image)
+            await keeper.refresh_files(task, [kept["/v"].source], image)
+
+        self.call(prepare)
+        self.host.docker("start", task.name)
+        return task.name
+
+    def run(self, container, script):
+        return self.host.docker("exec", container, "sh", "-c", script).strip()
+
+    def tidy(self, elapsed_s=0.0):
+        self.call(lambda keeper: keeper.tidy(dict.fromkeys(self.order.expiring, elapsed_s)))
+        return sorted(self.host.docker("volume", "ls", "-q", "-f", f"name={self.service}").split())
+
+
+@pytest.fixture
+def slot(host, tmp_path):
+    return Slot(host, tmp_path)
+
+
+def test_new_image_replaces_the_files_until_a_task_changes_them(host, slot):
+    first = slot.start(1)
+    second = slot.start(2)
+    assert (slot.run(first, "cat /v/page"), slot.run(second, "cat /v/page")) == ("1", "2")
+    assert len(slot.tidy()) == 2
+    host.docker("kill", first)
+    assert len(slot.tidy()) == 1
+    slot.run(second, "printf x >/v/page")
+    assert slot.run(slot.start(3), "cat /v/page") == "x"
+
+
+def test_what_the_old_task_writes_during_the_overlap_is_never_deleted(host, slot):
+    first = slot.start(1)
+    slot.start(2)
+    slot.run(first, "echo late >/v/row")
+    host.docker("kill", first)
+    _, previous = slot.tidy()
+    assert (
+        host.docker("run", "--net=none", "-v", f"{previous}:/p", "swarm-test-pages:1", "cat", "/p/row")
+        == "late\n"
+    )
+
+
+def test_inherited_data_is_set_aside_and_expires_only_while_nothing_mounts_it(host, slot):
+    label = f"com.docker.swarm.service.id={slot.service}"
+    host.docker(
+        "run", "-d", "--net=none", "--name", slot.service, "-l", label, "swarm-test-pages:1", "sleep", "99"
+    )
+    slot.run(slot.service, "echo row >/v/row")
+    task = slot.start(2, donor=slot.service)
+    host.docker("rm", "-fv", slot.service)
+    assert slot.run(task, "cat /v/row") == "row"
+    slot.order = VolumeExpiry(removed_services=(slot.service,))
+    (name,) = slot.tidy()
+    host.docker("rm", "-fv", task)
+    (aside,) = slot.tidy()
+    assert aside == f"{name}-removed-{slot.service}"
+    slot.order = VolumeExpiry(expiring=(aside,))
+    reader = host.docker(
+        "run", "-d", "--net=none", "-v", f"{aside}:/v", "swarm-test-pages:1", "sleep", "99"
+    ).strip()
+    assert (slot.run(reader, "cat /v/row"), slot.tidy(expiry.KEEP_S)) == ("row", [aside])
+    host.docker("rm", "-f", reader)
+    assert slot.tidy(expiry.KEEP_S - 1) == [aside]
+    assert slot.tidy(1) == []

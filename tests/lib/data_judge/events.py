@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 
 from tests.lib.data_judge import faults
+from tests.lib.data_judge.clients import GRACE_S, INTERVAL_S, SiteClient
 from tests.lib.data_judge.images import MissingImage
+from tests.lib.data_judge.layout import DATABASE, DUPLICATE, NAME, is_path
 from tests.lib.data_judge.operator import ROUNDS, Operator
 from tests.lib.data_judge.promises import (
     ADVICE,
@@ -15,14 +17,16 @@ from tests.lib.data_judge.promises import (
     PLAN,
     RETURNS,
     STAYS,
+    WAY_ON,
     Promises,
     parse_failover_time,
 )
-from tests.lib.data_judge.site import GRACE_S, INTERVAL_S, JudgedSite, name_data
+from tests.lib.data_judge.site import JudgedSite
 from tests.lib.data_judge.stories import HARMLESS, PATH, Event
 
 NOTICE_S = 26  # for an election, the missed heartbeats and the doctor's next pass
 START_S = 40
+OUTAGE_S = 90  # of a site without labels, so that a wait with a time limit would end
 # The findings that advise repairing a reachable host.
 REPAIRS = (
     *("ENGINE_AWAY", "ENGINE_DISK_FULL", "ENGINE_FAILING", "VOLUME_POOL_UNUSABLE"),
@@ -37,7 +41,7 @@ class StoryEnded(Exception):
 class Player:
     def __init__(self, site: JudgedSite, broken: dict[str, str]) -> None:
         self.site, self.ledger, self.cluster, self.story = site, site.ledger, site.cluster, site.story
-        self._broken = broken
+        self._broken, self._name_data = broken, site.layout.name_data
         self._previous = ""
         self._is_settled = False  # the standbys have had the time to catch up
         self._missing: MissingImage | None = None
@@ -73,23 +77,19 @@ class Player:
         return self._previous if event.role == "previous" and self._previous in working else owner
 
     def _choose_data(self, event: Event) -> str:
-        return name_data(event.mount if name_data(event.mount) in self.site.list_data() else "data")
+        return self._name_data(
+            event.mount if self._name_data(event.mount) in self.site.list_data() else "data"
+        )
 
     def _choose_volume(self, event: Event) -> str:
-        return name_data("data") if event.mount == "path" else self._choose_data(event)
+        return self._name_data("data") if event.mount == "path" else self._choose_data(event)
 
     def _stall_transfers(self, is_stalled: bool) -> None:
         for storage in self.ledger.storages.values():
             storage.hangs = {"pull"} if is_stalled else set()
 
     def _settle(self) -> None:
-        """Resolve the warnings about tasks on other copies, and let the standbys catch up."""
-        for _ in range(0 if self.story.waits_for_data else ROUNDS):
-            moved = self.operator.read_findings("VOLUME_MOVED")
-            if not any(map(self.operator.follow, moved)):
-                break
-            self._recover(START_S)
-            self.promises.check_transfers(self.operator.done[-1][1] if self.operator.done else "")
+        """Let the standbys catch up."""
         self.site.sleep(INTERVAL_S + 3 if self.story.failover else 3)
         self.promises.check_ledger()
 
@@ -113,10 +113,10 @@ class Player:
         self.promises.require(not down, RETURNS, f"{down} are down beside a usable copy")
         self.promises.check_ledger()
 
-    def _deploy(self, replicas: int = 1) -> None:
-        result = self.site.deploy(replicas)
+    def _deploy(self, replicas: int = 1, client: str = "") -> None:
+        result = self.site.deploy(replicas, client)
         if not result.is_ok and self.operator.follow(result.text):
-            result = self.site.deploy(replicas)
+            result = self.site.deploy(replicas, client)
         self._insist(result.is_ok, RETURNS, f"a deployment is refused: {result.text}")
 
     def _play_start(self, _event: Event, _host: str) -> None:
@@ -129,20 +129,86 @@ class Player:
         self.site.sleep(3)
         self.site.set_availability(paused, "active")
         for name in self.site.list_data() if self.story.has_backups else ():
-            if name != PATH:
+            if not is_path(name):
                 self.site.run(f"volume backup {name}")
-        if not self.story.waits_for_data:
-            self.site.sleep(40)  # so that the first copy has more rows than one from a short absence
 
     def _play_deploy(self, event: Event, _host: str) -> None:
         self.site.toggle(event.mount)
-        self._stall_transfers(event.is_hasty and name_data(event.mount) not in self.ledger.places)
+        self._stall_transfers(event.is_hasty and self._name_data(event.mount) not in self.ledger.places)
         self._deploy()
         self.site.sleep(4)
 
-    def _play_drain(self, _event: Event, host: str) -> None:
+    def _play_update(self, _event: Event, _host: str) -> None:
+        self.site.releases[DATABASE] += 1
+        self._deploy()
+        self.site.sleep(8)
+
+    def _play_redeploy(self, _event: Event, _host: str) -> None:
+        """Send the unchanged declaration through Docker's API, unless only our own clients can read it."""
+        docker = "docker stack" if self.story.is_stack else "docker service"
+        self._deploy(client="" if self.story.has_labels else docker)
+        self.site.sleep(8)
+
+    def _play_kill(self, _event: Event, host: str) -> None:
+        engine = self.cluster[host].engine
+        for container in engine.running():
+            self.site.act(engine.fail, container, 137)
+        self.site.sleep(8)
+
+    def _play_scale(self, event: Event, host: str) -> None:
+        """Scale the database and return to one replica. Only a second server or writer may be refused."""
+        site, client = self.site, SiteClient(self.site, self.story.client)
+        if event.replicas:
+            self.ledger.first_slot = site.list_containers(DATABASE, host)[0].name.split(".")[1]
+        result = client.scale(event.replicas)
+        may_refuse = event.replicas and (self.story.server or self.story.has_labels)
+        self._insist(result.is_ok or may_refuse, RETURNS, f"a scaling is refused: {result.text}")
+        site.sleep(15)
+        if event.meanwhile == "power_cut":
+            self.ledger.broken.add(host)
+            site.sim.run(self.cluster[host].power_cut())
+            site.sleep(NOTICE_S)
+        elif event.meanwhile == "drain":
+            site.set_availability([host], "drain")
+            site.sleep(8)
+        elif event.meanwhile:
+            self._play_kill(event, host)
+        result = client.scale(1)
+        self._insist(result.is_ok, RETURNS, f"a scaling is refused: {result.text}")
+        site.sleep(8)
+        self.ledger.first_slot = ""
+        site.sleep(4)
+        if event.meanwhile == "power_cut":
+            self._repair(host)
+        site.set_availability([host] * (event.meanwhile == "drain"), "active")
+
+    def _play_duplicate(self, event: Event, host: str) -> None:
+        """Create a second service like the database. A crash lets it try to take the directory."""
+        if SiteClient(self.site, "docker service").create_duplicate().is_ok:
+            self.site.sleep(12)
+            self._play_kill(event, host)
+            self.site.call("DELETE", f"/services/{DUPLICATE}")
+            self.site.sleep(4)
+
+    def _follow_advice(self) -> None:
+        """Bring back the services that wait for a host, whatever that costs."""
+        site = self.site
+        for _ in range(ROUNDS):
+            if not any(map(self.operator.revive, self._list_waiting())):
+                break
+            site.wait(lambda: not self._list_waiting(), 10)
+        self.promises.require(not self._list_waiting(), WAY_ON, f"{self._list_waiting()} are still down")
+        self.promises.check_ledger()
+
+    def _list_waiting(self) -> list[str]:
+        """Return the services that are down, although other hosts could run them."""
+        return [one for one in self.site.list_down() if PATH not in self.site.list_services()[one]]
+
+    def _play_drain(self, event: Event, host: str) -> None:
         self.site.set_availability([host], "drain")
         self.site.sleep(15)
+        if event.ending == "advised":
+            self._follow_advice()
         self.site.set_availability([host], "active")
 
     def _run_planned(self, command: str) -> str:
@@ -165,7 +231,7 @@ class Player:
         latest = {name: own[-1][1] for name, own in self.ledger.backups.items() if own}
         plan = self._run_planned(f"volume restore {self._choose_volume(event)}")
         self.promises.restored = {
-            name: latest[name] for name in re.findall(r"(\w+): the restore replaces", plan)
+            name: latest[name] for name in re.findall(rf"({NAME}): the restore replaces", plan)
         }
 
     def _play_prune(self, event: Event, _host: str) -> None:
@@ -298,13 +364,13 @@ class Player:
 
     def _break_host(self, event: Event, host: str) -> None:
         site, verb, began = self.site, event.verb, self.site.now
-        if verb == "partition" and not self.story.waits_for_data:
-            verb = "power_cut"  # as in Docker Swarm, such a task runs on both sides
         is_predictable = not self._missing or self._missing.is_known
         forecast = site.forecast_loss(host) if verb == "power_cut" and is_predictable else None
         is_protected = self._is_settled and self.story.failover and self._has_current_standbys()
         if verb == "shutdown" and is_protected:
-            owned = (name for name in site.list_data() if name != PATH and self.ledger.places[name] == host)
+            owned = (
+                name for name in site.list_data() if not is_path(name) and self.ledger.places[name] == host
+            )
             self.promises.lossless.update(site.list_data())
             self._shut_down = set(owned)
         self.ledger.broken.add(host)
@@ -321,6 +387,8 @@ class Player:
             self._declare_lost([host])
             site.impaired = ""
             return
+        if event.ending == "advised":
+            self._follow_advice()
         if event.ending == "repaired":
             # Without a standby, the advice for a reachable host may be only to repair it.
             self._recover(0, must_return=is_protected or not self.operator.read_findings(*REPAIRS))
@@ -348,7 +416,7 @@ class Player:
         if is_unused and not (self._missing and self._missing.host == self._host):
             self._require_available(self._shut_down, "before any advice")
         self._recover(0)
-        self._require_available(set(site.list_data()) - {PATH}, "after the advice")
+        self._require_available({name for name in site.list_data() if not is_path(name)}, "after the advice")
         self.promises.check_lossless()
 
     def _require_available(self, names: set[str], when: str) -> None:
@@ -392,3 +460,5 @@ class Player:
             self.promises.require(not (down and is_automatic), AVAILABLE, f"no standby has taken over {down}")
         if forecast:
             self.promises.check_forecast(forecast, began)
+        if not self.story.has_labels:
+            site.sleep(max(0, began + OUTAGE_S - site.now))

@@ -24,6 +24,10 @@ async def shutdown(_cluster: SimCluster, host: SimHost) -> None:
     await host.shut_down()
 
 
+async def stopped_agent(_cluster: SimCluster, host: SimHost) -> None:
+    await host.stop()
+
+
 async def partition(cluster: SimCluster, host: SimHost) -> None:
     cluster.isolate(host.name)
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.lib.data_judge.site import INTERVAL_S, JudgedSite
-from tests.lib.fake_engine import Program
+from tests.lib.data_judge.clients import INTERVAL_S
+from tests.lib.data_judge.site import JudgedSite
 
 
 class MissingImage:
@@ -27,7 +27,7 @@ class MissingImage:
         """A restart of the agent saves the wait for its next attempt, which may be minutes away."""
         host = self.site.cluster[self.host]
         self.site.note(f"{self.host} can pull {self._image} again")
-        self._engine.registry[self._image] = Program()
+        self._engine.registry[self._image] = self.site.layout.build_program(self.service)
         if host.process is not None:
             self.site.sim.run(host.stop())
             self.site.act(host.start)

@@ -45,6 +45,8 @@ def _list_smaller(story: DataStory) -> Iterator[DataStory]:
     yield from (story._replace(mounts=fewer) for fewer in without_a_part(story.mounts))
     if story.has_backups:
         yield story._replace(has_backups=False)
+    if story.order:
+        yield story._replace(order="")
     if story.has_workers:
         yield story._replace(has_workers=False)
 

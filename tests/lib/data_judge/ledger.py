@@ -7,6 +7,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from tests.lib.data_judge.folders import RowFolders
+from tests.lib.data_judge.layout import DATABASE, DUPLICATE, Layout, is_path
+from tests.lib.fake_engine import Container
 from tests.lib.sim_volumes import Row, SimVolumes
 
 TICK_S = 1.0
@@ -43,7 +46,12 @@ class Rewind(NamedTuple):
 class Ledger(SimVolumes):
     """Each second, every volume or host path that has a writer gets a row."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, layout: Layout):
+        self.layout = layout
+        self.first_slot = ""  # while the database has two replicas: the slot that it had before
+        self.second_servers = []  # evidence of two on one directory
+        self.stale_starts = []  # likewise, of an additional replica on an earlier state of the data
+        self._layers = defaultdict(list)  # by container: the rows that are in no mount
         self.folders = defaultdict(list)  # the rows of host paths, by host and path
         self.wanted = defaultdict(set)  # by name: the rows that the user expects the tasks to see
         self.places = {}  # by name: the host of the last write
@@ -57,6 +65,7 @@ class Ledger(SimVolumes):
 
     def _equip(self, host):
         super()._equip(host)
+        host.files.folders = RowFolders(host.volumes, self.folders)
         execute = host.volumes.execute
 
         async def record_and_execute(step, progress):
@@ -65,6 +74,17 @@ class Ledger(SimVolumes):
             return await execute(step, progress)
 
         host.volumes.execute = record_and_execute
+        host.engine.on_start = lambda container: self._observe_start(host, container)
+
+    def _observe_start(self, host, container: Container) -> None:
+        """An overlap of two servers may be shorter than a tick."""
+        name = self.layout.name_data("data")
+        source = self.list_sources(host, container).get(name)
+        for other in host.engine.running() if source and self.layout.story.server else ():
+            if other is not container and self.list_sources(host, other).get(name) == source:
+                self.second_servers.append(
+                    f"{container.name} beside {other.name}, in {source} on {host.name}"
+                )
 
     def _record_installation(self, host, step):
         """A move of data that no task has used since its failover lacks only what that failover lost."""
@@ -74,26 +94,62 @@ class Ledger(SimVolumes):
         is_carried = step.operation == "move" and failovers
         unused[host] = failovers[-1] if is_carried else Installation(operation, host, set(self.broken))
 
-    def list_writers(self):
-        found = super().list_writers()
-        for host in self.cluster.hosts.values():
-            for mount in (mount for container in host.engine.running() for mount in container.mounts):
-                if mount["Type"] == "bind" and mount["Source"] in host.paths:
-                    found[mount["Source"]].append(host.name)
-        return found
+    def list_sources(self, host, container: Container) -> dict[str, str]:
+        """Return, by the name of its data, the volume or path that a container writes to; "" for no mount."""
+        found = {
+            one["Target"]: one["Source"]
+            for one in container.mounts
+            if not one.get("ReadOnly") and (one["Type"] == "volume" or one.get("Source") in host.paths)
+        }
+        own = {}
+        if container.name.partition(".")[0] in (DATABASE, DUPLICATE):
+            name = self.layout.name_data("data")
+            own[name] = found.pop(self.layout.name_target(name), "")
+        return own | {source: source for source in found.values()}
+
+    def is_additional(self, container: Container) -> bool:
+        """Return whether the user has asked for it beside the database, so that it may begin without data."""
+        service, slot, _ = container.name.split(".")
+        return service == DUPLICATE or (service == DATABASE and self.first_slot not in ("", slot))
+
+    def _list_uses(self) -> Iterator[tuple[str, str, list[Row], bool]]:
+        """Yield the name, host and rows of each copy in use, and whether its container is additional."""
+        for storage in self.storages.values():
+            host = storage.host
+            for container in host.engine.running():
+                for name, source in self.list_sources(host, container).items():
+                    if not (storage.pool_fault and source in storage.pool):
+                        rows = self._open(host, source) if source else self._layers[container]
+                        yield name, host.name, rows, self.is_additional(container)
+
+    def _open(self, host, source: str) -> list[Row]:
+        return self.folders[host.name, source] if is_path(source) else self.storages[host.name].read(source)
 
     def _tick(self):
         loop = asyncio.get_running_loop()
         loop.call_later(TICK_S, self._tick)
-        for name, hosts in self.list_writers().items():
-            if len(set(hosts)) > 1:
-                self.violations.append(f"{name} is written on {sorted(set(hosts))}")
+        copies = defaultdict(dict)
+        for name, host, rows, is_additional in self._list_uses():
+            if is_additional:
+                self._acknowledge_additional(host, rows, Row(loop.time(), f"another {name}"), name)
             else:
-                self._acknowledge(hosts[0], Row(loop.time(), name))
+                copies[name][id(rows)] = host, rows
+        for name, own in copies.items():
+            if len(own) > 1:
+                self.violations.append(f"{name} is written on {sorted(host for host, _ in own.values())}")
+            else:
+                self._acknowledge(*own.popitem()[1], Row(loop.time(), name))
 
-    def _acknowledge(self, host: str, row: Row) -> None:
+    def _acknowledge_additional(self, host: str, rows: list[Row], row: Row, name: str) -> None:
+        """Its rows must not be deleted, but no later task has to see them."""
+        if not self.wanted[name].intersection(rows):
+            rows.append(row)
+            self.required.add(row)
+        elif rows != self.history[name]:
+            self.stale_starts.append(f"{name} has {len(rows)} of {len(self.history[name])} rows on {host}")
+
+    def _acknowledge(self, host: str, rows: list[Row], row: Row) -> None:
         name = row.volume
-        rows = self.folders[host, name] if name.startswith("/") else self.storages[host].read(name)
         installed = self._installed.pop(name, {}).get(host, Installation("", host, set()))
         if rows != self.history[name] and (missing := sorted(set(self.history[name]) - set(rows))):
             own = len(self.wanted[name].intersection(rows))

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import re
 
+from tests.lib.data_judge.layout import NAME
 from tests.lib.data_judge.site import JudgedSite
 from tests.lib.data_judge.stories import PATH
 from tests.lib.deployments.clients import Result
 
 _WORD = r"[\w-]+(?:\.[\w-]+)*"
 _OPTION = rf" --(?:(?:accept-loss|copy|node|service|slot|from|backup-of) {_WORD}|[a-z-]+)"
-_VERB = rf"volume (?:use|move) shop_\w+ {_WORD}|volume (?:failover|restore|accept) shop_\w+|stack \w+ shop\b"
+_VERB = rf"volume (?:use|move) {NAME} {_WORD}|volume (?:failover|restore|accept) {NAME}|stack \w+ shop\b"
 _REMEDY = re.compile(rf"(and then )?swarmctl ((?:{_VERB})(?:{_OPTION})*)")
-_IF_BACKED_UP = re.compile(r"if swarmctl volume backups lists one, [^;]*volume restore (\w+)[^;]*")
+_IF_BACKED_UP = re.compile(rf"if swarmctl volume backups lists one, [^;]*volume restore ({NAME})[^;]*")
 ROUNDS = 5  # a site has at most three volumes and a path, and each may need a command
 REMOVAL_S = 150
 
@@ -60,8 +61,9 @@ class Operator:
         return remedy[0] if self.site.ledger.backups[remedy[1]] else ""
 
     def _choose_node(self) -> str:
-        working = [host for host in self.site.list_working() if host != self.site.leaving]
-        return max(working, key=list(self.site.ledger.places.values()).count)
+        site = self.site
+        working = [host for host in site.list_working() if host not in (site.leaving, site.drained)]
+        return max(working, key=list(site.ledger.places.values()).count)
 
     def read_findings(self, *codes: str) -> list[str]:
         return [f"{one['What']}; {one['Do']}" for one in self.site.list_findings() if one["Code"] in codes]

@@ -7,9 +7,11 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import NamedTuple
 
+from tests.lib.data_judge.clients import INTERVAL_S, MAX_LOSS_S
+from tests.lib.data_judge.layout import NAME, is_path
 from tests.lib.data_judge.ledger import REPOSITORY, TICK_S, Rewind
 from tests.lib.data_judge.operator import Operator
-from tests.lib.data_judge.site import INTERVAL_S, MAX_LOSS_S, JudgedSite
+from tests.lib.data_judge.site import JudgedSite
 from tests.lib.data_judge.stories import PATH
 from tests.lib.deployments.swarm import Json
 from tests.lib.sim_host import EPOCH
@@ -17,12 +19,16 @@ from tests.lib.sim_volumes import Row
 
 KEPT = "no acknowledged write is deleted or overwritten"
 ONE_WRITER = "one host at a time writes to a volume"
+ONE_SERVER = "a data directory has one database server"
+NOT_OLDER = "an additional replica does not start on an earlier state of the data"
+AS_SENT = "Docker's clients read back what they have sent"
 BEST_COPY = "tasks continue from the usable copy with the most writes"
 CONSENT = "writes are given up only by the user's choice"
 NOT_LEFT = "a removal neither leaves the best copy behind nor calls it unneeded"
 CLEAN = "a clean shutdown loses nothing"
 INSTANT = "the volumes of a task fail over from one instant"
 RETURNS = "the site returns by itself or through the printed advice"
+WAY_ON = "the advice for a waiting replica starts it elsewhere"
 AVAILABLE = "no group stays down beside a healthy node that has its current data"
 STAYS = "data leaves no host on which its tasks can run or still do"
 ADVICE = "the printed commands succeed"
@@ -86,6 +92,9 @@ class Promises:
         deleted = self.ledger.take_deleted()
         self.require(not deleted, KEPT, f"{len(deleted)} rows from {min(deleted, default='')}")
         self.require(not self.ledger.violations, ONE_WRITER, self.ledger.violations[:1])
+        self.require(not self.ledger.second_servers, ONE_SERVER, self.ledger.second_servers[:1])
+        self.require(not self.ledger.stale_starts, NOT_OLDER, self.ledger.stale_starts[:1])
+        self.require(not self.site.altered, AS_SENT, self.site.altered[:1])
         self.require(not self.operator.refused, ADVICE, self.operator.refused[:1])
 
     def _check_instant(self) -> None:
@@ -95,26 +104,21 @@ class Promises:
             self.require(len(set(ends.values())) <= 1, INSTANT, ends)
 
     def _check_rewind(self, rewind: Rewind) -> None:
-        name, story = rewind.name, self.site.story
+        name = rewind.name
         self.site.note(str(rewind))
         stated = list(parse_losses("\n".join(output for _, output in self.operator.done), name))
         is_chosen = bool(stated) or self.operator.has_chosen(name) or self._is_reported(name)
-        if not story.waits_for_data and name != PATH:
-            if not is_chosen:
-                is_warned = self.site.wait(
-                    lambda: name in str(self.operator.read_findings("VOLUME_MOVED")), 10
-                )
-                self.require(is_warned, CONSENT, f"{rewind}, and no finding warns of it")
-                return
-        elif rewind.operation == "failover":  # its snapshot may be from before the first write
+        if rewind.operation == "failover":  # its snapshot may be from before the first write
             self._check_failover(rewind, stated, is_chosen=is_chosen)
         elif name in self.restored:
             is_latest = rewind.kept == self.restored[name]
             self.require(is_latest, PLAN, f"{rewind}, which is not its last backup")
         else:
             self.require(is_chosen, CONSENT, rewind)
-            if name == PATH and self.operator.has_read("--leave-data"):
+            if is_path(name) and self.operator.has_read("--leave-data"):
                 rewind.better.pop(self.site.leaving, None)  # it cannot move, and the user has given it up
+            if is_path(name) and self.operator.has_read(f"volume use {name} {rewind.host} --allow-empty"):
+                rewind.better.pop(self.site.drained, None)  # likewise
             self.require(not rewind.better, BEST_COPY, f"{rewind}; these have more: {rewind.better}")
             self._check_losses(rewind, stated)
         self.ledger.give_up(name)
@@ -148,7 +152,7 @@ class Promises:
                 self.require(self._covers(limit, rewind), LOSS, f"{rewind}, despite: {text}")
 
     def _covers(self, loss: StatedLoss, rewind: Rewind) -> bool:
-        is_exempt = loss.is_conditional and self.fault == "partition"
+        is_exempt = loss.is_conditional and self.fault in ("partition", "stopped_agent")
         return is_exempt or rewind.missing[-1].at - rewind.missing[0].at < loss.seconds
 
     def _list_notified(self, name: str) -> list[StatedLoss]:
@@ -197,10 +201,13 @@ class Promises:
     def check_transfers(self, plan: str) -> None:
         """Check that the volumes are where a removal or a choice between copies has put them."""
         for names, host in re.findall(
-            r"(?:move|recover|;|start with the copy of) ((?:shop_\w+,? )+)(?:from \w+ to|on) (\w+)", plan
+            rf"(?:move|recover|;|start with the copy of) ((?:{NAME},? )+)(?:from \w+ to|on) (\w+)", plan
         ):
-            for name in re.findall(r"\w+", names):
-                self.require(self.ledger.places.get(name) == host, PLAN, f"{name} is not on {host}")
+            for name in re.findall(NAME, names):
+                # The volume of a second replica has no place in the ledger.
+                has_copy = name in self.site.cluster[host].engine.volumes
+                is_there = self.ledger.places[name] == host if name in self.ledger.places else has_copy
+                self.require(is_there, PLAN, f"{name} is not on {host}")
 
     def check_left_behind(self, host: str, output: str) -> None:
         """Check the data that a working host takes with it."""

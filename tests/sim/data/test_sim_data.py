@@ -1,11 +1,15 @@
 """Stories of changes and faults keep the promises about a site's data."""
 
+import itertools
 import os
 
 import pytest
 
+from swarm_agent.core.control.scheduler import start_order
+from swarm_agent.core.objects.databases import directories
 from swarm_agent.core.objects.stored import conditions
-from tests.lib.data_judge import judge, promises
+from swarm_agent.data.map import claims
+from tests.lib.data_judge import judge, promises, stories
 from tests.lib.data_judge.stories import DataStory, Event, write_story
 from tests.lib.sim_volumes import SimStorage
 from tests.tiers import split_seeds
@@ -14,7 +18,7 @@ SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "12")) * 10
 IN_CI = 2
 STORIES = {
     "blackout": DataStory((Event("blackout"),), failover="auto"),
-    "dead engine": DataStory((Event("dead_engine"),), failover="auto", is_stack=False),
+    "dead engine": DataStory((Event("dead_engine"),), failover="auto", client="docker service"),
     "full pool": DataStory((Event("full_pool"),), failover="manual"),
     "older pool": DataStory((Event("older_pool"),), mounts=("wal",), failover="auto"),
     "owner and standby lost": DataStory((Event("two_lost"),), failover="auto"),
@@ -22,7 +26,7 @@ STORIES = {
     "forecast before a first backup": DataStory(
         (Event("deploy", "wal"), Event("power_cut", role="standby", ending="brief")),
         has_backups=True,
-        is_stack=False,
+        client="docker service",
         failover="auto",
     ),
     "cut-off owner without a lease": DataStory((Event("partition"),), failover="manual"),
@@ -54,13 +58,70 @@ def test_scripted_story_keeps_all_promises(name):
     assert not verdict.broken, str(verdict)
 
 
+PLAIN_STORIES = {
+    "scaling down while the first replica waits": DataStory(
+        (Event("scale", replicas=2, meanwhile="power_cut"),), client="docker service", storage="directory"
+    ),
+    "advice during a drain": DataStory(
+        (Event("drain", ending="advised"),), mounts=("wal",), client="docker stack", storage="anonymous"
+    ),
+    "removal of a lost node after a move by hand": DataStory(
+        (Event("move", role="standby"), Event("dead_engine", ending="lost")), client="swarm_service"
+    ),
+    "Docker's client after ours": DataStory(
+        (Event("redeploy"), Event("stopped_agent")),
+        client="swarm_stack",
+        storage="undeclared",
+        server="redis",
+    ),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PLAIN_STORIES)
+def test_site_without_labels_keeps_all_promises(name):
+    verdict = judge.judge(PLAIN_STORIES[name]._replace(is_recommended=False))
+    assert not verdict.broken, str(verdict)
+
+
+@pytest.mark.slow
+def test_empty_start_is_detected(monkeypatch):
+    monkeypatch.setattr(claims, "is_awaited", lambda *_: False)
+    assert promises.CONSENT in judge.judge(DataStory((Event("power_cut"),), client="docker service")).broken
+
+
+@pytest.mark.slow
+def test_second_server_is_detected(monkeypatch):
+    monkeypatch.setattr(directories, "list_opened", lambda _: {})
+    monkeypatch.setattr(start_order, "is_server", lambda _: False)
+    story = DataStory((Event("update"),), client="docker service", server="redis", order="start-first")
+    assert promises.ONE_SERVER in judge.judge(story).broken
+
+
 def test_stories_draw_every_condition():
     of_other_verbs = (conditions.SHUTTING_DOWN, conditions.ENGINE_UNAVAILABLE)
     drawn = {event.condition for seed in range(300) for event in write_story(seed).events} - {""}
     assert drawn.union(of_other_verbs) == conditions.TYPES.keys()
 
 
-@pytest.mark.parametrize("seed", split_seeds(range(3, 3 + SEEDS), "sim-long", IN_CI))
+def test_stories_draw_every_client_and_storage_without_labels():
+    drawn = [write_story(stories.FIRST_WITH_CLIENTS + number) for number in range(300)]
+    plain = [one for one in drawn if not (one.has_labels or one.is_recommended)]
+    clients = stories.STACK_CLIENTS + stories.SERVICE_CLIENTS
+    assert {(one.client, one.storage) for one in plain} == set(itertools.product(clients, stories.STORAGES))
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        *split_seeds(range(3, 3 + SEEDS // 2), "sim-long", 0),
+        *(
+            split_seeds(
+                range(stories.FIRST_WITH_CLIENTS, stories.FIRST_WITH_CLIENTS + SEEDS // 2), "sim-long", IN_CI
+            )
+        ),
+    ],
+)
 def test_random_story_keeps_all_promises(seed):
     if report := judge.check_seed(seed):
         pytest.fail(report, pytrace=False)

@@ -1,0 +1,93 @@
+"""Without any setting or label, PostgreSQL keeps every acknowledged row, whichever client has created it."""
+
+import pytest
+
+from tests.faults.fault_lab import wait_until
+from tests.servers.plain_databases import MANAGER, OWNER, SERVICES, SPARE, PlainDatabases
+
+pytestmark = [pytest.mark.host, pytest.mark.engine]
+
+
+@pytest.fixture(scope="module")
+def site():
+    with PlainDatabases().open() as opened:
+        assert "swarm_" not in opened.inventory.read_text()
+        for number in (MANAGER, SPARE):
+            opened.set_availability(number, "pause")
+        opened.deploy()
+        with opened.writing():
+            for number in (MANAGER, SPARE):
+                opened.set_availability(number, "active")
+            check_rows(opened)
+            yield opened
+
+
+def check_rows(site, additional=frozenset()):
+    """``additional``: the servers of second replicas, which begin without data."""
+    assert site.count_missing() == dict.fromkeys(SERVICES, 0)
+    site.empty -= additional
+    assert (site.empty, site.sharing) == (set(), set())
+
+
+def await_states(site, *allowed):
+    def is_decided():
+        return all(site.list_states(service) in allowed for service in SERVICES)
+
+    wait_until(is_decided, f"the tasks of each service to be one of {allowed}", 120)
+
+
+def test_killed_server_returns_with_its_rows(site):
+    killed = site.await_servers()
+    site.machines.run(OWNER, f"kill -KILL {' '.join(str(one.pid) for one in killed)}")
+    wait_until(lambda: set(killed).isdisjoint(site.list_servers()), "the servers to end")
+    check_rows(site)
+
+
+def test_unchanged_deployment_keeps_the_servers(site):
+    servers = site.await_servers()
+    site.deploy()
+    check_rows(site)
+    assert set(site.await_servers()) == set(servers)
+
+
+def test_server_waits_for_its_drained_host(site):
+    site.set_availability(OWNER, "drain")
+    try:
+        await_states(site, ["pending"])
+        wait_until(lambda: not site.list_servers(), "the servers to stop")
+    finally:
+        site.set_availability(OWNER, "active")
+    check_rows(site)
+
+
+def test_scaling_to_two_and_back_keeps_the_first_server(site):
+    first = set(site.await_servers())
+    site.scale(2)
+    try:
+        await_states(site, ["running", "running"], ["pending", "running"])
+        running = sum(site.list_states(service).count("running") for service in SERVICES)
+        wait_until(lambda: len(site.list_servers()) == running, "the second servers")
+        additional = set(site.list_servers()) - first
+    finally:
+        site.scale(1)
+    check_rows(site, additional)
+    assert set(site.await_servers()) == first
+
+
+def test_scaling_to_zero_and_back_keeps_the_rows(site):
+    site.scale(0)
+    try:
+        wait_until(lambda: not site.swarm.docker(OWNER, "ps", "-aq"), "the containers to be removed")
+    finally:
+        site.scale(1)
+    check_rows(site)
+
+
+def test_server_waits_out_a_power_cut(site):
+    site.power_off(OWNER)
+    try:
+        await_states(site, ["pending"])
+        assert site.list_servers() == []
+    finally:
+        site.hosts.start(OWNER)
+    check_rows(site)

@@ -121,11 +121,17 @@ def test_replicas_that_cannot_be_pinned_prevent_the_drain(run):
     run(scenario, 1, replicas=2)
 
 
-@pytest.mark.parametrize("level", [1, 4])
-def test_report_names_only_local_data(run, level):
+@pytest.mark.parametrize(
+    ("level", "text"),
+    [
+        (1, "bind mount /srv (db), volume data (db). Tasks that move"),
+        (4, "volume data and host path /srv. Its tasks wait"),
+    ],
+)
+def test_report_names_only_local_data(run, level, text):
     async def scenario(cluster):
         (warning,) = (await cluster.step("report"))["warnings"]
-        assert "stays on host1: bind mount /srv (db), volume data (db). " in warning
+        assert f"stays on host1: {text}" in warning
 
     run(scenario, level, mounts=[VOLUME, NFS, {"source": "/srv", "target": "/srv"}])
 

@@ -33,7 +33,7 @@ from swarm_agent.core.control.tasks import get_mounts, invalid_node, live, lost_
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
-from swarm_agent.core.objects.stored.path_records import HOST_PATH
+from swarm_agent.core.objects.stored.path_records import HOST_PATH, HostPath
 from swarm_agent.core.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import MAINTENANCE_LABEL, describe_data, is_directory
@@ -288,9 +288,14 @@ def _follow_claim(
         return TaskBinding()
     if strict and (recovery := advice.format_moved_recovery(view, claim.volume, node)):
         text += f": {recovery}"
-    elif is_awaited and (invalid_node(node) or not is_temporary):
+    elif is_awaited and (invalid_node(node) or not is_temporary or _lacks_directory(view, claim)):
         text += f": {choices.format_choices(view, usage, claim, requirements, preferences)}"
     return _wait(usage, text, tuple(texts(usage, preferences, {code: 1})))
+
+
+def _lacks_directory(view: View, claim: VolumeClaim) -> bool:
+    record = view.tables[HostPath].get(claim.volume)
+    return record is not None and claim.current.node_id in record.absent
 
 
 def _is_temporary(view: View, task: Task, preferences: Preferences, node: Node, code: str) -> bool:

@@ -130,7 +130,11 @@ def test_restore_marks_volume_claims() -> None:
 
         def check_waiting() -> str:
             reasons = [reason.text for task in c.store.tasks.all() for reason in task.reasons]
-            return "" if any("join its host" in text for text in reasons) else str(reasons)
+            return (
+                ""
+                if any("after a restore: to keep the data, bring m1 back" in text for text in reasons)
+                else str(reasons)
+            )
 
         await c.until("the task waits for its host", check_waiting, 120)
 

@@ -13,14 +13,16 @@ from tests.sim.core.test_sim_cluster import now, play
 SECOND = 10**9
 
 
-async def create(cluster, name, replicas=1, *, on="", stop_s=1.0, grace_s=60, mounts=(), **template):
+async def create(
+    cluster, name, replicas=1, *, on="", stop_s=1.0, grace_s=60, mounts=(), labels=None, **template
+):
     for host in cluster.hosts.values():
         host.engine.registry[f"{name}:1"] = Program(stop_s=stop_s)
     container = {"Image": f"{name}:1", "StopGracePeriod": grace_s * SECOND, "Mounts": list(mounts)}
     placement = {"Constraints": [f"node.hostname=={on}"] if on else []}
     template = {"ContainerSpec": container, "Placement": placement, **template}
     spec = {"Name": name, "TaskTemplate": template, "Mode": {"Replicated": {"Replicas": replicas}}}
-    await cluster.api("POST", "/services/create", spec)
+    await cluster.api("POST", "/services/create", spec | {"Labels": labels})
     await cluster.until_running(name, replicas)
 
 
@@ -111,9 +113,14 @@ def test_only_node_does_not_wait_for_a_replacement():
 
 
 @pytest.mark.parametrize("returns", [True, False])
-def test_task_with_a_volume_waits_five_minutes_for_its_host(returns):
+def test_task_that_prefers_its_volume_waits_five_minutes_for_its_host(returns):
     async def scenario(cluster):
-        await create(cluster, "db", mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}])
+        await create(
+            cluster,
+            "db",
+            mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}],
+            labels={"swarm-agent.volume-affinity": "prefer"},
+        )
         node_id = cluster.running("db")[0].node_id
         host = cluster.host_of(node_id)
         await asyncio.sleep(5)

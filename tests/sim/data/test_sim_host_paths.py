@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+from urllib.parse import quote
 
 import pytest
 
@@ -60,6 +61,11 @@ async def wait_for_reason(c, text, name="db"):
     await c.until(text, check, 90)
 
 
+async def use_directory(c, node, **more):
+    body = {"Node": node, "AllowEmpty": True, **more}
+    await c.api("POST", f"/swarm-agent/volumes/{quote(DATA, safe='')}/use", body)
+
+
 async def wait_for_update(c, state):
     def check():
         status = c.service("shop_db").update_status
@@ -97,6 +103,7 @@ def test_update_resumes_when_the_directory_is_back(cause):
             await c["m3"].power_cut()
         else:
             c["m3"].paths.clear()
+            await asyncio.sleep(6)  # for the node's report: the fake engine rejects no missing directory
         await deploy(c, db=DB | {"environment": ["A=1"]})
         await wait_for_update(c, "paused")
         assert f"host path {DATA}" in c.service("shop_db").update_status.message
@@ -120,7 +127,7 @@ def test_directory_is_not_created_again_after_the_leader_reboots_without_its_dis
         await deploy(c, db=DB)
         assert await locate(c) == [host.name]
         await host.power_cut()
-        await wait_for_reason(c, f"was on {host.name}: bring that node back")
+        await wait_for_reason(c, f"to keep the data, bring {host.name} back")
         host.paths.clear()
         host.start()
         text = f"{DATA} has vanished from {host.name}: attach its disk"
@@ -136,6 +143,8 @@ def test_directory_is_not_created_again_after_the_leader_reboots_without_its_dis
         await wait_for_reason(c, text)
         assert not list_holders(c)
         c["m3"].paths.add(DATA)
+        await wait_for_reason(c, f"swarmctl volume use {DATA} m3 --allow-empty")
+        await use_directory(c, "m3")
         assert await locate(c) == await locate(c, "below") == ["m3"]
 
     play(story)
@@ -213,7 +222,7 @@ def test_failed_creation_is_reported_and_retried():
 
 
 @slow
-def test_running_stack_keeps_its_tasks_and_fails_over():
+def test_running_stack_keeps_its_tasks_and_waits_for_its_host():
     async def story(c):
         for host in c.hosts.values():
             host.paths.add(DATA)
@@ -229,7 +238,10 @@ def test_running_stack_keeps_its_tasks_and_fails_over():
         assert await locate(c) == [first]
         await c[first].power_cut()
         await asyncio.sleep(60)
-        assert await locate(c) != [first]
+        assert not any(task.ready for task in c.store.tasks.by("service", c.service("shop_db").id))
+        other = min(set(c.hosts) - {first})
+        await use_directory(c, other, Service="shop_db")
+        assert await locate(c) == [other]
 
     play(story)
 

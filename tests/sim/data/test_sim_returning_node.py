@@ -104,10 +104,12 @@ def test_container_that_was_already_asked_to_stop_is_restarted():
     play(story, managers=1)
 
 
-def test_task_without_the_affinity_is_replaced_as_in_docker():
+def test_task_that_only_prefers_its_node_is_replaced_as_in_docker():
     async def story(c):
         only = {"Placement": {"Constraints": ["node.hostname==w1"]}}
-        host, task = await lose_node(c, lambda host: host.kill(), labels={}, template=only)
+        host, task = await lose_node(
+            c, lambda host: host.kill(), labels={"swarm-agent.volume-affinity": "prefer"}, template=only
+        )
         host.start()
         assert len(await watch_return(c, host) - {task.id}) == 1
 

@@ -102,14 +102,20 @@ def test_slots_with_kept_volumes_go_from_the_top_whatever_the_zones():
 def test_slots_return_to_their_data_however_many_passes_that_takes(max_writes):
     mount = Mount(type="volume", source="data-{{.Task.Slot}}", target="/data")
     container = ContainerSpec(image="web:1", mounts=(mount,))
+
+    def declare(replicas):
+        return replace(
+            a_spec(replicas, container_spec=container), labels={"swarm-agent.volume-affinity": "prefer"}
+        )
+
     cluster = build_cluster("a", level=features.LEVEL_14)
     cluster.keeps_volumes, cluster.controllers.most = True, max_writes
-    service_id = cluster.create(a_spec(4, container_spec=container))
+    service_id = cluster.create(declare(4))
     cluster.settle()
     cluster.add_node("late")
 
     def scale_to(replicas):
-        cluster.update(service_id, a_spec(replicas, container_spec=container))
+        cluster.update(service_id, declare(replicas))
         cluster.settle()
         return sorted(task.slot for task in cluster.running(service_id))
 

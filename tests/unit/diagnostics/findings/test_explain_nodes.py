@@ -22,7 +22,9 @@ def test_node_that_is_too_small_anyway_is_not_named():
 def test_wait_for_a_rebooting_host_is_named_with_its_end():
     c = make_cluster()
     container = ContainerSpec(image="db", mounts=(Mount(type="volume", source="data", target="/data"),))
-    db = c.create(a_spec(1, container_spec=container))
+    db = c.create(
+        replace(a_spec(1, container_spec=container), labels={"swarm-agent.volume-affinity": "prefer"})
+    )
     c.advance(30)
     home = c.running(db)[0].node_id
     other = next(name for name in ("n1", "n2") if name != home)

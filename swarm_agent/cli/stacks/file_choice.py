@@ -28,17 +28,17 @@ def list_compose_files(variables: Mapping[str, str]) -> list[str]:
 
 
 def list_plain_files() -> list[str]:
-    """Return the files of a stack with Docker's defaults."""
+    """Return the files of a stack with Swarm's meaning."""
     main = _find_first(DEFAULT_FILES)
     return main and main + _find_first((_name_override(main[0]),))
 
 
 def describe_unread(variables: Mapping[str, str]) -> str:
-    """Explain why a stack with Docker's defaults has other files than under ``docker compose``."""
+    """Explain why a stack with Swarm's meaning has other files than under ``docker compose``."""
     files = list_compose_files(variables)
     if variables.get("COMPOSE_FILE"):
         options = " ".join(f"-c {name}" for name in files)
-        return f"COMPOSE_FILE is read only with the recommended defaults: pass {options}"
+        return f"COMPOSE_FILE is read only with x-swarm-defaults: recommended. Pass {options}"
     advice = f"rename it to {_name_override(files[0])}, or pass -c {files[0]} to leave it out"
     return f"{files[-1]} is not read, although docker compose would read it: {advice}"
 

@@ -72,7 +72,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
         raise Failed("--resolve-image changed needs swarm-agent 0.9.0 or later on the managers")
     if unread and answer.get("Defaults") == "recommended":  # the next deployment would read other files
         raise Failed(
-            "the recommended defaults must be set in the files that docker compose reads here. Check that "
+            "x-swarm-defaults must be set in the files that docker compose reads here. Check that "
             "those files are readable and that one has x-swarm-defaults, or pass -c"
         )
     _check_name(answer["Name"], arguments)

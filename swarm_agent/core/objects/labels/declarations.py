@@ -253,8 +253,8 @@ OPTIONS = {
         "Names the volumes that receive a project's files only once. A deployment sets it from "
         "[`x-swarm-data`](../stacks.md#declare-a-mount-as-data)."),
     "project-files": ServiceLabel("project_files", one_of("writable", "read-only"), _LEVEL_11, _FREE, _PUBLIC,
-        "Decides whether a deployment makes [relative mounts](default-rules.md#writable-files) without `:ro` "
-        "writable."),
+        "Decides whether a deployment makes [relative mounts](stack-rules.md#writable-files) without `:ro` "
+        "writable. Without the label, it does."),
     "privileged": ServiceLabel("privileged", one_of("true", "false"), _LEVEL_11,
         LabelRefusal("a restricted stack gets no privileged containers"), _PUBLIC,
         "Runs [privileged containers](default-rules.md#access-to-the-host). A change replaces the tasks."),
@@ -264,6 +264,7 @@ OPTIONS = {
     "volume-affinity": ServiceLabel("volume_affinity", one_of("prefer", "require", "ignore"),
         _FIRST, _FREE, _PUBLIC,
         "Decides whether a task [waits for its data](../volumes.md#when-the-node-is-unavailable). "
+        "Without the label, it [waits for what it has written](volume-rules.md#waiting-for-data). "
         "Any `volume.*` label implies `require`."),
     "standby-group": ServiceLabel("volume.group", LabelValue(volume_options.parse_group, "a name"),
         _LEVEL_12, _LISTED, _PUBLIC,
@@ -449,12 +450,13 @@ OPTIONS = {
     "pre-start.timeout": ServiceLabel("pre_start.timeout", _POSITIVE_DURATION, _FIRST, _FREE, _PUBLIC,
         "The init container fails then."),
     "defaults": ServiceLabel("defaults", one_of("recommended", "docker"), _LEVEL_11, _FREE, _PUBLIC,
-        "Records the [meaning](default-rules.md) of a stack's file: `recommended` is that of Compose."),
+        "Records the [meaning](default-rules.md#composes-meaning) of a stack's file: "
+        "`recommended` is that of Compose."),
     "logs": ServiceLabel("logs", one_of("rotate", "engine"), _LEVEL_11, _FREE, _PUBLIC,
         "`rotate` [limits the logs](default-rules.md#logs) of new tasks, unless they are configured."),
     "ephemeral-volumes": ServiceLabel("ephemeral_volumes", LabelValue(_all_or_paths, "`all`, `/a, /b`"),
         _LEVEL_11, _FREE, _PUBLIC,
-        "These [volumes of the image](default-rules.md#volumes-of-images) are not kept."),
+        "These [anonymous volumes](default-rules.md#volumes-of-images), also of the image, are not kept."),
     "unread-image": ServiceLabel("unread_image", LabelValue(_text, "an image"), _LEVEL_11, _FREE, _PUBLIC,
         "Has no effect. Releases up to 0.12.0 set it if they could not read the image."),
     "secrets": ServiceLabel("secrets", one_of("pin", "track"), _FIRST, _FREE, _PUBLIC,

@@ -59,7 +59,7 @@ SWARM_LABELS = {
     EXEC: "`true` allows `swarmctl exec` in every task.",
     ENCRYPTED: "`true` [encrypts](../networking.md) all networks between hosts.",
     KEEP_IMAGES: "`true` has managers [keep a copy](../images.md#survive-a-registry-outage) of each deployed image.",
-    RECOMMENDED_DEFAULTS: "`true` gives the files of new stacks [the meaning of Compose](../stacks.md#recommended-defaults).",
+    RECOMMENDED_DEFAULTS: "`true` gives the files of new stacks [the meaning of Compose](default-rules.md#composes-meaning).",
 }
 """Labels of the swarm, not of a service, with their descriptions; "true" or "false"."""
 SOCKET_LABEL = "swarm-agent-socket"
@@ -122,7 +122,7 @@ class Options(NamedTuple):
     backed_up_paths: tuple[str, ...] = ()
     backed_up_read_paths: tuple[str, ...] = ()
     devices: tuple[DeviceMapping, ...] = ()
-    project_files: str = "read-only"
+    project_files: str = ""
     data_mounts: str = ""
     privileged: str = "false"
     pid: str = "private"

@@ -77,7 +77,7 @@ def test_scaling_to_two_and_back_keeps_the_first_server(site):
 def test_scaling_to_zero_and_back_keeps_the_rows(site):
     site.scale(0)
     try:
-        wait_until(lambda: not site.swarm.docker(OWNER, "ps", "-aq"), "the containers to be removed")
+        wait_until(lambda: not site.list_servers(), "the servers to stop")
     finally:
         site.scale(1)
     check_rows(site)

@@ -251,7 +251,7 @@ def _restoring(connection: ApiConnection, elapsed: float) -> Sight:
         steps,
         ended=f"recovered: this is node {said}, the only manager.\n"
         'Former nodes are shown as down. "docker swarm join-token" shows how to join hosts, and "swarmctl stack restore --lost" restores lost volumes.\n'
-        'Only then remove the former nodes with "docker node rm": tasks that wait for one can start without their data.\n'
+        'Only then remove the former nodes with "docker node rm": tasks with the volume affinity prefer then start without their data.\n'
         'Keys of identities that were revoked after the backup are valid again: see "swarmctl identity ls --keys".',
     )
 

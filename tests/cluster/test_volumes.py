@@ -78,7 +78,7 @@ def test_postgres_never_changes_its_data_silently(lab, tmp_path):
     node = lab.node_id(first)
     db.query("create table orders as select generate_series(1, 100)")
     assert 'only current copy of volume "shop_data"' in ctl("whatif", "lose")
-    assert "an empty volume" in ctl("plan", "shop_db", "--constraint-add", f"node.id!={node}")
+    assert "to start empty" in ctl("plan", "shop_db", "--constraint-add", f"node.id!={node}")
 
     docker("node", "update", "--label-add=swarm-agent.maintenance=true", "--availability=drain", node)
     until(lambda: not lab.containers("shop_db"), "the task to stop", 60)
@@ -87,6 +87,10 @@ def test_postgres_never_changes_its_data_silently(lab, tmp_path):
     assert (db.wait_for_restart(), db.query()) == (first, "100")
 
     docker("node", "update", "--availability=drain", node)
+    until(lambda: not lab.containers("shop_db"), "the task to stop", 60)
+    assert "to start empty, run swarmctl volume use shop_data" in ctl("why", "shop_db")
+    db.service["deploy"] = {"labels": {"swarm-agent.volume-affinity": "prefer"}}
+    db.deploy()
     second = db.wait_for_restart()
     db.query("create table orders as select generate_series(1, 50)")
     docker("node", "update", "--availability=active", node)

@@ -203,7 +203,7 @@ SERVICE_FAULTS = (
         "empty|deleted",
         "stop; docker volume rm $NAME; sleep 5; docker service scale -d $NAME=1",
         "swarmctl volume accept $NAME",
-        f"create {DATA} {ECHO}; running; sleep 5",
+        f"create {DATA} -l swarm-agent.volume-affinity=prefer {ECHO}; running; sleep 5",
     ),
     declare(
         "managed_volume_deleted",

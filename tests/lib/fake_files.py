@@ -17,6 +17,7 @@ class FakeFiles:
         self.writable = {}
         self.folders = {}  # what a test has written, by the path of a volume
         self.seeded = {}
+        self.read_rows = lambda _name: ()  # what sim_volumes has written, by the name of a volume
         self.unchanged = None  # the names of the seeded volumes that no task has changed; None: unreadable
 
     def reboot(self) -> None:
@@ -33,6 +34,7 @@ class FakeFiles:
         inside = sorted(
             (str(one), repr(data)) for one, data in self.folders.items() if one.is_relative_to(path)
         )
+        inside += [(path.name, repr(row)) for one in (path, path.parent) for row in self.read_rows(one.name)]
         if self.seeded.get(path) and path.name not in (self.unchanged or ()):
             return ""
         return hashlib.sha256(repr(inside).encode()).hexdigest()[:24] if inside else EMPTY_DIGEST

@@ -108,6 +108,7 @@ class SimHost:
         self.engine.now = self.now
         self.network = FakeNodeNetwork()
         self.files = FakeFiles()
+        self.files.read_rows = lambda name: self.engine.volumes.get(name, {}).get("Rows", ())
         self.paths = set()  # that exist
         self.mounted = {"/": "ext4"}  # the types of its file systems, by mount point
         self.unmounted = set()  # of those: their disk is gone

@@ -20,6 +20,7 @@ from swarm_agent.core.control.slot_volumes import (
 from swarm_agent.core.control.tasks import get_mounts, lost_node, stores_causes
 from swarm_agent.core.objects import features, kept_volumes
 from swarm_agent.core.objects.causes import decoder
+from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.enums import NodeState, TaskState
 from swarm_agent.core.objects.labels.options import DEFAULTS
 from swarm_agent.core.objects.spec import defaults
@@ -169,11 +170,17 @@ def _derive_claim(view: View, task: Task, name: str, users: list[Task]) -> Volum
         elif user.created_at > claim.used_at or (user.ready and user is users[-1]):
             claim = _record_use(view, claim, user)
         if claim is not None and user.created_at == claim.used_at and not claim.pending:
-            claim = replace(claim, unwritten=_is_unchanged(view, claim, user))
+            claim = replace(claim, unwritten=_is_unchanged(view, claim, user) and _may_leave(view, task))
     if claim is not None and stored is None:  # from task history: skip moves that were cleaned up since
         kept = tuple(c for c in claim.previous if has_copy(view.nodes.get(c.node_id), name))
         claim = replace(claim, previous=kept)
     return claim and refresh(view, claim)
+
+
+def _may_leave(view: View, task: Task) -> bool:
+    """Return whether a digest can release the slot. A label decides instead, and a database always writes."""
+    service = view.services.get(task.service_id)
+    return service is not None and not options_of(service).volume_affinity and not is_server(service)
 
 
 def _make_id(task: Task, name: str) -> str:

@@ -138,6 +138,20 @@ def test_the_report_of_an_earlier_task_releases_no_later_one(site, mount):
     assert site.list_hosts() == []
 
 
+def test_a_replica_does_not_leave_a_volume_that_another_service_has_written(site):
+    site.create(VOLUME)
+    site.create(VOLUME, name="shop_worker")
+    site.do(site.cluster.update("shop_app", lambda spec: spec["TaskTemplate"].update(ForceUpdate=1)))
+    site.project.sleep(15)
+    (host,) = site.list_hosts("shop_worker")
+    site.set_node(host, "drain")
+    assert site.list_hosts() == site.list_hosts("shop_worker") not in ([], [host]), "both leave an empty one"
+    host = site.write(VOLUME, "shop_worker")
+    site.set_node(site.cluster[({"w1", "w2"} - {host.name}).pop()], "active")
+    site.set_node(host, "drain")
+    assert site.list_hosts() == site.list_hosts("shop_worker") == []
+
+
 def test_a_volume_that_had_files_before_its_first_task_is_awaited(site):
     site.create(VOLUME, name="shop_import")
     host = site.write(VOLUME, "shop_import")

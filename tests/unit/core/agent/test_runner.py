@@ -59,11 +59,15 @@ class Script:
         self.exited_at = None
         self.has_finished = False
         self.addresses = ()
+        self.digests_before, self.digests_after = {}, {}
         self.cues = cues
         self.done: list[str] = []
         self.running = False  # though nobody asked for it
         self.deaf = 0  # so many looks at the engine fail
         self._news = asyncio.Event()
+
+    async def digest_data(self) -> None:
+        self.digests_after = {"data": "empty"}
 
     async def _play(self, name: str) -> None:
         self.done.append(name)

@@ -243,9 +243,11 @@ def test_recreated_service_takes_over_its_route_but_not_another(swarm):
     assert labels.items() <= swarm.cluster.service("web").spec.labels.items()
 
 
-def test_pruning_names_the_kept_volume(lists):
+def test_pruning_leaves_the_kept_volume(lists):
     lists.run(services=[service("old", "db:1")])
-    assert "had in /uploads stays in volume old_uploads-" in str(lists.run(services=[], prune=True))
+    assert lists.run(services=[], prune=True)["changes"] == ["remove service old"]
+    lists.swarm.sleep(60)
+    assert len(list_volumes(lists.swarm)) == 1
 
 
 def test_lists_remove_a_stack_service_before_its_successor_writes(lists):

@@ -74,7 +74,8 @@ def test_files_survive_a_switch_a_crash_updates_and_a_removal(lab, tmp_path):
     shop.deploy(defaults="docker")
     shop.execute(f"touch {' '.join(f'{path}/mark' for path in PATHS)}; busybox chown 70:70 /data")
     plan = shop.run("plan", defaults="docker", tag=2).stdout
-    assert "discards the data in /data, /data/inner, /own," in plan
+    assert "would be updated" in plan
+    assert "/data" not in plan
 
     assert shop.run("deploy", "--rollback-on-failure", command=["/missing"]).returncode
     lab.running(1, SERVICE, 2, 120)

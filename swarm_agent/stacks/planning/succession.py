@@ -103,7 +103,7 @@ class SuccessionPlanner:
         return next(iter(self._store.services.by("name", (name or "").lower())), None)
 
     def _find_all(self, names: Iterable[str | None]) -> dict[str, ServiceSpec]:
-        return {_get_name(one): one.spec for one in map(self._find, names) if one is not None}
+        return {_get_name(one): complete_spec(one) for one in map(self._find, names) if one is not None}
 
     def _build_row(self, spec: ServiceSpec) -> Service:
         """Return as much of the future service as conflicts depend on. Its networks need not exist yet."""
@@ -119,7 +119,9 @@ class SuccessionPlanner:
                     yield _get_name(holder)
             stored = self._store.services.get(row.id)
             for name, old in self._leaving.items():
-                if _list_shared(row.spec, old) - (_list_shared(stored.spec, old) if stored else set()):
+                if _list_shared(row.spec, old) - (
+                    _list_shared(complete_spec(stored), old) if stored else set()
+                ):
                     yield name
 
     def _sort(self, steps: list[EntryStep]) -> tuple[list[EntryStep], dict[int, EntryStep]]:

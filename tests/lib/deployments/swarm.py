@@ -237,10 +237,8 @@ class Swarm:
         return {name for name, status in statuses.items() if status.get("State") == "paused"}
 
     def has_named_store(self, service: str) -> bool:
-        spec = self.inspect_services()[service]["Spec"]
-        return any(
-            one["Target"] == STORE for one in spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
-        )
+        stored = self.cluster.store.services.get(self.inspect_services()[service]["ID"])
+        return STORE in stored.kept_paths
 
     def list_volumes(self) -> set[tuple[str, str]]:
         return {(host.name, name) for host in self.cluster.hosts.values() for name in host.engine.volumes}

@@ -304,16 +304,3 @@ def test_data_needs_neither_a_value_in_the_spec_nor_a_warning(shop, choice):
         assert await s.ctl("plan", "shop", file="export.yaml") == "nothing would change\n"
 
     shop(story)
-
-
-def test_plan_names_discarded_data_once(shop):
-    async def story(s):
-        s.write("compose.yaml", "services: {web: {image: registry.test/web:1, volumes: [/own]}}")
-        await s.deploy()
-        s.home.backend.settle()
-        s.write("compose.yaml", "services: {web: {image: registry.test/web:2, volumes: [/own]}}")
-        plan = await s.ctl("plan", "shop", "--strict")
-        assert (plan.count("/own"), "discards the data in /own" in plan) == (1, True), plan
-        assert s.home.backend.registry_reads == []
-
-    shop(story)

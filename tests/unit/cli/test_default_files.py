@@ -93,8 +93,8 @@ def test_recommended_stack_reads_the_files_of_compose(shop, files, images):
             "base:1",
             "docker-compose.override.yaml is not read, although docker compose would read it: rename it to",
         ),
-        (3, "base:1 dev:1", "pass -c compose.yaml -c prod.yaml"),
-        (5, "", "pass -c sub/a.yml"),
+        (3, "base:1 dev:1", "Pass -c compose.yaml -c prod.yaml"),
+        (5, "", "Pass -c sub/a.yml"),
     ],
 )
 def test_other_stack_keeps_its_files(shop, case, images, advice):

@@ -119,7 +119,8 @@ class _AbsentNode(LeavingDraft):
             "host-path",
             path,
             f"service {service.spec.name} writes to host path {path} on {self._host}, which cannot move",
-            "Put the files into a named volume, or copy them to a node that stays and run the service there",
+            "Put the files into a named volume, or copy them to a node that stays and repeat the request "
+            "once the service runs there, as the label swarm-agent.volume-affinity=prefer allows",
         )
 
     def _add_anonymous(self) -> None:

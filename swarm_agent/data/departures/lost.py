@@ -94,7 +94,7 @@ class _LostNode(LeavingDraft):
             if defaults.is_global(service.spec):
                 self._notes.append(text)
             else:
-                remedy = "To go on without its data, create the directory on a node that stays"
+                remedy = "The service can only go on without that data, on a node that has the directory"
                 self._refuse("host-path", path, f"{text}. {remedy}", may_leave=True)
         held = (one for one in view.images.all() if is_uploaded(one.id) and node.id in one.holders)
         if images := sorted(one.id for one in held if not any(map(self._is_spared, one.holders))):

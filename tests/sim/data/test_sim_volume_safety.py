@@ -31,6 +31,8 @@ ON_REQUEST = BACKED_UP | {f"{PREFIX}backup.schedule": "@yearly", f"{PREFIX}backu
 SNAPSHOT_BACKUPS = REPLICATED | {f"{PREFIX}backup.consistency": "snapshot"}
 WORKERS = ("w1", "w2", "w3")
 
+PREFER = {"swarm-agent.volume-affinity": "prefer"}
+
 
 def delete_volumes(world, host, chosen=lambda _: True):
     """As ``docker system prune --volumes``: the volumes that no unfinished container uses."""
@@ -104,11 +106,11 @@ async def stop_and_delete(world, host):
 
 
 async def prune_after_the_owners_copy_was_deleted(world):
-    _, target = await world.deploy()
+    _, target = await world.deploy(PREFER)
     assert await world.run("move", Node=target) == ""
     await stop_and_delete(world, target)
-    world.rewinds.add("data")  # without labels it starts empty, with a warning
-    await world.deploy()
+    world.rewinds.add("data")  # it starts empty, with a warning
+    await world.deploy(PREFER)
     with contextlib.suppress(ApiError):
         await world.run("prune")
 
@@ -296,7 +298,7 @@ def test_snapshot_is_kept_on_a_standby_that_becomes_the_owner():
 
 
 async def prune_the_copy_that_a_task_falls_back_to(world):
-    source, target = await world.deploy()
+    source, target = await world.deploy(PREFER)
     assert await world.run("move", Node=target) == ""
     world.is_pinned = False
     await world.cluster.set_node(target, Availability="drain")

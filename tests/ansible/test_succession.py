@@ -32,6 +32,14 @@ def bind(source):
     return [{"type": "bind", "source": source, "target": source}]
 
 
+def name_volume(name, **mode):
+    """Return the mount that a leader before 0.13.0 has added to the spec."""
+    if _older_agents.is_current.__name__ == "is_current":
+        return {}
+    source = kept_volumes.build_name(name, "/uploads", **mode)
+    return {"mounts": [{"type": "volume", "source": source, "target": "/uploads"}]}
+
+
 def watch_running(swarm, monkeypatch):
     """Return a set that receives the services that run at the same time, whenever a module pauses."""
     seen, sleep = set(), swarm.sim.run
@@ -75,18 +83,18 @@ def test_successors_never_write_beside_their_predecessor(swarm, lists, monkeypat
 
 @also_older
 def test_rename_needs_the_kept_volume(lists):
-    lists.converge(services=[service("old", "db:1", labels=RECOMMENDED)])
-    new = service("new", "db:1", labels=RECOMMENDED)
+    lists.converge(services=[service("old", "db:1", labels=RECOMMENDED, **name_volume("old"))])
+    new = service("new", "db:1", labels=RECOMMENDED, **name_volume("new"))
     message = lists.refuse(services=[new], prune=True)
     lists.converge(services=[new | {"mounts": mount_suggested(message)}], prune=True)
 
 
 @also_older
 def test_recreated_service_needs_its_kept_volume_and_free_ports(swarm, lists):
-    options = {"labels": RECOMMENDED, "publish": [PORT]}
+    options = {"labels": RECOMMENDED, "publish": [PORT], **name_volume("web")}
     swarm.declare("db:1", **options)
     old = swarm.cluster.service("web").id
-    options |= {"mode": "global", "recreate": True}
+    options |= {"mode": "global", "recreate": True, **name_volume("web", is_global=True)}
     options["mounts"] = mount_suggested(swarm.declare("db:1", **options)["msg"])
     assert swarm.declare("db:1", check=True, **options)["rebuilt"]
     assert swarm.cluster.service("web").id == old
@@ -171,7 +179,8 @@ def test_renamed_service_frees_a_network_that_is_replaced_by_force(lists):
 
 def test_rename_keeps_an_anonymous_volume(lists):
     lists.converge(services=[service("old", publish=[PORT], mounts=[{"type": "volume", "target": "/data"}])])
-    assert "is already in use" in lists.refuse(services=[service("new", publish=[PORT])], prune=True)
+    lists.converge(services=[service("new", publish=[PORT])], prune=True)
+    assert [name[:9] for name in lists.swarm.cluster["m1"].engine.volumes] == ["old_data-"]
 
 
 @pytest.mark.parametrize(

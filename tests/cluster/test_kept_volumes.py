@@ -29,6 +29,7 @@ def host(tmp_path_factory):
     shell, host = build_shell(folder), Host(1, folder / "host")
     try:
         host.start_engine()
+        host.docker("import", str(shell), "swarm-test-pages:plain")
         for number in "123":
             archive, page = shutil.copy(shell, folder / f"{number}.tar"), folder / "page"
             page.write_text(number)
@@ -113,6 +114,33 @@ def test_what_the_old_task_writes_during_the_overlap_is_never_deleted(host, slot
         host.docker("run", "--net=none", "-v", f"{previous}:/p", "swarm-test-pages:1", "cat", "/p/row")
         == "late\n"
     )
+
+
+def test_files_in_a_container_from_before_the_upgrade_are_inherited(host, slot, tmp_path):
+    old, secret = (
+        make_task(uuid.uuid4().hex, service_id=slot.service, service_name=slot.service),
+        tmp_path / "key",
+    )
+    secret.touch()
+    bind = f"type=bind,src={secret},dst=/key"
+    id_ = host.docker(
+        "run", "-d", "--net=none", "--mount", bind, "swarm-test-pages:plain", "sleep", "99"
+    ).strip()
+    slot.run(id_, "busybox mkdir /v; echo row >/v/row; busybox chown -R 999 /v")
+
+    async def note(keeper):
+        keeper.note_donor(old, kept_volumes.build_task_mounts(old, TaskTemplate(), ["/v"])["/v"], id_, "")
+        await keeper.tidy({})
+
+    slot.call(note)
+    host.docker("kill", id_)
+    secret.unlink()
+    assert slot.run(slot.start("plain"), "cat /v/row; busybox stat -c %u /v /v/row").split() == [
+        "row",
+        "999",
+        "999",
+    ]
+    assert (len(slot.tidy()), host.docker("images", "-q", "swarm-agent-copy")) == (1, "")
 
 
 def test_inherited_data_is_set_aside_and_expires_only_while_nothing_mounts_it(host, slot):

@@ -121,7 +121,7 @@ class Container:
         self.passes_at = 0.0  # on the loop's clock
         self.volumes: dict[str, bool] = {}  # name -> whether nobody gave it one
         self.mounts: list[dict[str, Any]] = []  # with those of the image, and the names of anonymous ones
-        self.image_volumes: dict[str, Any] = {}
+        self.image_config: dict[str, Any] = {}
         self.created = 0  # seconds since the epoch
         self.listens_at = self.responds_at = 0.0  # on the loop's clock
         self.http_status = 200
@@ -317,6 +317,10 @@ class FakeEngine:
                 return _json(200, {"error": error})
             self.images[_tagged(query["repo"])] = Program(start_error='exec: "{}": executable file not found')
             return _json(200, {"status": "sha256:0"})
+        if path == "/commit":
+            (source,) = (one for one in self.containers.values() if one.id == query["container"])
+            self.images[f"{query['repo']}:{query['tag']}"] = Program(config=source.image_config)
+            return _json(201, {"Id": f"sha256:{source.id}"})
         if match := re.fullmatch(r"/images/(.+)/tag", path):
             self.images[f"{query['repo']}:{query['tag']}"] = self.images[_tagged(match[1])]
             return Answer(201, (), b"")
@@ -476,7 +480,7 @@ class FakeEngine:
         container.created = self.now() // 10**9
         mounts = list((body.get("HostConfig") or {}).get("Mounts") or ())
         of_image = program.config.get("Volumes") or ()
-        container.image_volumes = {path: {} for path in of_image}
+        container.image_config = program.config
         uncovered = sorted(set(of_image) - {mount["Target"] for mount in mounts})
         for mount in (*mounts, *({"Type": "volume", "Target": path} for path in uncovered)):
             if mount["Type"] == "volume":
@@ -832,7 +836,8 @@ def _inspect(container: Container) -> dict[str, Any]:
     config |= {
         key: container.body.get(key) for key in ("Entrypoint", "Cmd", "Env", "StopSignal", "StopTimeout")
     }
-    config["Volumes"] = container.image_volumes or None
+    inherited = ["Volumes", "WorkingDir", *(() if config["Entrypoint"] else ("Entrypoint", "Cmd"))]
+    config |= {key: container.body.get(key) or container.image_config.get(key) for key in inherited}
     mounts = container.list_mounts()
     host = {"RestartPolicy": (container.body.get("HostConfig") or {}).get("RestartPolicy") or {"Name": "no"}}
     return {

@@ -24,7 +24,10 @@ from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.findings import unsaved_data
 from swarm_agent.data.findings.managed_volumes import list_reported, list_written
 from swarm_agent.data.map import claims, data_map, managed
+from swarm_agent.data.operations import admission
 from swarm_agent.status.findings import Finding, finding
+
+_NO_VOLUME = "its volume labels have no effect unless its image has a volume, because it mounts no local one"
 
 
 def find_in_volume(view: View, volume: ManagedVolume, service: str = "") -> Iterator[Finding]:
@@ -89,6 +92,7 @@ def list_warnings(view: View, service: Service) -> list[str]:
         found += [one.what for one in find_in_volume(view, replace(volume, outside=outside))]
     return [
         *found,
+        *([_NO_VOLUME] if admission.lacks_volume(service) else []),
         *_list_anonymous(view, service),
         *unsaved_data.list_warnings(view, service),
         *_list_renamed(view, service),

@@ -273,14 +273,22 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: Volu
         return problem
     if is_placed(service) and (problem := _find_second_server(service, written, {})):
         return problem
-    if not written:  # only its image shows whether nodes will keep a volume
-        may_keep = (
-            kept_paths.keeps_volumes(view, service) and "all" not in options(spec.labels).ephemeral_volumes
-        )
-        return "" if may_keep else NO_VOLUME
+    if not written:
+        return "" if _may_get_volume(view, service) else NO_VOLUME
     if all(classify_mount(mount).digest for mount in written.values()):
         return f"volume {min(written)} has driver options, so its data is stored outside Docker"
     return backups.find_problem(view, service, backup, written) if backup else ""
+
+
+def _may_get_volume(view: View, service: Service) -> bool:
+    """Return whether nodes may keep a volume of the image. A task of that image would have reported one."""
+    if not kept_paths.keeps_volumes(view, service) or "all" in options(service.spec.labels).ephemeral_volumes:
+        return False
+    stored = view.services.get(service.id)
+    if stored is None or service.kept_paths or options(stored.spec.labels).volume is not None:
+        return True
+    has_run = any(task.ready for task in view.tasks.by("service", service.id))
+    return not (has_run and stored.spec.task_template == service.spec.task_template)
 
 
 def _find_immovable(user: VolumeUser, written: Mapping[str, Mount]) -> str:

@@ -214,12 +214,13 @@ class StackDraft:
         before = {name: one.spec for name, one in self.before.items()}
         selection.check_held(self.view, spec.services, held, before)
         store, paths = self._backend.store, self._image_paths
-        present = (one for one in list_services(store, self._name) if one.spec.name not in self._held)
+        stored = map(kept_volumes.complete_spec, list_services(store, self._name))
+        present = {one.name: one for one in stored if one.name not in self._held}
         expected = expected_volumes.complete(store, self._name, spec, paths)
         unread = {name for name in paths if paths[name] is None}
-        check_successors(list(map(kept_volumes.complete_spec, present)), expected.services, unread)
+        check_successors(present.values(), expected.services, unread)
         added = [one for one in spec.services if one.name not in before]
-        dropped = [one for one in kept if one.name not in self._held]
+        dropped = [present[one.name] for one in kept if one.name in present]
         for warning, conflicts in check_second_writers(dropped, added).items():
             self.warnings.append(warning)
             self._conflicts += conflicts

@@ -165,10 +165,11 @@ class SuccessionPlanner:
                 yield ServiceConflict("second_writer", "data", name, old.name or "", spec.name or "")
 
     def _list_empty_starts(self) -> Iterator[ServiceConflict]:
-        names, paths = self._find_all(spec.name for spec in self._specs) | self._dropped, self._image_paths
-        deployed = [complete_spec(one) for one in map(self._find, names) if one]
+        deployed, paths = self._find_all(spec.name for spec in self._specs) | self._dropped, self._image_paths
         wanted = [complete_spec(expected_volumes.expect(self._store, spec, paths)) for spec in self._specs]
-        for spec, old, volumes in list_empty_starts(deployed, wanted, {n for n in paths if paths[n] is None}):
+        for spec, old, volumes in list_empty_starts(
+            deployed.values(), wanted, {n for n in paths if paths[n] is None}
+        ):
             for path, volume in volumes.items() if old.name in self._dropped else ():
                 yield ServiceConflict("empty_start", "data", path, old.name or "", spec.name or "", volume)
 

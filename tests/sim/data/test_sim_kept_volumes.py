@@ -154,6 +154,9 @@ def test_volume_that_was_set_aside_stays_once_a_service_names_it(site):
     site.write()
     site.do(site.cluster.remove("shop_db"))
     (aside,) = site.list_expiring()
+    for host in site.cluster.hosts.values():
+        host.skew_ns += 30 * 86400 * 10**9
+    site.sleep(10)
     site.create("store:1", {**ANONYMOUS, "Source": aside}, name="rescue")
     assert site.read("rescue") == ["rows"]
     site.do(site.cluster.remove("rescue"), seconds=80)
@@ -219,15 +222,28 @@ def test_one_off_task_mounts_the_data(site):
     assert [one.source for one in job.spec.task_template.container_spec.mounts] == [NAME]
 
 
+async def upgrade(cluster):
+    for host in cluster.hosts.values():
+        await host.stop()
+        host.feature_level = None
+        host.start()
+        await asyncio.sleep(5)
+
+
+def test_server_from_before_the_upgrade_hands_on_the_files_in_its_container(tmp_path):
+    with open_project(tmp_path, 2, features.LEVEL_14, equip=equip) as project:
+        site, calls = Site(project), []
+        site.create("redis:8")
+        ((host, _),) = site.list_running()
+        site.do(upgrade(site.cluster))
+        host.engine.on_call = lambda _method, path: calls.append((path, len(host.engine.running())))
+        site.change(Env=["A=1"])
+        assert [(one, list(new.volumes)) for one, new in site.list_running()] == [(host, [NAME])]
+        assert [running for path, running in calls if path.endswith("/commit")] == [0]
+
+
 @pytest.mark.parametrize("end", ["crash", "scaling", "removal"])
 def test_task_from_before_the_upgrade_keeps_running_and_hands_its_data_on(tmp_path, end):
-    async def upgrade(cluster):
-        for host in cluster.hosts.values():
-            await host.stop()
-            host.feature_level = None
-            host.start()
-            await asyncio.sleep(5)
-
     with open_project(tmp_path, 2, features.LEVEL_14, equip=equip) as project:
         site = Site(project)
         site.create()
@@ -276,6 +292,9 @@ def test_backup_labels_apply_to_the_volume_of_an_image(site, is_readable):
     assert [(one.id, bool(one.last_backup)) for one in site.cluster.store.volumes.all()] == [(NAME, True)]
     with pytest.raises(ApiError, match="no volume of its image"):
         site.create("web:1", name="web", Labels=BACKED_UP)
+    site.create("web:1", name="web")
+    with pytest.raises(ApiError, match="no volume of its image"):
+        site.do(site.cluster.update("web", lambda spec: spec.update(Labels=BACKED_UP)))
 
 
 def test_stack_inherits_the_anonymous_volume_of_its_compose_project(tmp_path):

@@ -127,32 +127,23 @@ def test_stop_does_not_finish_a_service_with_the_recommended_defaults(project):
     assert (len(volumes), project.list_volumes()) == (2, [])
 
 
-def test_anonymous_volume_is_deleted_only_with_force(project):
+def test_stop_and_restart_keep_the_volume_of_an_image(project):
     project.cluster["m1"].engine.registry["db:1"] = Program(config={"Volumes": {"/data": {}}})
-    cache = labelled({"image": "db:1"}, {"swarm-agent.ephemeral-volumes": "/data"})
-    project.up({"db": {"image": "db:1"}, "cache": cache})
-    before = project.list_containers(), project.list_volumes()
-    for line in ("stop", "restart db"):
-        output = project.run(line)
-        assert (output.code, "would delete the data of shop_db in /data." in output.err) == (2, True)
-    assert (project.list_containers(), project.list_volumes()) == before
-    project.succeed("restart cache")
-    project.succeed("stop --force")
-    assert project.list_containers() == []
+    project.up({"db": {"image": "db:1"}})
+    volumes = project.list_volumes()
+    for line in ("restart db", "stop", "start", "stop --force"):
+        project.succeed(line)
+    assert (project.list_containers(), project.list_volumes(), len(volumes)) == ([], volumes, 1)
 
 
 @pytest.mark.parametrize(("module", "name"), [("swarm_stack", "shop"), ("swarm_service", "shop_db")])
-def test_modules_delete_anonymous_volume_only_with_force(project, module, name):
+def test_modules_accept_force_but_do_not_need_it(project, module, name):
     project.cluster["m1"].engine.registry["db:1"] = Program(config={"Volumes": {"/data": {}}})
     project.up({"db": {"image": "db:1"}})
-    before = project.list_containers()
-    for state in ("stopped", "restarted"):
-        assert "To discard it, set force=true" in project.apply(module, name=name, state=state)["msg"]
     for state in ("started", "absent"):
         assert "force: needs state" in project.apply(module, name=name, state=state, force=True)["msg"]
-    assert project.list_containers() == before
-    for state, count in (("restarted", 1), ("stopped", 0)):
-        result = project.apply(module, name=name, state=state, force=True)
+    for state, count, force in (("restarted", 1, True), ("stopped", 0, False)):
+        result = project.apply(module, name=name, state=state, force=force)
         assert (result.get("msg"), result["changed"], len(project.list_containers())) == (None, True, count)
 
 

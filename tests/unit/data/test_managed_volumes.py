@@ -85,7 +85,11 @@ def swarm():
         (label("standbys=1 failover.max-loss=5m"), {}, "must be auto"),
         (MOVES | {"swarm-agent.volume-affinity": "ignore"}, {}, "must have the value require"),
         (MOVES, {"Mode": {"Global": {}}}, "must be replicated"),
-        (MOVES, {"Mounts": [mount(ReadOnly=True)]}, "no writable mount"),
+        (
+            MOVES | {"swarm-agent.ephemeral-volumes": "all"},
+            {"Mounts": [mount(ReadOnly=True)]},
+            "no writable mount",
+        ),
         (MOVES, {"Mounts": [with_options({"o": "bind"})]}, "driver options"),
     ],
 )

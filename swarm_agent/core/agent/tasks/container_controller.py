@@ -30,6 +30,7 @@ from swarm_agent.core.network.model import gateway_networks
 from swarm_agent.core.network.model.contract import NODE_NETWORK_ID
 from swarm_agent.core.objects import kept_volumes, lasting_data
 from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.databases.undeclared import list_container_paths
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.finishing import can_finish
@@ -96,6 +97,7 @@ class ContainerController:
         self._started = task.status.state >= TaskState.STARTING  # a process may exist
         self._lease = shared.lease
         self._lease_lost = False
+        self._read_id = ""  # of the container whose paths with data are in its status
         self._verdict = HealthVerdict(shared.health.is_runtime_suspect)
         is_first_start = task.cause in ("create", "scale")
         start_interval = (spec.healthcheck and spec.healthcheck.start_interval) or 0
@@ -457,7 +459,7 @@ class ContainerController:
                 gate.observe(state.inspection)
         if state.is_alive:
             for hook in self._shared.hooks if self.container.anonymous_paths and state.inspection else ():
-                hook.observe_anonymous(self._setup.context, state.inspection)
+                hook.observe_anonymous(self._setup.context, state.inspection, self.container.anonymous_paths)
             if self.is_leased:
                 self._lease.runs(state.id)
         elif state.phase is not ContainerPhase.CREATED:
@@ -465,10 +467,9 @@ class ContainerController:
 
     def _build_status(self, state: ContainerState) -> ContainerStatus:
         of_image, anonymous = self.container.image_paths, self.container.anonymous_paths
-        if state.inspection.get("Mounts") and self._setup.context.keeping is not None:
-            template = self.revision.template
-            of_image = kept_volumes.list_image_paths(self.task, template, state.inspection)
-            anonymous = tuple(kept_volumes.list_anonymous(self.task, template, state.inspection))
+        if state.inspection and self._setup.context.keeping is not None and self._read_id != state.id:
+            of_image, anonymous = list_container_paths(self.task, self.revision.template, state.inspection)
+            self._read_id = state.id
         return msgspec.structs.replace(state.status, image_paths=of_image, anonymous_paths=anonymous)
 
     def _release_lease(self, container_id: str) -> bool:

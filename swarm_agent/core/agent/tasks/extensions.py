@@ -99,8 +99,8 @@ class TaskHook:
     async def prepare_start(self, context: TaskContext, /) -> None:
         """Act immediately before a container starts."""
 
-    def observe_anonymous(self, context: TaskContext, inspection: Json, /) -> None:
-        """Take the engine's description of a running container whose volumes the next task inherits."""
+    def observe_anonymous(self, context: TaskContext, inspection: Json, paths: tuple[str, ...], /) -> None:
+        """Take the engine's description of a running container whose data at these paths has no name yet."""
 
     async def digest_stopped(self, _task: Task, _inspection: Json, /) -> dict[str, str]:
         """Return ``TaskStatus.digests_after`` for a task that was shut down. Never raise."""

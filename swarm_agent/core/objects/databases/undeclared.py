@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.databases import servers
 from swarm_agent.core.objects.databases.catalogue import PRODUCTS
-from swarm_agent.core.objects.kept_volumes import list_covered
+from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import TaskTemplate
+from swarm_agent.core.objects.stored.records import Task
 
 
 def list_undeclared(
@@ -23,7 +25,7 @@ def list_undeclared(
     if server is None:
         return []
     settings, product = servers.combine_settings(spec, image or {}), PRODUCTS[server.product]
-    mounted = {*settings.mounts, *map(servers.normalize, (*kept, *list_covered(template)))}
+    mounted = {*settings.mounts, *map(servers.normalize, (*kept, *kept_volumes.list_covered(template)))}
     if server.is_standard and product.option:
         directory = servers.find_directory(server, settings)
         is_variable = not set("$`").isdisjoint(str(directory))
@@ -31,3 +33,16 @@ def list_undeclared(
     usual = list(map(servers.normalize, product.paths.split()))
     is_stored = any(a.is_relative_to(b) or b.is_relative_to(a) for a in usual for b in mounted)
     return [] if is_stored else list(map(str, usual))
+
+
+def list_container_paths(
+    task: Task, template: TaskTemplate, inspection: Json
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return ``image_paths`` and ``anonymous_paths`` of a task's status."""
+    mounted = [one["Destination"] for one in inspection.get("Mounts") or ()]
+    own = list_undeclared(template, inspection["Config"], mounted)
+    of_image = {*kept_volumes.list_image_paths(task, template, inspection), *own}
+    unnamed = {*kept_volumes.list_anonymous(task, template, inspection)}
+    if own:
+        unnamed.update(set(own).intersection(kept_volumes.list_unkept(task.service_labels, template, own)))
+    return tuple(kept_volumes.list_unmounted_paths(template, of_image)), tuple(sorted(unnamed))

@@ -15,9 +15,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from swarm_agent.core.agent.engine.engine_client import Engine, missing_is_fine
+from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.agent.tasks.tmpfs_files import FilesError
-from swarm_agent.core.objects.kept_volumes import ANONYMOUS_LABEL
 from swarm_agent.data.node.kept import local_volumes
 from swarm_agent.data.node.kept.ledger import ImageFiles, Ledger, LedgerEntry
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
@@ -54,7 +53,7 @@ class ImageFileKeeper:
         entry = self._ledger.entries[name]
         second = LedgerEntry(entry.service_id, entry.service, entry.path, replaced_from=name)
         await self._ledger.put(other, replace(second, is_filling=True))
-        staged = await self._fill(other, entry.path, image)
+        staged = await local_volumes.fill_volume(self._engine, other, entry.path, image)
         new = await self._read(staged, image)
         if new is not None and new.digest == old.digest:
             return new  # both are empty
@@ -67,20 +66,6 @@ class ImageFileKeeper:
         log.info("no task had changed volume %s, so it now has the files of image %s", name, image)
         return new
 
-    async def _fill(self, name: str, path: str, image: str) -> Path:
-        """Have the engine copy the image's files, which it does when it creates a container."""
-        volume = await local_volumes.create_volume(self._engine, name, {ANONYMOUS_LABEL: path})
-        host = {"NetworkMode": "none", "Mounts": [{"Type": "volume", "Source": name, "Target": path}]}
-        body = {"Image": image, "Entrypoint": ["never-started"], "HostConfig": host}
-        await self._remove_filler(name)  # of an interrupted attempt
-        await self._engine.call("POST", "/containers/create", query={"name": name}, body=body)
-        await self._remove_filler(name)
-        return local_volumes.get_folder(volume)
-
-    async def _remove_filler(self, name: str) -> None:
-        with missing_is_fine():
-            await self._engine.call("DELETE", f"/containers/{name}", query={"v": "1"})
-
     async def delete_replaced(self, name: str) -> None:
         """Delete a second volume unless a task still uses its files. It stays for good if one wrote there."""
         entry = self._ledger.entries[name]
@@ -88,7 +73,7 @@ class ImageFileKeeper:
             users = await local_volumes.list_users(self._engine, entry.replaced_from)
             if any(one["Id"] in entry.readers and local_volumes.has_process(one) for one in users):
                 return
-        await self._remove_filler(name)
+        await local_volumes.remove_filler(self._engine, name)
         folder = await self._locate(name)
         if folder and (entry.is_filling or (entry.files and await self._is_unchanged(folder, entry.files))):
             await local_volumes.delete_volume(self._engine, name)

@@ -80,12 +80,31 @@ def _match(container: Json, kept: Mapping[str, Mount]) -> list[tuple[str, Mount]
 async def move_data(engine: Engine, files: MountFolders, anonymous: str, mount: Mount) -> None:
     """Raises Unavailable, so that the task waits: failing tasks would push the data out of the history."""
     try:
-        await _move(engine, files, anonymous, mount)
+        await _move(engine, files, anonymous, mount, anonymous)
     except EngineError as err:
         raise Unavailable(f"cannot take over the anonymous volume at {mount.target}: {err}") from err
 
 
-async def _move(engine: Engine, files: MountFolders, anonymous: str, mount: Mount) -> None:
+async def copy_files(engine: Engine, files: MountFolders, container_id: str, mount: Mount) -> None:
+    """Fill a volume with what a container has written into its own files at that path. Raises Unavailable.
+
+    They pass through an image, because the engine's other ways to read them need the container's secrets.
+    """
+    name, image = f"{mount.source}-copy", f"swarm-agent-copy:{container_id[:12]}"
+    query = dict(zip(("container", "repo", "tag"), (container_id, *image.split(":")), strict=True))
+    try:
+        await local_volumes.remove_filler(engine, name)
+        await local_volumes.delete_volume(engine, name)  # an interrupted attempt has filled only a part
+        await engine.call("POST", "/commit", query=query, body={}, timeout_s=local_volumes.COPY_S)
+        await local_volumes.fill_volume(engine, name, mount.target or "", image)
+        await engine.call("DELETE", f"/images/{image}")
+        await _move(engine, files, name, mount, container_id)
+        await local_volumes.delete_volume(engine, name)
+    except EngineError as err:
+        raise Unavailable(f"cannot copy the previous task's files in {mount.target}: {err}") from err
+
+
+async def _move(engine: Engine, files: MountFolders, anonymous: str, mount: Mount, suffix: str) -> None:
     async def create(name: str) -> Path:
         labels = (mount.volume_options and mount.volume_options.labels) or {}
         volume = await local_volumes.create_volume(engine, name, labels)
@@ -102,7 +121,7 @@ async def _move(engine: Engine, files: MountFolders, anonymous: str, mount: Moun
     target = await create(mount.source or "")
     if await files.move_folder(source, target):
         return
-    aside = f"{mount.source}-replaced-{anonymous[:12]}"
+    aside = f"{mount.source}-replaced-{suffix[:12]}"
     log.warning("volume %s has older data than the previous task: moving that to %s", mount.source, aside)
     if not (await files.move_folder(target, await create(aside)) and await files.move_folder(source, target)):
         raise Unavailable(f"cannot move the older data of volume {mount.source}: volume {aside} is not empty")

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.core.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.core.objects.errors import SwarmError, Unavailable
+from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec.specs import Mount, VolumeOptions
 from swarm_agent.core.objects.stored.records import Task
 from swarm_agent.core.rpc.messages import VolumeExpiry
@@ -40,9 +41,10 @@ class VolumeKeeper:
     async def _prepare(self, task: Task, donor: str, kept: Mapping[str, Mount]) -> None:
         names = {path: mount.source or "" for path, mount in kept.items()}
         for name in names.values():
-            await self._take_over(name)
             if self._is_removed(name):
-                await expiry.set_aside(self._engine, self._folders, self._ledger, name)
+                await self._set_aside(name)
+            elif (entry := self._ledger.entries.get(name)) and entry.donor and entry.donor.volume:
+                await self._take_over(name)  # files are copied later, once their container has stopped
         if donor:
             await inheritance.inherit_from_task(self._engine, self._folders, task, donor, kept)
         new = {p: kept[p] for p in kept if not await local_volumes.find_volume(self._engine, names[p])}
@@ -55,11 +57,11 @@ class VolumeKeeper:
             elif not local_volumes.is_named_by_node(volume):
                 self._ledger.entries.pop(name, None)
                 continue
-            known = self._ledger.entries.get(name) if volume else None
-            entry = LedgerEntry(
-                task.service_id, task.service_name, path, files=known.files if known else None
+            known = self._ledger.entries.get(name) or LedgerEntry("", "", path)
+            files = known.files if volume else None
+            self._ledger.entries[name] = LedgerEntry(
+                task.service_id, task.service_name, path, known.donor, files
             )
-            self._ledger.entries[name] = entry
         await self._ledger.save()
 
     async def record_files(self, task: Task, image: str) -> None:
@@ -70,11 +72,12 @@ class VolumeKeeper:
                     await self._files.record(name, image)
 
     async def refresh_files(self, task: Task, names: Iterable[str], image: str) -> None:
-        """Give those volumes the image's files that have only the files of another one."""
+        """Complete the volumes of a task that is about to start, with a donor's files or its image's."""
         async with self._ledger.lock:
             for name in names:
                 self._new.pop(name, None)  # a task is about to write
                 if name in self._ledger.entries:
+                    await self._take_over(name)
                     await self._files.refresh(name, image, f"{name}-previous-{task.id[:12]}")
 
     async def release(self, names: Iterable[str]) -> None:
@@ -107,8 +110,26 @@ class VolumeKeeper:
         entry = self._ledger.entries.get(name)
         if entry is not None and (donor := entry.donor):
             mount = Mount(source=name, target=entry.path, volume_options=VolumeOptions(labels=donor.labels))
-            await inheritance.move_data(self._engine, self._folders, donor.volume, mount)
-            await self._ledger.put(name, replace(entry, donor=None))
+            if donor.volume:
+                await inheritance.move_data(self._engine, self._folders, donor.volume, mount)
+            elif await self._find_container(donor):
+                await inheritance.copy_files(self._engine, self._folders, donor.id, mount)
+            await self._ledger.put(name, replace(entry, donor=None, files=None))
+
+    async def _find_container(self, donor: Donor) -> Json | None:
+        listed = await self._engine.call("GET", "/containers/json", query={"all": "1"})
+        return next((one for one in listed if one["Id"] == donor.id), None)
+
+    async def _set_aside(self, name: str) -> None:
+        donor = self._ledger.entries[name].donor
+        if (
+            donor
+            and (container := await self._find_container(donor))
+            and local_volumes.has_process(container)
+        ):
+            raise Unavailable(f"task {donor.name} of a removed service has not stopped yet")
+        await self._take_over(name)
+        await expiry.set_aside(self._engine, self._folders, self._ledger, name)
 
     def _is_removed(self, name: str) -> bool:
         entry = self._ledger.entries.get(name)
@@ -138,8 +159,7 @@ class VolumeKeeper:
         if entry.replaced_from:
             await self._files.delete_replaced(name)
         elif self._is_removed(name):
-            await self._take_over(name)
-            await expiry.set_aside(self._engine, self._folders, self._ledger, name)
+            await self._set_aside(name)
         elif name in self.order.expiring and not entry.donor:
             await expiry.expire(self._engine, self._ledger, name, elapsed_s)
         elif entry.idle_s:
@@ -152,5 +172,5 @@ class VolumeKeeper:
                 entry = self._ledger.entries.get(name)
                 if entry is not None and name not in self._new:
                     holder = entry.donor.volume if entry.donor else name
-                    if await local_volumes.find_volume(self._engine, holder) is None:
+                    if holder and await local_volumes.find_volume(self._engine, holder) is None:
                         await self._ledger.drop(name)

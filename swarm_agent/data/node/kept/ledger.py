@@ -18,11 +18,11 @@ FILE = "anonymous-volumes.json"
 
 
 class Donor(msgspec.Struct, frozen=True):
-    """A container from before feature level 15, whose anonymous ``volume`` still has the data."""
+    """A container from before feature level 15, which still has the data."""
 
     id: str
     name: str
-    volume: str
+    volume: str  # its anonymous one; "": the data is in the container's own files
     labels: dict[str, str]  # for the volume that takes the data
 
 

@@ -10,6 +10,8 @@ from swarm_agent.core.agent.engine.engine_client import Engine, EngineError, mis
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.kept_volumes import ANONYMOUS_LABEL
 
+COPY_S = 3600.0
+
 
 def is_plain(volume: Json) -> bool:
     return volume["Driver"] == "local" and not volume.get("Options")
@@ -44,6 +46,22 @@ async def delete_volume(engine: Engine, name: str) -> None:
     """The engine refuses with status 409 while any container mounts the volume."""
     with missing_is_fine():
         await engine.call("DELETE", f"/volumes/{name}")
+
+
+async def fill_volume(engine: Engine, name: str, path: str, image: str) -> Path:
+    """Create a volume with an image's files at a path. The engine copies them when it creates a container."""
+    volume = await create_volume(engine, name, {ANONYMOUS_LABEL: path})
+    host = {"NetworkMode": "none", "Mounts": [{"Type": "volume", "Source": name, "Target": path}]}
+    body = {"Image": image, "Entrypoint": ["never-started"], "HostConfig": host}
+    await remove_filler(engine, name)  # of an interrupted attempt
+    await engine.call("POST", "/containers/create", query={"name": name}, body=body, timeout_s=COPY_S)
+    await remove_filler(engine, name)
+    return get_folder(volume)
+
+
+async def remove_filler(engine: Engine, name: str) -> None:
+    with missing_is_fine():
+        await engine.call("DELETE", f"/containers/{name}", query={"v": "1"})
 
 
 async def list_users(engine: Engine, name: str) -> list[Json]:

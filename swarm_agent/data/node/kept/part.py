@@ -102,11 +102,14 @@ class NodeKeptVolumes(NodePart):
             await self._keeper.refresh_files(context.task, names, container.get("Image") or context.image)
             self._due.set()
 
-    def observe_anonymous(self, context: TaskContext, inspection: Json) -> None:
+    def observe_anonymous(self, context: TaskContext, inspection: Json, paths: tuple[str, ...]) -> None:
         task, template = context.task, context.revision.template
-        anonymous = kept_volumes.list_anonymous(task, template, inspection)
-        for path, mount in kept_volumes.build_task_mounts(task, template, anonymous).items():
-            if path in anonymous and self._keeper.note_donor(task, mount, inspection["Id"], anonymous[path]):
+        names, mounts = (
+            kept_volumes.list_anonymous(task, template, inspection),
+            kept_volumes.build_task_mounts(task, template, paths),
+        )
+        for path in paths:
+            if self._keeper.note_donor(task, mounts[path], inspection["Id"], names.get(path, "")):
                 self._due.set()
 
     # --- the leader ----------------------------------------------------------------------------------------

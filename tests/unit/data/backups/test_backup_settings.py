@@ -68,7 +68,7 @@ def per_volume(**settings):
     ("mounts", "labels", "more", "error"),
     [
         ("a b", TARGET | STANDBYS, {"replicas": 2}, ""),
-        ("a:ro", MOVES, {}, "no writable mount"),
+        ("a:ro", MOVES | label("ephemeral-volumes=all"), {}, "no writable mount"),
         ("a", MOVES, {"mode": GLOBAL}, "must be replicated"),
         ("a", TARGET, {"mode": GLOBAL}, ""),
         ("a", DUMP, {"mode": JOB}, "must be replicated"),

@@ -234,11 +234,14 @@ def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
 
 def list_warnings(service: Service) -> list[str]:
     """Name the kept volumes that an update leaves behind, and new ones that two tasks would write at once."""
-    after, before = complete_spec(service), service.previous_spec
-    stated = list_kept(before.name, before.task_template) if before else {}
-    if before and not defaults.is_job(before):
-        paths = list_unkept(before.labels, before.task_template, service.image_paths)
-        before = complete_spec(replace(service, spec=before, kept_paths=tuple(paths)))
+
+    def complete(spec: ServiceSpec) -> ServiceSpec:
+        paths = list_unkept(spec.labels, spec.task_template, service.image_paths)
+        return complete_spec(replace(service, spec=spec, kept_paths=tuple(paths)))
+
+    previous = service.previous_spec
+    stated = list_kept(previous.name, previous.task_template) if previous else {}
+    before, after = previous and complete(previous), complete(service.spec)
     old = list_kept(before.name, before.task_template) if before else {}
     new = list_kept(after.name, after.task_template)
     was_overlapping = before is not None and _starts_first(before)

@@ -288,7 +288,7 @@ def _may_get_volume(view: View, service: Service) -> bool:
     if stored is None or service.kept_paths or options(stored.spec.labels).volume is not None:
         return True
     has_run = any(task.ready for task in view.tasks.by("service", service.id))
-    return not (has_run and stored.spec.task_template == service.spec.task_template)
+    return not (has_run and defaults.get_image(stored.spec) == defaults.get_image(service.spec))
 
 
 def _find_immovable(user: VolumeUser, written: Mapping[str, Mount]) -> str:

@@ -485,6 +485,8 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
     watched |= {(c.kind, Task) for c in EVERYBODY if asked_of_tasks(c)}
     # these need volumes: test_volume_claims.py and test_managed_volumes.py, and test_host_names.py
     answered |= {pair for pair in watched if pair[0] == KeyKind.HOST_NAME}
+    # and these need nodes that name volumes: test_sim_kept_volumes.py
+    answered |= {pair for pair in watched if pair[0] in (KeyKind.KEPT_PATHS, KeyKind.REMOVED_VOLUMES)}
     answered |= {
         pair for pair in watched if pair[0] in (KeyKind.CLAIM, KeyKind.VOLUME, KeyKind.MANAGED_VOLUME)
     }

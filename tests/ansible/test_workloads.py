@@ -334,7 +334,8 @@ def test_secret_of_the_last_good_deployment_is_not_pruned(lists):
 
 def test_service_stays_if_an_anonymous_volume_would_or_might_be_deleted(lists):
     named = service("named", mounts=[{"type": "volume", "source": "data", "target": "/data"}])
-    lists.converge(services=[service(mounts=[{"type": "volume", "target": "/data"}]), named])
+    unkept = {"swarm-agent.ephemeral-volumes": "all"}
+    lists.converge(services=[service(mounts=[{"type": "volume", "target": "/data"}], labels=unkept), named])
     lists.is_engine_reachable = False
     assert lists.converge(services=[], prune=True)["undeclared"] == ["service named", "service web"]
     lists.is_engine_reachable = True

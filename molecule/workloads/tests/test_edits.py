@@ -157,11 +157,8 @@ def test_removed_port(repository, swarm):
 
 def test_removed_service(repository, swarm):
     repository.variables["swarm_services"] = [repository.web]
-    changes, output = repository.apply_while_serving()
-    assert changes == ["remove service private"]
-    assert "service cache is no longer declared, but stays: its anonymous volume at /data" in output
+    assert repository.apply_while_serving()[0] == ["remove service cache", "remove service private"]
     assert sorted(swarm.docker(1, "service", "ls", "--format", "{{.Name}}").split()) == [
-        "cache",
         "shop_api",
         "web",
     ]

@@ -7,7 +7,6 @@ import pytest
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.images.sources import RemoteSource
 from tests.lib.fake_engine import Program
-from tests.lib.sim_host import ApiError
 from tests.lib.sim_images import MadeImage, make_layer, push
 from tests.lib.sim_site import ROUTE, describe, simulate
 from tests.sim.core import test_sim_keys as keys
@@ -21,7 +20,7 @@ STANDBY = {"swarm-agent.volume.standbys": "1"}
 
 
 async def start_cache(site):
-    """Return the anonymous volume of a task on w1, whose image declares it."""
+    """Return the volume of a task on w1, whose image declares it."""
     await site.start(1, 1)
     for host in site.cluster.hosts.values():
         host.engine.registry["cache:1"] = Program(config={"Volumes": {"/data": {}}})
@@ -30,15 +29,14 @@ async def start_cache(site):
     return name
 
 
-def test_anonymous_volume_is_left_only_on_request_and_stays_on_its_host():
+def test_volume_of_an_image_moves_before_its_host_leaves():
     async def scenario(site):
         site.is_pinned = False
         name = await start_cache(site)
-        with pytest.raises(ApiError, match="cache has an anonymous volume at /data on w1"):
-            await site.depart("w1")
-        assert "cache:/data stays on w1" in (await site.depart("w1", LeaveData=True))["Notes"][0]
+        await site.depart("w1")
         await site.until("w1 has left", lambda: not site.cluster["w1"].node_id)
-        assert name in site.cluster["w1"].engine.volumes
+        assert site.cluster.store.volumes.get(name).owner == site.cluster["m1"].node_id
+        assert [list(one.volumes) for one in site.cluster["m1"].engine.running()] == [[name]]
 
     simulate(scenario)
 
@@ -48,7 +46,7 @@ def test_lost_host_that_returns_keeps_its_anonymous_volumes():
         site.is_pinned = False
         name, host = await start_cache(site), site.cluster["w1"]
         node_id = await lost.switch_off(site.cluster, "w1")
-        await lost.declare(site.cluster, "w1")
+        await lost.declare(site.cluster, "w1", LeaveData=True)
         await lost.until_removed(site.cluster, node_id)
         host.start()
         await site.until("its containers are gone", lambda: not host.engine.containers)

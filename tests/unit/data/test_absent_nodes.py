@@ -135,7 +135,7 @@ def test_writers_with_separate_copies_need_a_choice(world):
 
 
 def test_anonymous_volume_on_an_older_agent_is_an_obstacle_of_a_request(world):
-    world.set_node("n1", feature_level=14)
+    world.edit(world.store.nodes.get("n1"), feature_level=14)
     world.place("db", "", "n1")
     world.run(world.declare("agent", image="db", mode=GLOBAL), "n1")
     images = {"db": ImageFacts(volumes=("/data",))}

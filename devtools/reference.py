@@ -321,6 +321,7 @@ def compose() -> str:
         GENERATED,
         "`swarmctl` reads these fields when it deploys a [stack](../stacks.md).",
         "A field that has no effect causes a warning, and a field that is not listed causes an error.",
+        "`volumes_from`, and some values of other fields, are [refused](stack-rules.md#refused-settings).",
         "`pull_policy` is listed under *no effect*, but [some of its values](stack-rules.md#images) apply.\n",
         "## Keys of swarm-agent\n",
         "These are written at the top level of a file. `docker compose` ignores them.\n",

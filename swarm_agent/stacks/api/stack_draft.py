@@ -267,7 +267,7 @@ class StackDraft:
             return
         specs = {spec.name: spec for spec in stack.spec.services if spec.name not in plan.removed}
         specs |= {one.spec.name: self._carry_volumes(one.spec) for one in plan.restored}
-        spec = msgspec.structs.replace(stack.spec, services=tuple(specs.values()))
+        spec = msgspec.structs.replace(stack.spec, services=tuple(specs.values()), inputs=plan.inputs)
         stack = self._append(msgspec.structs.replace(stack, spec=spec), "rollback", message)
         self._follow(stack)
         self.view.put(stack)
@@ -624,6 +624,7 @@ class StackDraft:
             state=state,
             message=message,
             before=before,
+            inputs=stack.spec.inputs,
         )
         if store.feature_level >= features.LEVEL_10:
             changed = (service for service, _ in self.services)

@@ -235,7 +235,7 @@ def trim(view: View, stack: Stack, protected: Container[int]) -> Stack:
         if surplus and deployment.services and deployment.state != "running":
             size -= len(msgspec.msgpack.encode(deployment.services))
             summary = summarize(deployment) if level >= features.LEVEL_13 else ""
-            deployments[index] = replace(deployment, services={}, summary=summary)
+            deployments[index] = replace(deployment, services={}, inputs=None, summary=summary)
     return replace(stack, deployments=tuple(deployments))
 
 

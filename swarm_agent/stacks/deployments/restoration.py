@@ -37,7 +37,7 @@ from swarm_agent.core.objects.labels.http_routes import list_secrets
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.diff import service_diff
-from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.spec.specs import ProjectInputs, ServiceSpec
 from swarm_agent.core.objects.stored.deployment_records import DeployedService, Deployment
 from swarm_agent.core.objects.stored.records import Service, Stack
 from swarm_agent.core.objects.volumes import list_binds, list_mounts
@@ -63,6 +63,7 @@ class StackRestoration(NamedTuple):
     restored: list[RestoredService]
     removed: set[str]  # names
     warnings: list[str]
+    inputs: ProjectInputs | None = None  # with which the restored services were deployed, if known
 
 
 def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoration:
@@ -96,7 +97,7 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
         if now:
             warnings += _describe_other_data(now.spec, restored.spec)
     warnings += _describe_route_secrets(view, stack, plan, later)
-    return plan._replace(warnings=warnings + plan.warnings)
+    return plan._replace(warnings=warnings + plan.warnings, inputs=target.inputs)
 
 
 def _describe_other_data(present: ServiceSpec, restored: ServiceSpec) -> list[str]:
@@ -144,7 +145,8 @@ def plan_undo(view: View, stack: Stack) -> StackRestoration:
             warnings += kept
     plan = _plan(view, stack, wanted)
     warnings += _describe_route_secrets(view, stack, plan, undone)
-    return plan._replace(warnings=warnings + plan.warnings)
+    target = good or next(reversed(stack.deployments[:-1]), None)
+    return plan._replace(warnings=warnings + plan.warnings, inputs=target.inputs if target else None)
 
 
 def list_interrupted(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from swarm_agent.core.objects.base import Part
-from swarm_agent.core.objects.spec.specs import ServiceSpec
+from swarm_agent.core.objects.spec.specs import ProjectInputs, ServiceSpec
 
 
 class ContentRef(Part, frozen=True, kw_only=True):
@@ -97,6 +97,7 @@ class Deployment(Part, frozen=True, kw_only=True):
     forgotten: tuple[str, ...] = ()  # the changes of services by later deployments that have left the history
     summary: str = ""  # level 13: ``history.summarize``, once ``services`` and their results are dropped
     only: tuple[str, ...] = ()  # level 14: the services that it deployed, if it held the others back
+    inputs: ProjectInputs | None = None  # level 15: those of the stack after it, which a rollback restores
 
     def list_states(self) -> list[DeployedService]:
         """Return every state that a rollback may restore from this entry."""

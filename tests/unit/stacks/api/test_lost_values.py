@@ -112,6 +112,24 @@ def test_variable_of_another_shell_is_refused_unless_it_is_empty(run, monkeypatc
     run(story)
 
 
+@pytest.mark.parametrize("was_set", [False, True])
+def test_rollback_restores_the_variables_that_are_needed(run, monkeypatch, was_set):
+    async def deploy_with(shop, is_set, *words):
+        with monkeypatch.context() as patch:
+            if is_set:
+                patch.setenv("COUNT", "2")
+            return await deploy(shop, *words)
+
+    async def story(shop):
+        write(shop, TYPED)
+        await deploy_with(shop, was_set)
+        assert "shop_web updated" in await deploy_with(shop, not was_set, "--allow-empty", ".env")
+        assert "shop_web" in await shop.run("rollback", "shop", "--to", "1", "--detach")
+        assert ("variable COUNT is not set" if was_set else "nothing has changed") in await deploy(shop)
+
+    run(story)
+
+
 def test_variable_that_only_the_env_file_refers_to_is_missed_too(run, monkeypatch):
     async def story(shop):
         shop.write(".env", "URL=pg://app:${PW}@db")

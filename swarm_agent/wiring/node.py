@@ -35,7 +35,7 @@ def list_node_parts(host: FeatureEnvironment) -> tuple[CreateNodePart, ...]:
         lambda member: NodeData(
             member, host.inspect_path, host.folders, host.mount_folders, host.read_mounted
         ),
-        lambda member: NodeWriteCheck(member.context.engine, host.mount_folders, host.read_mounted),
+        lambda member: NodeWriteCheck(member, host.mount_folders, host.read_mounted),
         lambda member: NodeRoutes(member, host.proxy_directory, host.connect, host.send_request),
         lambda member: SelfCheck(member, host.connect, host.disk_survey(member.node_files.state_dir)),
         lambda member: NodeImages(member, host.listen_on_loopback),

@@ -83,6 +83,7 @@ _DETAIL_LEVELS = {  # from which level on these fields of a description are stor
     "pool": features.LEVEL_13,
     "standby_needs": features.LEVEL_14,
     "network_mounts": features.LEVEL_15,
+    "unwritten_data": features.LEVEL_15,
 }
 
 

@@ -64,7 +64,18 @@ def is_awaited(view: View, service: Service, task: Task, claim: VolumeClaim) -> 
     node = view.nodes.get(claim.current.node_id)
     if claim.abandoned or _is_abandoned(node, claim.volume) or is_shared(node, claim.volume, mount):
         return False
-    return not is_unwritten(view, claim)
+    return not (is_unwritten(view, claim) or (_was_lost_unwritten(view, claim) and _may_leave(view, task)))
+
+
+def _was_lost_unwritten(view: View, claim: VolumeClaim) -> bool:
+    """Return whether a lost node has last reported that no task has written to a claim's copy.
+
+    The report can lack a write of the node's last seconds, so the claim still warns of the copy.
+    """
+    node = view.nodes.get(claim.current.node_id)
+    if node is None or not lost_node(node) or claim.awaits_host or view.volumes.get(claim.volume):
+        return False
+    return _is_unchanged(view, claim, node.description.unwritten_data)
 
 
 def is_unwritten(view: View, claim: VolumeClaim) -> bool:
@@ -83,12 +94,12 @@ def is_unwritten(view: View, claim: VolumeClaim) -> bool:
         return False
     last = max(ended, key=lambda task: task.status.finished_at)
     others = (one for one in view.volume_claims.by("volume", name) if one.current.node_id == node.id)
-    return all(_is_unchanged(view, one, last) for one in (claim, *others))
+    return all(_is_unchanged(view, one, last.status.digests_after) for one in (claim, *others))
 
 
-def _is_unchanged(view: View, claim: VolumeClaim, ended: Task) -> bool:
-    """Return whether a task has left a copy as it was before the claim's first task."""
-    name, digest = claim.volume, ended.status.digests_after.get(claim.volume)
+def _is_unchanged(view: View, claim: VolumeClaim, digests: Mapping[str, str]) -> bool:
+    """Return whether these digests show a copy as it was before the claim's first task."""
+    name, digest = claim.volume, digests.get(claim.volume)
     if is_directory(name):
         return digest == claim.first_digest
     if digest == EMPTY_DIGEST:
@@ -170,7 +181,10 @@ def _derive_claim(view: View, task: Task, name: str, users: list[Task]) -> Volum
         elif user.created_at > claim.used_at or (user.ready and user is users[-1]):
             claim = _record_use(view, claim, user)
         if claim is not None and user.created_at == claim.used_at and not claim.pending:
-            claim = replace(claim, unwritten=_is_unchanged(view, claim, user) and _may_leave(view, task))
+            claim = replace(
+                claim,
+                unwritten=_is_unchanged(view, claim, user.status.digests_after) and _may_leave(view, task),
+            )
     if claim is not None and stored is None:  # from task history: skip moves that were cleaned up since
         kept = tuple(c for c in claim.previous if has_copy(view.nodes.get(c.node_id), name))
         claim = replace(claim, previous=kept)
@@ -235,7 +249,7 @@ def _record_use(view: View, claim: VolumeClaim, task: Task) -> VolumeClaim:
     copies = claim.previous if claim.unwritten else (*claim.previous, claim.current)
     left = [c for c in dict.fromkeys(copies) if replace(c, untracked=False) != current]
     del left[1 : 1 - MAX_PREVIOUS]  # the first one has the original data
-    digest = task.status.digests_before.get(claim.volume, "") if claim.unwritten else ""
+    digest = task.status.digests_before.get(claim.volume, "")
     claim = replace(claim, confirmed=False, abandoned=False, first_digest=digest, unwritten=False)
     return replace(claim, current=current, previous=tuple(left), used_at=used_at)
 

@@ -1,10 +1,11 @@
-"""Takes digests of a task's local data before it starts and after it stops, to show that it wrote nothing.
+"""Takes digests of a task's local data before, while and after it runs, to show that it has written nothing.
 
 Its slot may then leave that copy (``claims.is_unwritten``). Data without a digest counts as written.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import posixpath
@@ -12,27 +13,74 @@ from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from pathlib import Path
 
-from swarm_agent.core.agent.engine.engine_client import Engine, EngineError
+from msgspec.structs import replace
+
+from swarm_agent.core.agent.engine.engine_client import EngineError
 from swarm_agent.core.agent.tasks.extensions import TaskContext
 from swarm_agent.core.node.extensions import NodePart
+from swarm_agent.core.node.member import LocalMember
 from swarm_agent.core.objects import volumes
+from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.stored.records import Task
-from swarm_agent.core.system import slowness
+from swarm_agent.core.objects.stored.records import NodeDescription, Task
+from swarm_agent.core.system import slowness, ticks
+from swarm_agent.core.system.supervision import LoopFunction
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
 log = logging.getLogger(__name__)
 
 TIMEOUT_S = 2.0  # for all of a task's data, because its start or its replacement waits
+INTERVAL_S = 2.0  # a lost host may not have reported a first write of its last interval
+_SETTINGS = "/etc"
 
 
 class NodeWriteCheck(NodePart):
     def __init__(
-        self, engine: Engine, folders: MountFolders, read_mounted: Callable[[], dict[str, str]]
+        self, member: LocalMember, folders: MountFolders, read_mounted: Callable[[], dict[str, str]]
     ) -> None:
-        self._engine, self._folders, self._read_mounted = engine, folders, read_mounted
+        self._engine, self._folders, self._read_mounted = member.context.engine, folders, read_mounted
+        self._runners, self._on_change = member.workload.worker.runners, member.describer.report_change
         self._empty: dict[str, set[str]] = {}  # by task id: the volumes that had no files before its creation
+        self._watched: dict[str, dict[str, str]] = {}  # by task id: the first digests that still hold
+        self._unwritten: dict[str, str] = {}
+
+    def list_loops(self) -> dict[str, LoopFunction]:
+        return {"unwritten data": self._watch}
+
+    def add_status(self, description: NodeDescription) -> NodeDescription:
+        return replace(description, unwritten_data=self._unwritten)
+
+    async def _watch(self) -> None:
+        """Report the data that is as it was before a task, and stop reading it after the first write.
+
+        A task is first checked one interval after it was seen running, so that it has had time to write.
+        """
+        while True:
+            await asyncio.sleep(ticks.compute_delay(INTERVAL_S))
+            await self._compare()
+            for id_ in self._runners.keys() - self._watched.keys():
+                runner = self._runners[id_]
+                if runner.status.state > TaskState.RUNNING:
+                    self._watched[id_] = {}
+                elif runner.status.state == TaskState.RUNNING:
+                    names = _list_writable(runner.task, runner.controller.inspection)
+                    before = runner.status.digests_before
+                    self._watched[id_] = {n: before.get(n, volumes.EMPTY_DIGEST) for n in names}
+
+    async def _compare(self) -> None:
+        watched = {id_: first for id_, first in self._watched.items() if id_ in self._runners}
+        found: dict[str, str] = {}
+        for name in {name for first in watched.values() for name in first}:
+            found |= await self._digest_all([name])
+        self._watched = {
+            id_: {name: digest for name, digest in first.items() if found.get(name) == digest}
+            for id_, first in watched.items()
+        }
+        unwritten = {name: digest for first in self._watched.values() for name, digest in first.items()}
+        if unwritten != self._unwritten:
+            self._unwritten = unwritten
+            self._on_change()
 
     async def prepare_mounts(self, context: TaskContext, mounts: list[Json]) -> list[Json]:
         names = [
@@ -44,9 +92,25 @@ class NodeWriteCheck(NodePart):
         return mounts
 
     async def digest_created(self, task: Task, inspection: Json) -> dict[str, str]:
-        """Leave out the volumes that had files already, because those did not come from the image."""
+        """Leave out the volumes and folders that had files already, which may be an application's data.
+
+        A single file or a folder of settings is no such data: a node that lacks it cannot start the task.
+        """
         empty, names = self._empty.pop(task.id, set()), _list_writable(task, inspection)
-        return await self._digest_all(name for name in names if name in empty or volumes.is_directory(name))
+        found = await self._digest_all(name for name in names if name in empty or volumes.is_directory(name))
+        return {name: digest for name, digest in found.items() if not await self._has_data(name, digest)}
+
+    async def _has_data(self, name: str, digest: str) -> bool:
+        if (
+            not volumes.is_directory(name)
+            or digest == volumes.EMPTY_DIGEST
+            or volumes.is_within(name, _SETTINGS)
+        ):
+            return False
+        try:
+            return await self._folders.is_folder(Path(name))
+        except SwarmError:
+            return True
 
     async def digest_stopped(self, task: Task, inspection: Json) -> dict[str, str]:
         self._empty.pop(task.id, None)

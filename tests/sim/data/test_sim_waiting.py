@@ -32,6 +32,7 @@ class Site:
         for host in self.list_hosts(name):
             volume = host.engine.volumes.get(mount["Source"])
             host.files.folders[Path(volume["Mountpoint"] if volume else mount["Source"])] = "rows"
+        self.project.sleep(3)  # until the node's next report
         return host
 
     def set_node(self, host, availability):
@@ -87,8 +88,7 @@ def test_a_drained_replica_waits_until_its_node_is_active_again(site, mount):
 @each_kind
 def test_the_finding_of_a_lost_host_has_a_command_that_starts_empty(site, mount):
     site.create(mount)
-    host = site.list_hosts()[0]
-    site.cut_power(host)  # before any report could show whether the task has written
+    site.cut_power(host := site.write(mount))
     assert site.list_hosts() == []
     assert f"to keep the data, bring {host.name} back" in site.read_findings()
     other = ({"w1", "w2"} - {host.name}).pop()
@@ -117,6 +117,30 @@ def test_replicas_leave_what_no_task_has_written_without_a_warning(site, mount):
         site.set_node(host, "active")
         host = other
     assert site.project.list_findings() == []
+
+
+@pytest.mark.parametrize(
+    "mount",
+    [VOLUME, DIRECTORY, {"Type": "volume", "Target": "/data"}],
+    ids=["volume", "directory", "anonymous"],
+)
+def test_a_replica_that_has_written_nothing_leaves_a_lost_host(site, mount):
+    site.create(mount)
+    site.project.sleep(5)
+    (host,) = site.list_hosts()
+    site.cut_power(host)
+    assert site.list_hosts() not in ([], [host])
+    assert "VOLUME_MOVED" in site.project.list_findings()
+
+
+@pytest.mark.parametrize(("source", "waits"), [("/srv/app", True), ("/etc/app", False)])
+def test_a_folder_that_had_files_is_data_unless_it_has_settings(site, source, waits):
+    for host in site.cluster.hosts.values():
+        host.paths.add(source)
+        host.files.folders[Path(source)] = "files"
+    site.create(DIRECTORY | {"Source": source})
+    site.set_node(site.list_hosts()[0], "drain")
+    assert (site.list_hosts() == []) == waits
 
 
 @each_kind

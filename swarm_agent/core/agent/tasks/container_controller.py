@@ -33,6 +33,7 @@ from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.databases.undeclared import list_container_paths
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import SwarmError
+from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.finishing import can_finish
 from swarm_agent.core.objects.labels.options import has_early_checks
 from swarm_agent.core.objects.labels.readiness import ReadyCheck
@@ -415,11 +416,15 @@ class ContainerController:
         self._observe(self._adapter.state)
         await self.wipe()
 
+    @property
+    def inspection(self) -> Json:
+        """The engine's latest description of the container."""
+        return self._adapter.state.inspection
+
     async def digest_data(self) -> None:
         """Observe what the task has left in its data. Call it after ``shutdown``."""
-        inspection = self._adapter.state.inspection
         for hook in self._shared.hooks:
-            self.digests_after = self.digests_after | await hook.digest_stopped(self.task, inspection)
+            self.digests_after = self.digests_after | await hook.digest_stopped(self.task, self.inspection)
 
     def kill(self) -> None:
         """Kill the task's process at once. :meth:`wait` reports its end."""

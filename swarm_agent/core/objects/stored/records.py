@@ -215,6 +215,8 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     standby_needs: dict[str, bool] = {}
     # Feature level 15. True for the mount point of each network file system, False for local ones in those.
     network_mounts: dict[str, bool] = {}
+    # Feature level 15. The digests of the volumes and host paths that are still as they were before a task.
+    unwritten_data: dict[str, str] = {}
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # feature level 15
 
 

@@ -20,10 +20,12 @@ DETAILS = {
     "unlimited_logs": (True, 11),
     "unchanged_files": ({"v": True}, 12),
     "pool": (PoolState(), 13),
+    "network_mounts": ({"/mnt": True}, 15),
+    "unwritten_data": ({"v": "empty"}, 15),
 }
 
 
-@pytest.mark.parametrize("level", [1, *range(4, 15)])
+@pytest.mark.parametrize("level", [1, *range(4, 16)])
 def test_only_fields_that_every_manager_can_read_are_stored(level):
     store, node = DirectLog(level=level).store, make_node()
     reported = NodeDescription(**{field: value for field, (value, _) in DETAILS.items()})

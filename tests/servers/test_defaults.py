@@ -40,18 +40,18 @@ def await_states(site, *allowed):
     wait_until(is_decided, f"the tasks of each service to be one of {allowed}", 120)
 
 
-def test_killed_server_returns_with_its_rows(site):
-    killed = site.await_servers()
-    site.machines.run(OWNER, f"kill -KILL {' '.join(str(one.pid) for one in killed)}")
-    wait_until(lambda: set(killed).isdisjoint(site.list_servers()), "the servers to end")
-    check_rows(site)
-
-
 def test_unchanged_deployment_keeps_the_servers(site):
     servers = site.await_servers()
     site.deploy()
     check_rows(site)
     assert set(site.await_servers()) == set(servers)
+
+
+def test_killed_server_returns_with_its_rows(site):
+    killed = site.await_servers()
+    site.machines.run(OWNER, f"kill -KILL {' '.join(str(one.pid) for one in killed)}")
+    wait_until(lambda: set(killed).isdisjoint(site.list_servers()), "the servers to end")
+    check_rows(site)
 
 
 def test_server_waits_for_its_drained_host(site):

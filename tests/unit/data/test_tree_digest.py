@@ -5,7 +5,6 @@ import os
 import pytest
 
 from swarm_agent.core.objects.volumes import EMPTY_DIGEST, is_network_path, select_network_mounts
-from swarm_agent.data.node import tree_digest
 from swarm_agent.data.node.tree_digest import digest_tree
 
 
@@ -46,9 +45,8 @@ def test_a_single_file_has_a_digest(file):
     assert digest_tree(file) != before
 
 
-def test_a_large_folder_has_no_digest(tmp_path, file, monkeypatch):
-    monkeypatch.setattr(tree_digest, "MAX_ENTRIES", 1)
-    assert digest_tree(tmp_path) == ""
+def test_a_large_folder_has_no_digest(tmp_path, file):
+    assert digest_tree(tmp_path, 1) == ""
     file.unlink()
     assert digest_tree(file.parent) == EMPTY_DIGEST
 

@@ -8,7 +8,7 @@ import pytest
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.labels.options import DEFAULTS, PID, PRIVILEGED
 from tests.unit.access.policy.test_writes import DEPLOY, POLICIES, build_service, build_stack, run
-from tests.unit.core.api.backend_double import replace
+from tests.unit.core.api.backend_double import replace, upgrade_nodes
 
 LABELS = [(PRIVILEGED, "true"), (PID, "host")]
 
@@ -99,13 +99,14 @@ def test_deployer_keeps_volumes_and_gets_no_login_of_another_stack(tmp_path):
             return ImageFacts(volumes=("/data",))
 
         used = []
+        upgrade_nodes(swarm.home.backend)
         await swarm.restrict()
         await swarm.deploy("admin", build_service(stack="blog"), stack="blog")
         swarm.home.backend.put(replace(swarm.get("blog_web"), registry_auth="private"))
         swarm.home.backend.read_facts = read_facts
         service = build_labelled(DEFAULTS, "recommended")
         await swarm.deploy("deployer", service)
-        assert swarm.get().spec.task_template.container_spec.mounts[0].source.startswith("shop_web_data-")
+        assert swarm.get().kept_paths == ("/data",)
         status, _ = await swarm.call("deployer", "POST", DEPLOY, build_stack({**service, "Name": "blog_web"}))
         assert (status >= 400, used) == (True, [])
 

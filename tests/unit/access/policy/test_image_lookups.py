@@ -2,6 +2,7 @@
 
 from swarm_agent.core.objects.image_facts import ImageFacts
 from tests.unit.access.policy.test_writes import DEPLOY, build_service, build_stack, run
+from tests.unit.core.api.backend_double import upgrade_nodes
 
 
 def recommend(**container):
@@ -13,6 +14,7 @@ def recommend(**container):
 def test_deployer_keeps_volumes_and_reads_only_listed_images(tmp_path):
     async def story(swarm):
         backend = swarm.home.backend
+        upgrade_nodes(backend)
         backend.registry = dict.fromkeys(("nginx:1", "other.test/app:1"), ImageFacts(volumes=("/data",)))
         await swarm.restrict()
         foreign = recommend(Image="other.test/app:1")

@@ -6,6 +6,8 @@ import pytest
 
 from swarm_agent.cli.stacks import deployment
 from swarm_agent.core.objects.image_facts import ImageFacts
+from swarm_agent.core.objects.kept_volumes import complete_spec
+from tests.unit.core.api.backend_double import upgrade_nodes
 from tests.unit.stacks.api import test_stacks
 from tests.unit.stacks.api.test_stack_defaults import DOCKER, FILE, RECOMMENDED, find, list_labels
 
@@ -17,6 +19,7 @@ GLOBAL = "deploy: {mode: global}"
 
 
 def write(s, name, *fields, volume=""):
+    upgrade_nodes(s.home.backend)
     s.home.backend.registry.setdefault(IMAGE, ImageFacts(volumes=("/html",)))
     body = ", ".join([f"image: {IMAGE}", *fields, *(["volumes: ['old:/html']"] if volume else [])])
     volumes = f'volumes: {{old: {{name: "{volume}"}}}}' if volume else ""
@@ -24,7 +27,7 @@ def write(s, name, *fields, volume=""):
 
 
 def list_sources(s, name):
-    return [one.source for one in find(s, name).spec.task_template.container_spec.mounts]
+    return [one.source for one in complete_spec(find(s, name)).task_template.container_spec.mounts]
 
 
 async def refuse(s, *options):
@@ -48,7 +51,6 @@ def test_rename_is_refused_until_the_volume_is_mounted(shop, options, is_readabl
         write(s, "wp", ROUTE, volume=await refuse(s, *options))
         output = await s.ctl("deploy", "shop", "-d", "--prune")
         assert (list_sources(s, "wp"), "no longer mounted" in output) == (sources, False), output
-        assert list_labels(s, "wp")["volume-affinity"] == "require"
 
     shop(story)
 

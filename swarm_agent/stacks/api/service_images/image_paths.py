@@ -11,6 +11,7 @@ from swarm_agent.core.objects.commands import ApplyStack
 from swarm_agent.core.objects.databases.undeclared import list_undeclared
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.labels.recommended import is_recommended
 from swarm_agent.core.objects.labels.volume_options import PREFIX
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.defaults import get_image
@@ -21,6 +22,7 @@ from swarm_agent.data.api.image_facts import read_image_facts
 from swarm_agent.data.map.homes import wants_one_node
 from swarm_agent.data.operations import admission
 from swarm_agent.stacks.api.filled_services import find_stored
+from swarm_agent.stacks.api.service_images.older_agents import check_new_services
 from swarm_agent.stacks.planning import expected_volumes
 from swarm_agent.stacks.planning.expected_volumes import ImagePaths
 
@@ -54,11 +56,18 @@ async def read_for_stack(backend: Reader, command: ApplyStack) -> ImagePaths:
         return find_stored(store, spec) is None and (drops_data or wants_one_node(spec))
 
     lasting = expected_volumes.list_lasting(store, command.name, stack.services)
-    specs = [spec for spec in lasting if (not command.only or spec.name in command.only) and is_needed(spec)]
+    deployed = [spec for spec in lasting if not command.only or spec.name in command.only]
+    specs = list(filter(is_needed, deployed))
     paths = await read_image_paths(backend, specs, command.registry_auth, command.name)
     for spec in specs:
         _check_has_data(store, spec, paths)
+    exposed = [one for one in deployed if is_recommended(one) and not _avoids_older_agents(store, one, paths)]
+    await check_new_services(backend, exposed, command.registry_auth, command.name)
     return paths
+
+
+def _avoids_older_agents(view: View, spec: ServiceSpec, paths: ImagePaths) -> bool:
+    return not defaults.is_global(spec) and bool(expected_volumes.expect(view, spec, paths).kept_paths)
 
 
 async def check_volume_labels(

@@ -16,7 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._kept_volumes import
 
 Json = dict[str, Any]
 
-_FILLING_LEVELS = range(11, 15)  # a manager may then be one that protects a new service only in its spec
+_LEVEL = 11  # an older manager protects a new service in its spec; a newer one refuses it if no node would
 _LABEL = "swarm-agent.defaults"
 _RECORD = "SwarmAgentDefaults"
 _LABELS = ("Labels",)
@@ -26,7 +26,7 @@ _MOUNTS = ("TaskTemplate", "ContainerSpec", "Mounts")
 
 def may_have_any(before: Json, level: int, *, is_new: bool) -> bool:
     if is_new:
-        return level in _FILLING_LEVELS
+        return level >= _LEVEL
     return _LABEL in (before.get("Labels") or {}) or bool(list_kept(before))
 
 

@@ -44,7 +44,7 @@ def record(view: View, service: Service, found: Iterable[str] = ()) -> Service:
     if keeps_volumes(view, service):
         of_images = tuple(sorted({*of_images, *found}))
         kept = tuple(kept_volumes.list_unkept(spec.labels, spec.task_template, of_images))
-        kept = () if kept and not service.kept_paths and _needs_older_agent(view, service) else kept
+        kept = () if kept and needs_older_agent(view, service) else kept
     else:
         kept = ()
     if (of_images, kept) == (service.image_paths, service.kept_paths):
@@ -52,7 +52,10 @@ def record(view: View, service: Service, found: Iterable[str] = ()) -> Service:
     return replace(service, image_paths=of_images, kept_paths=kept)
 
 
-def _needs_older_agent(view: View, service: Service) -> bool:
+def needs_older_agent(view: View, service: Service) -> bool:
+    """Return whether the service keeps no volumes yet, and runs or can only run on agents that keep none."""
+    if service.kept_paths:
+        return False
     tasks = (task for task in view.tasks.by("service", service.id) if at_work(task))
     if used := [node for task in tasks if (node := view.nodes.get(task.node_id))]:
         return any(node.feature_level < features.LEVEL_15 for node in used)

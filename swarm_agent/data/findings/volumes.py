@@ -95,7 +95,9 @@ def _defines_volume(mount: Mount) -> bool:
 
 def list_change_warnings(view: View, accepted: AcceptedService) -> list[str]:
     service = accepted.service
-    kept = kept_volumes.list_warnings(service) if kept_paths.keeps_volumes(view, service) else []
+    if not kept_paths.keeps_volumes(view, service):
+        return list_warnings(view, service)
+    kept = kept_volumes.list_warnings(service, has_older_agent=kept_paths.needs_older_agent(view, service))
     return list_warnings(view, service) + kept
 
 

@@ -10,6 +10,7 @@ from swarm_agent.core.objects.labels.backup_scope import is_path_volume
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Service, Task
+from swarm_agent.core.objects.volumes import has_copy
 from swarm_agent.core.rpc.messages import Assignment, VolumeKeeping
 from swarm_agent.core.store import Store, slot_index_key
 from swarm_agent.data.map import data_map, managed
@@ -54,9 +55,20 @@ def _name_donor(store: Store, service: Service, task: Task) -> str:
     """Only the node knows the volumes of a task that had ended before nodes reported them."""
     slot = store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key))
     if kept_paths.keeps_volumes(store, service):
-        return next((last.name for last in slot_volumes.list_ran(slot)[-1:] if last.id != task.id), "")
+        ran = (last for last in slot_volumes.list_ran(slot)[-1:] if last.id != task.id)
+        return next((last.name for last in ran if not _has_bypassed_volume(store, service, last)), "")
     revision = store.revisions.get(task.revision_id)
     if revision is None or not defaults.container(revision.template).mounts:
         return ""
     donor = slot_volumes.find_donor(store, revision.template, slot)
     return donor.name if donor is not None else ""
+
+
+def _has_bypassed_volume(store: Store, service: Service, task: Task) -> bool:
+    """Return whether a task had ephemeral data at the path of a kept volume, which a rollback finds again."""
+    if not options(task.service_labels).ephemeral_volumes:
+        return False
+    template, paths = service.spec.task_template, service.image_paths
+    kept = kept_volumes.build_task_mounts(replace(task, service_labels=service.spec.labels), template, paths)
+    ephemeral = kept.keys() - kept_volumes.list_unkept(task.service_labels, template, paths)
+    return any(has_copy(store.nodes.get(task.node_id), kept[path].source or "") for path in ephemeral)

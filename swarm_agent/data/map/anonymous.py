@@ -21,5 +21,7 @@ def _is_unwanted(view: View, volume: AnonymousVolume) -> bool:
     service = view.services.get(volume.service_id)
     if service is None:
         return volume.is_set_aside
-    named = kept_volumes.list_kept(service.spec.name, service.spec.task_template)
-    return volume.path not in service.kept_paths and volume.path not in named
+    spec = service.spec
+    # Not ``kept_paths``, which are empty while one of the service's tasks has an older agent.
+    kept = kept_volumes.list_unkept(spec.labels, spec.task_template, service.image_paths)
+    return volume.path not in (*kept, *kept_volumes.list_kept(spec.name, spec.task_template))

@@ -10,12 +10,15 @@ import logging
 from collections.abc import Mapping
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from swarm_agent.core.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.core.objects import kept_volumes
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, Mount, VolumeOptions
 from swarm_agent.core.objects.stored.records import Task
+from swarm_agent.core.objects.volumes import EMPTY_DIGEST
 from swarm_agent.data.node.kept import local_volumes
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
 
@@ -38,7 +41,10 @@ async def inherit_from_task(
 async def inherit_from_compose(
     engine: Engine, files: MountFolders, task: Task, new: Mapping[str, Mount]
 ) -> None:
-    """Fill new volumes from the replica's container in the Compose project that has the stack's name."""
+    """Fill new volumes from the replica's container in the Compose project that has the stack's name.
+
+    Their data was not the service's to begin with, so they lack the label that lets a volume expire.
+    """
     if not new or not (stack := task.service_labels.get(STACK_LABEL)):
         return
     labels = (
@@ -50,12 +56,23 @@ async def inherit_from_compose(
     for container in await _list_containers(engine, *labels):
         # A task has these labels too if its image was committed from such a container.
         for anonymous, mount in () if _is_task(container) else _match(container, new):
+            if not await _is_empty(engine, files, mount.source or ""):
+                continue
             if local_volumes.has_process(container):
                 raise Unavailable(
                     f"container {local_volumes.get_name(container)} of the Compose project still uses the "
                     f"data of {mount.target}: run docker compose stop"
                 )
-            await move_data(engine, files, anonymous, mount)
+            lasting = replace(mount, volume_options=VolumeOptions(labels={STACK_LABEL: stack}))
+            await move_data(engine, files, anonymous, lasting)
+
+
+async def _is_empty(engine: Engine, files: MountFolders, name: str) -> bool:
+    """Return whether a volume is missing, or is as empty as an interrupted move leaves it."""
+    if (volume := await local_volumes.find_volume(engine, name)) is None:
+        return True
+    folder = local_volumes.get_folder(volume)
+    return local_volumes.is_plain(volume) and await files.digest(folder, 0) == EMPTY_DIGEST
 
 
 def _is_task(container: Json) -> bool:

@@ -47,7 +47,11 @@ class VolumeKeeper:
                 await self._take_over(name)  # files are copied later, once their container has stopped
         if donor:
             await inheritance.inherit_from_task(self._engine, self._folders, task, donor, kept)
-        new = {p: kept[p] for p in kept if not await local_volumes.find_volume(self._engine, names[p])}
+        new = {
+            path: kept[path]
+            for path, name in names.items()
+            if name not in self._ledger.entries or not await local_volumes.find_volume(self._engine, name)
+        }
         await inheritance.inherit_from_compose(self._engine, self._folders, task, new)
         for path, name in names.items():
             volume = await local_volumes.find_volume(self._engine, name)
@@ -160,7 +164,12 @@ class VolumeKeeper:
             await self._files.delete_replaced(name)
         elif self._is_removed(name):
             await self._set_aside(name)
-        elif name in self.order.expiring and not entry.donor:
+        elif entry.donor:
+            # If the slot goes on elsewhere, a later take-over would replace the data that it brings back.
+            container = await self._find_container(entry.donor)
+            if container is None or not local_volumes.has_process(container):
+                await self._take_over(name)
+        elif name in self.order.expiring:
             await expiry.expire(self._engine, self._ledger, name, elapsed_s)
         elif entry.idle_s:
             self._ledger.entries[name] = replace(entry, idle_s=0.0)

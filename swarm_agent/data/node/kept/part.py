@@ -17,7 +17,7 @@ from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import Mount
-from swarm_agent.core.objects.stored.records import AnonymousVolume, NodeDescription
+from swarm_agent.core.objects.stored.records import AnonymousVolume, NodeDescription, Task
 from swarm_agent.core.objects.volumes import EMPTY_DIGEST, list_mounts
 from swarm_agent.core.rpc.messages import VolumeExpiry
 from swarm_agent.core.system.supervision import LoopFunction
@@ -111,6 +111,12 @@ class NodeKeptVolumes(NodePart):
         for path in paths:
             if self._keeper.note_donor(task, mounts[path], inspection["Id"], names.get(path, "")):
                 self._due.set()
+
+    async def digest_stopped(self, task: Task, _inspection: Json) -> dict[str, str]:
+        """Have the data of a donor taken over as soon as it has stopped."""
+        if any(one.donor and one.donor.name == task.name for one in self._ledger.entries.values()):
+            self._due.set()
+        return {}
 
     # --- the leader ----------------------------------------------------------------------------------------
     def handle_order(self, order: PartOrder) -> None:

@@ -36,6 +36,12 @@ async def set_label(s, value="true"):
     return await s.home.ask("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)
 
 
+def upgrade_nodes(s):
+    s.home.backend.put(
+        *(replace(n, feature_level=features.latest()) for n in s.home.backend.store.nodes.all())
+    )
+
+
 def find(s, name):
     return next(s.home.backend.store.services.by("name", f"shop_{name}"))
 
@@ -293,6 +299,7 @@ def test_deployer_sees_the_setting_but_not_all_volumes(shop):
 @pytest.mark.parametrize("choice", [RECOMMENDED, DOCKER])
 def test_data_needs_neither_a_value_in_the_spec_nor_a_warning(shop, choice):
     async def story(s):
+        upgrade_nodes(s)
         s.home.backend.registry["registry.test/db:1"] = ImageFacts(volumes=("/var/lib/mysql", "/logs"))
         s.write("compose.yaml", choice + FILE.replace('["data:', '[/own, "data:'))
         assert [line for line in await s.deploy("--strict") if not line.endswith("created")] == []
@@ -308,6 +315,7 @@ def test_data_needs_neither_a_value_in_the_spec_nor_a_warning(shop, choice):
 
 def test_plan_names_the_data_of_a_removed_anonymous_mount(shop):
     async def story(s):
+        upgrade_nodes(s)
         s.write("compose.yaml", "services: {web: {image: registry.test/web:1, volumes: [/own]}}")
         await s.deploy()
         s.home.backend.settle()

@@ -38,6 +38,7 @@ async def complete_service(backend: Reader, request: Request) -> Response:
     """Return the spec with the filled values of the stored service, and change nothing.
 
     With ``partial``, an omitted update or rollback order keeps its stored value.
+    A new service is refused if it relies on volumes that no node would keep yet.
     """
     spec = await request.parse_body(lambda body: normalise(parse_json(body), ServiceSpec))
     if request.identity is not None and not request.identity.is_admin:

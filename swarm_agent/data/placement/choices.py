@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import itertools
 import shlex
+from collections.abc import Iterable, Iterator
 
+from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import Preferences, Requirements
 from swarm_agent.core.control.scheduler.rejections import refusal_of
 from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import lost_node
 from swarm_agent.core.objects.stored.records import Node, VolumeClaim
-from swarm_agent.core.objects.volumes import find_details, is_directory
+from swarm_agent.core.objects.volumes import describe_data, find_details, is_directory
 from swarm_agent.core.store import View
-from swarm_agent.data.map import claims, data_map, task_data
+from swarm_agent.data.map import claims, data_map, other_copies, task_data
 from swarm_agent.data.operations import advice
 from swarm_agent.data.placement.host_paths import replace_filter
 
@@ -21,11 +24,18 @@ def format_choices(
 ) -> str:
     """Return the remedy that loses nothing, if there is one, and the command that gives up the data."""
     node, used = usage.rows.get(claim.current.node_id), data_map.list_claimed(view, claim.volume)
-    scope = "" if lost_node(node) and len(used) == 1 else claims.format_scope(view, claim)
-    target = _choose_target(usage, claim, used, requirements, preferences)
+    own = view.volume_claims.by("slot", (claim.service, claim.slot))
+    siblings = [one for one in own if one.volume != claim.volume and slot_volumes.is_declared(view, one)]
+    siblings.sort(key=lambda one: one.volume)
+    targets = _list_targets(usage, claim, siblings, used, requirements, preferences)
+    target = next(targets, None)
     host = advice.name_node(view, target.id) if target else "NODE"
+    scope = "" if lost_node(node) and len(used) == 1 else claims.format_scope(view, claim)
     command = f"swarmctl volume use {shlex.quote(claim.volume)} {host}{scope}"
     has_copy = target is not None and target is not node and claims.may_have_data(target, claim)
+    lacking = " and ".join(describe_data(c.volume) for c in siblings if not claims.may_have_data(target, c))
+    if lacking or not has_copy:  # the command switches all data of the task
+        command += " --allow-empty" + (lacking and f" (this also gives up {lacking})")
     is_same_host = target is not None and target.description.hostname == claim.current.hostname
     if is_directory(claim.volume) and has_copy and is_same_host:
         return f"a host of that name has joined again. To continue with its directory as it is, run {command}"
@@ -33,49 +43,56 @@ def format_choices(
         copy = "another task's copy" if target and target.id in used else "the older copy"
         without = f"to continue from {copy} on {host}, run {command}"
     elif is_directory(claim.volume):
-        without = (
-            f"to start without it, make sure that {host} has the directory, and run {command} --allow-empty"
-        )
+        without = f"to start without it, make sure that {host} has the directory, and run {command}"
     else:
-        without = f"to start empty, run {command} --allow-empty"
+        without = f"to start empty, run {command}"
     if claim.current.deleted:
         return without
-    may_move = node and target and not has_copy and _may_move(view, claim, node, target)
-    move = f", or run swarmctl volume move {claim.volume} {host}" if may_move else ""
+    move = _format_move(view, claim, node, itertools.chain([target], targets)) if node and target else ""
     return f"{_format_return(claim, node)}{move}; {without}"
 
 
-def _may_move(view: View, claim: VolumeClaim, source: Node, target: Node) -> bool:
-    """Return whether a move can take the slot's only copy, and leaves none of its data behind."""
-    name, has_tools = claim.volume, all("rsync" in one.description.volume_tools for one in (source, target))
-    details = find_details(source, name)
-    if is_directory(name) or lost_node(source) or not has_tools or (details and details.digest):
-        return False
-    return data_map.list_claimed(view, name) == {source.id} and not task_data.list_directories(view, [name])
+def _format_move(view: View, claim: VolumeClaim, source: Node, targets: Iterable[Node]) -> str:
+    """Offer a move if it can take the slot's only copy, and leaves none of its data behind."""
+    name, details = claim.volume, find_details(source, claim.volume)
+    if is_directory(name) or lost_node(source) or not _has_rsync(source) or (details and details.digest):
+        return ""
+    if data_map.list_claimed(view, name) != {source.id} or task_data.list_directories(view, [name]):
+        return ""
+    group = data_map.list_group(view, name)
+    for node in filter(_has_rsync, targets):
+        # A move sets aside the copy that an earlier move has left, but no other volume of that name.
+        held = (one for one in group if one in node.description.volumes)
+        if all(node.id in other_copies.map_former(view.volumes.get(one)) for one in held):
+            return f", or run swarmctl volume move {name} {advice.name_node(view, node.id)}"
+    return ""
 
 
-def _choose_target(
+def _has_rsync(node: Node) -> bool:
+    return "rsync" in node.description.volume_tools
+
+
+def _list_targets(
     usage: ClusterUsage,
     claim: VolumeClaim,
+    siblings: list[VolumeClaim],
     used: set[str],
     requirements: Requirements,
     preferences: Preferences,
-) -> Node | None:
-    """Return a node that accepts the task, by preference with an older copy and without another task's."""
+) -> Iterator[Node]:
+    """Yield the nodes that accept the task, first those with older copies and without another task's."""
 
-    def rank(node: Node) -> tuple[bool, bool, bool, str]:
+    def rank(node: Node) -> tuple[bool, bool, int, bool, str]:
         is_own = node.id == claim.current.node_id
         is_empty = is_own or not claims.may_have_data(node, claim)
+        lacking = sum(not claims.may_have_data(node, one) for one in siblings)
         is_other_host = node.description.hostname != claim.current.hostname
-        return node.id in used and not is_own, is_empty, is_other_host, node.description.hostname
+        return node.id in used and not is_own, is_empty, lacking, is_other_host, node.description.hostname
 
     others = [one for one in usage.rows.values() if claim.current.deleted or one.id != claim.current.node_id]
     preferences = preferences._replace(held=())
     for wishes in (preferences, replace_filter(preferences, None)):  # a user can create a host directory
-        for node in sorted(others, key=rank):
-            if not refusal_of(usage, requirements, wishes, node):
-                return node
-    return None
+        yield from (n for n in sorted(others, key=rank) if not refusal_of(usage, requirements, wishes, n))
 
 
 def _format_return(claim: VolumeClaim, node: Node | None) -> str:

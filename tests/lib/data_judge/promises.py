@@ -117,8 +117,9 @@ class Promises:
             self.require(is_chosen, CONSENT, rewind)
             if is_path(name) and self.operator.has_read("--leave-data"):
                 rewind.better.pop(self.site.leaving, None)  # it cannot move, and the user has given it up
-            if is_path(name) and self.operator.has_read(f"volume use {name} {rewind.host} --allow-empty"):
-                rewind.better.pop(self.site.drained, None)  # likewise
+            tasks = (names for names in self.site.list_services().values() if name in names)
+            if is_chosen and any(is_path(one) for names in tasks for one in names):
+                rewind.better.pop(self.site.drained, None)  # likewise, with the volumes of its task
             self.require(not rewind.better, BEST_COPY, f"{rewind}; these have more: {rewind.better}")
             self._check_losses(rewind, stated)
         self.ledger.give_up(name)

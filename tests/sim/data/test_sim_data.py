@@ -68,6 +68,20 @@ PLAIN_STORIES = {
     "removal of a lost node after a move by hand": DataStory(
         (Event("move", role="standby"), Event("dead_engine", ending="lost")), client="swarm_service"
     ),
+    "drain beside the copy that a move has left": DataStory(
+        (Event("drain", ending="advised"), Event("drain", ending="advised")), client="docker service"
+    ),
+    "drain beside a copy that was given up": DataStory(
+        (Event("power_cut", ending="advised"), Event("drain", ending="advised")), mounts=("wal",)
+    ),
+    "older copy of only one of a task's volumes": DataStory(
+        (Event("move", role="standby"), Event("prune"), Event("power_cut", ending="advised")), mounts=("wal",)
+    ),
+    "older volume beside a directory": DataStory(
+        (Event("power_cut", ending="advised"), Event("drain", ending="advised")),
+        mounts=("wal",),
+        storage="directory",
+    ),
     "Docker's client after ours": DataStory(
         (Event("redeploy"), Event("stopped_agent")),
         client="swarm_stack",

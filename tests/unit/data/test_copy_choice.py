@@ -125,7 +125,7 @@ def test_renamed_service_waits_for_its_task_under_the_old_name(world, more, wait
             REQUIRE,
             {},
             {"availability": "drain"},
-            ".* n1, which is drained: to keep the data, make n1 active again; .*",
+            ".* n1, which is drained: to keep the data, make n1 active again, or run .* move a n2; .*",
         ),
         ({}, {}, {"state": NodeState.DOWN}, ".* down: to keep the data, bring n1 back; .* n2 --allow-empty"),
         (PREFER, {"pending": True}, {"availability": "drain"}, ".* drained: .*"),

@@ -47,7 +47,7 @@ CODES: Final[dict[str, Code]] = {
     "NODE_DOWN": Code(
         CRITICAL,
         "The node is down; its tasks are rescheduled, or wait for their data",
-        "its tasks are replaced on other nodes, but a task with a volume there may have to wait for its data",
+        "its tasks are replaced on other nodes, but a task that has written data there waits for it",
         "start {node}, or if it runs, check there: systemctl status swarm-agent",
     ),
     "DEPARTURE_STUCK": Code(

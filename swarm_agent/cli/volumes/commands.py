@@ -122,9 +122,10 @@ def _select(path: str, arguments: argparse.Namespace, verb: str, body: dict[str,
     claims = call(path, "POST", target, {**body, "Service": arguments.service, "Slot": arguments.slot})
     for claim in claims:
         action = "will start with" if claim["Pending"] else "has lost" if claim["Deleted"] else "keeps"
-        print(
+        text = (
             f"{claim['Service']}.{claim['Slot']} {action} the copy of {arguments.volume} on {claim['Node']}"
         )
+        print(text + (", or empty if there is none" if claim["Pending"] and body.get("AllowEmpty") else ""))
     if not claims:
         print(f"volume {arguments.volume} has no warning to clear")
 

@@ -97,7 +97,7 @@ class OtherWriter(Part, frozen=True, kw_only=True):
             return f"{who} is running with {data}: {format_stop(self.container, self.project)}"
         return (
             f"{who} is stopped, but has restart: always, so it will write to {data} again after a reboot. "
-            f"On that node, run docker rm {shlex.quote(self.container)}"
+            f"On that node, run docker update --restart=no {shlex.quote(self.container)}"
         )
 
 

@@ -27,6 +27,7 @@ from swarm_agent.core.control.scheduler.usage import ClusterUsage
 from swarm_agent.core.control.tasks import at_work, draining, live, lost_node, moved_from, runs_under_lease
 from swarm_agent.core.control.work_queue import Quarantine
 from swarm_agent.core.objects.causes import decoder
+from swarm_agent.core.objects.databases.directories import is_server
 from swarm_agent.core.objects.durations import duration_text
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.findings import Finding
@@ -165,6 +166,8 @@ def _explained(
         preferences = preferences_of(revision, service, view, usage, key[1])
         if wait := choose_node(view, usage, task, demand_of(revision, view), preferences).wait:
             return Explanation(0, wait)
+        if is_server(service):  # its reason is another server, which the filters of nodes do not show
+            return Explanation(0, task.reasons)
     if key not in seen:
         seen[key] = explain(view, usage, revision, service, key[1], key[2])
     return seen[key]

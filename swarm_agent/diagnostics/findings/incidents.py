@@ -263,7 +263,13 @@ class _Narrator:
             "Down": _format_down(view, down, indirect),
             "Next": steps,
             "Also": _format_others(others),
-            "To do": remedies + [f"to see why it waits: swarmctl why {name}" for name in unfit[:1]],
+            "To do": remedies
+            + [
+                f"to start {name} without its data instead, see swarmctl why {name}"
+                for name in bound[:1]
+                if outlook
+            ]
+            + [f"to see why it waits: swarmctl why {name}" for name in unfit[:1]],
         }
 
     def _format_waits(self, services: Sequence[Service]) -> list[str]:

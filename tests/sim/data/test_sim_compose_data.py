@@ -150,7 +150,7 @@ def test_database_waits_for_a_container_that_came_back():
         server.folders.databases.add("/fake/volumes/shop_cache")
         await compose_up(c, restart="always")
         await compose(c, "stop")
-        assert "docker rm shop-db-1" in str((await create(c))["Warnings"])
+        assert "docker update --restart=no shop-db-1" in str((await create(c))["Warnings"])
         await c.until_running("db", 1)
         assert "after a reboot" in (await list_shared(c))[0]
         (task,) = server.engine.running()

@@ -72,7 +72,7 @@ HEADING = "After the upgrade, these services wait for the node with their data, 
 ADVICE = (
     "If a service's data is only a cache, give it the label swarm-agent.volume-affinity=prefer "
     "(in a Compose file, under deploy.labels). This restarts no task. "
-    "A volume that no task has written, or a host directory on a network file system, needs no label."
+    "An empty volume, or a host directory on a network file system, needs no label."
 )
 
 

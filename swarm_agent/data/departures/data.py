@@ -25,7 +25,7 @@ from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.core.objects.labels import backup_scope
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
-from swarm_agent.core.objects.stored.records import Node, Service
+from swarm_agent.core.objects.stored.records import Node, Service, VolumeClaim
 from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.objects.volumes import has_copy, is_directory, is_shared
 from swarm_agent.core.store import View
@@ -59,7 +59,7 @@ def list_needed(view: View, node: Node) -> list[NeededVolume]:
 def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
     everybody, claimed = data_map.list_users(view, name), task_data.map_claims(view, name)
     services = [user.service for user in everybody if _follows(user.service)]
-    own = [claim for claim in claimed.pop(node.id, ()) if not claim.current.deleted]
+    own = [claim for claim in claimed.pop(node.id, ()) if _may_exist(node, claim)]
     owner = data_map.locate(view, name, PlaceEvidence.RECORD)
     is_pinned = bool(owner and data_map.find_binding(view, name))
     if own:
@@ -75,6 +75,12 @@ def _judge(view: View, node: Node, name: str) -> NeededVolume | None:
     requires = any(options_of(service).volume_affinity == "require" for service in services)
     is_awaited = is_pinned or requires or any(claim.pending for claim in own)
     return NeededVolume(name, tuple({one.id: one for one in services}.values()), is_awaited)
+
+
+def _may_exist(node: Node, claim: VolumeClaim) -> bool:
+    """A chosen empty volume exists only once a task has started. A lost node may not have reported that."""
+    is_uncreated = claim.pending and not (claim.confirmed or has_copy(node, claim.volume) or lost_node(node))
+    return not (claim.current.deleted or is_uncreated)
 
 
 def _follows(service: Service) -> bool:

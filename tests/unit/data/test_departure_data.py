@@ -3,10 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.departure_records import ABSENT, LOST, Departure
 from swarm_agent.core.objects.stored.records import VolumeDetails
 from swarm_agent.data.departures import data
+from swarm_agent.data.map import claims
 from tests.lib.data_world import (
     BACKUP,
     GLOBAL,
@@ -30,6 +32,15 @@ def test_claimed_volume_is_needed_even_without_replicas(world, labels, is_pendin
     world.describe("n1", volumes=())
     world.report("a", "n2")
     assert (list_needed(world), list_needed(world, "n2")) == ({"a": is_awaited}, {})
+
+
+@pytest.mark.parametrize(("is_lost", "needed"), [(False, {}), (True, {"a": True})])
+def test_chosen_empty_volume_is_not_needed_before_a_task_has_created_it(world, is_lost, needed):
+    task = slot_volumes.sketch_task(world.declare("db", "a"), 1)
+    world.write(replace(claims.make_claim(task, "a", world.copy("n1")), pending=True))
+    if is_lost:
+        world.lose("n1")
+    assert list_needed(world) == needed
 
 
 def test_deleted_volume_is_not_needed(world):

@@ -420,7 +420,8 @@ def test_absent_secret_is_removed_after_its_last_user_has_changed(lists):
 def test_service_on_an_empty_volume_causes_a_warning(lists):
     cluster, run = lists.swarm.cluster, lists.swarm.sim.run
     run(cluster.join(cluster.add_host("w1"), "Worker"))
-    declared = [service(mounts=[{"type": "volume", "source": "db", "target": "/db"}])]
+    mounts = [{"type": "volume", "source": "db", "target": "/db"}]
+    declared = [service(mounts=mounts, labels={"swarm-agent.volume-affinity": "prefer"})]
     on_worker = [declared[0] | {"placement": {"constraints": ["node.role==worker"]}}]
     assert lists.converge(services=on_worker)["warnings"] == []
     on_manager = [declared[0] | {"placement": {"constraints": ["node.role==manager"]}}]

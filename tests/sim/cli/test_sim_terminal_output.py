@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import json
 import re
+from pathlib import Path
 
 import pytest
 
@@ -135,6 +136,8 @@ def delete_volume(project):
 def test_deleted_volume_ends_the_wait_with_its_remedy(project, command):
     for image in ("web:1", "web:2"):
         project.up({"db": {"image": image, "volumes": ["data:/data"]}}, volumes={"data": {}}, **RECOMMENDED)
+    for host in project.cluster.hosts.values():
+        host.files.folders[Path(host.engine.volumes["shop_data"]["Mountpoint"])] = "rows"
     project.succeed("stop")
     delete_volume(project)
     failed = project.run(f"{command} --timeout 10")

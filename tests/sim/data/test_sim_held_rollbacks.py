@@ -135,7 +135,7 @@ def test_upgrade_that_the_rollback_keeps_does_not_delay_it():
 def test_replica_of_the_previous_upgrade_does_not_delay_the_rollback_to_it(action):
     async def story(c):
         settings = {"replicas": 2, "update_config": {"failure_action": action, "delay": "10s"}}
-        db = {"volumes": ["data:/var/lib/mysql"], "deploy": settings}
+        db = {**DATA, "deploy": settings}
         assert (await (await begin(c, db=db)))["State"] == "succeeded"
         release = deploy(c, guarded=action == "pause", db={**db, "image": "db:3"})
         assert (await asyncio.wait_for(release, 60))["State"] == "rolled back"

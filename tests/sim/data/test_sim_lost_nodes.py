@@ -346,7 +346,8 @@ def test_data_without_a_copy_stops_the_request_until_it_is_given_up(play):
         c = site.cluster
         await c.set_node("w2", Availability="drain")
         c["w1"].paths.add(EXPORTS)
-        services = {"db": service("files:/u"), "redis": service("cache:/c"), "web": service(f"{EXPORTS}:/e")}
+        redis = service("cache:/c", labels={"swarm-agent.volume-affinity": "require"})
+        services = {"db": service("files:/u"), "redis": redis, "web": service(f"{EXPORTS}:/e")}
         backup = {"target": "offsite", "volumes": {"cache": False}}
         await site.deploy(services, backup, more=project_files.RECOMMENDED)
         await site.run("backup")

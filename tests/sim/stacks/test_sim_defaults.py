@@ -1,6 +1,7 @@
 """Tasks are protected with either meaning of a stack's file."""
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
@@ -68,6 +69,8 @@ def test_database_waits_through_a_power_cut_and_a_switch_back(labels):
     async def story(c):
         await release(c, database(labels))
         host = c.host_of(c.running("shop_db")[0].node_id)
+        host.files.folders[Path(host.engine.volumes["shop_data"]["Mountpoint"])] = "rows"
+        await asyncio.sleep(3)  # until the node's next report
         await host.power_cut()
         await asyncio.sleep(60)
         switched = database({"swarm-agent.defaults": "docker"})

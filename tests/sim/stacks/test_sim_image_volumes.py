@@ -133,6 +133,7 @@ def test_switch_waits_for_the_node_of_the_anonymous_volume():
     async def story(c):
         await release(c, database(labels={}))
         write(c)
+        await asyncio.sleep(3)  # until the node's next report
         host = get_host(c)
         await host.stop()
         await deploy(c, database())
@@ -211,6 +212,7 @@ def test_database_never_runs_on_a_second_node(fault):
         ]
         await release(c, spec)
         write(c)
+        await asyncio.sleep(3)  # until the node's next report
         host = get_host(c)
         other = c["w2" if host is c["w1"] else "w1"]
         other.engine.faults.start_error = "no such device" if fault == "power_cut" else ""

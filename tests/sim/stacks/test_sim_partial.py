@@ -139,7 +139,8 @@ def test_held_image_is_compared_without_its_digest_and_platforms(project):
 
 
 def test_fault_in_the_comparison_fails_no_deployment(project, monkeypatch):
-    monkeypatch.setattr(held_changes, "fill_held", mock.Mock(side_effect=InvalidSpec("a label is invalid")))
+    failing = mock.Mock(fill_labels=mock.Mock(side_effect=InvalidSpec("a label is invalid")))
+    monkeypatch.setattr(held_changes, "expected_volumes", failing)
     project.write({"web": OLD, "db": OLD})
     assert "held back: shop_db (not compared)" in project.succeed(f"{DEPLOY} --only web").out
 

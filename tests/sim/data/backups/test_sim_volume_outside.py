@@ -177,7 +177,8 @@ def test_volume_without_backups_is_inspected_after_each_start(labels):
     simulate(scenario)
 
 
-def test_deployment_warns_of_what_the_spec_leaves_out():
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_deployment_warns_of_what_the_spec_leaves_out(is_kept):
     async def scenario(world):
         await start(world)
         nfs = {"DriverConfig": {"Name": "local", "Options": {"type": "nfs"}}}
@@ -189,17 +190,20 @@ def test_deployment_warns_of_what_the_spec_leaves_out():
             {"Type": "volume", "Source": "shared", "Target": "/shared", "VolumeOptions": nfs},
             {"Type": "volume", "Source": "assets", "Target": "/assets", "ReadOnly": True},
         ]
+        kept = ("db_cache-2028e9_1", "db_data-db-1bdc62_1")
+        ephemeral = {} if is_kept else {"swarm-agent.ephemeral-volumes": "all"}
         spec = {
             "Name": "db",
-            "Labels": STOP | {f"{PREFIX}backup.volumes": "data"},
+            "Labels": STOP | {f"{PREFIX}backup.volumes": "data"} | ephemeral,
             "Mode": {"Replicated": {"Replicas": 0}},
             "TaskTemplate": {"ContainerSpec": {"Image": "slow:1", "Mounts": mounts}},
         }
         warnings = (await world.cluster.api("POST", "/services/create", spec))["Warnings"]
         assert [text.split(",")[0].split(":")[0] for text in warnings] == [
-            '/data/db is not part of volume "data"',
+            *([] if is_kept else ['/data/db is not part of volume "data"']),
             "backups leave out volume uploads",
             "backups leave out volume shared",
+            *(f"backups leave out image volume {name}" for name in kept if is_kept),
         ]
 
     simulate(scenario)

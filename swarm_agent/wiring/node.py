@@ -9,6 +9,7 @@ from swarm_agent.core.extensions import CreateNodePart, CreateServer
 from swarm_agent.data.node.kept.part import NodeKeptVolumes
 from swarm_agent.data.node.part import NodeData, NodeVolumes
 from swarm_agent.data.node.project_files.part import NodeProjectFiles
+from swarm_agent.data.node.volume_owners import NodeVolumeOwners
 from swarm_agent.data.node.write_check import NodeWriteCheck
 from swarm_agent.diagnostics.metrics.server import ObserveServer
 from swarm_agent.diagnostics.node.self_check import SelfCheck
@@ -35,6 +36,7 @@ def list_node_parts(host: FeatureEnvironment) -> tuple[CreateNodePart, ...]:
         lambda member: NodeData(
             member, host.inspect_path, host.folders, host.mount_folders, host.read_mounted
         ),
+        lambda member: NodeVolumeOwners(member.workload.worker.runners, host.mount_folders),
         lambda member: NodeWriteCheck(member, host.mount_folders, host.read_mounted),
         lambda member: NodeRoutes(member, host.proxy_directory, host.connect, host.send_request),
         lambda member: SelfCheck(member, host.connect, host.disk_survey(member.node_files.state_dir)),

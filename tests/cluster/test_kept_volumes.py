@@ -1,8 +1,12 @@
 """A node's work on the volumes that it names, with a real engine and real folders, but without a swarm."""
 
+import json
+import os
 import shutil
 import tarfile
 import uuid
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import uvloop
@@ -16,6 +20,7 @@ from swarm_agent.data.node.kept import expiry
 from swarm_agent.data.node.kept.keeper import VolumeKeeper
 from swarm_agent.data.node.kept.ledger import Ledger
 from swarm_agent.data.node.project_files.mount_folders import MountFolders
+from swarm_agent.data.node.volume_owners import NodeVolumeOwners
 from tests.cluster.network.lab import Host
 from tests.cluster.swarm_lab import build_shell
 from tests.lib.direct_log import make_task
@@ -35,6 +40,7 @@ def host(tmp_path_factory):
             page.write_text(number)
             with tarfile.open(archive, "a") as tar:
                 tar.add(page, "v/page")
+                tar.add(folder, "empty", recursive=False)
             host.docker("import", "-c", "VOLUME /v", str(archive), f"swarm-test-pages:{number}")
         yield host
     finally:
@@ -165,3 +171,21 @@ def test_inherited_data_is_set_aside_and_expires_only_while_nothing_mounts_it(ho
     host.docker("rm", "-f", reader)
     assert slot.tidy(expiry.KEEP_S - 1) == [aside]
     assert slot.tidy(1) == []
+
+
+def test_running_task_keeps_its_empty_volume_while_the_next_is_created(host):
+    name = f"v{uuid.uuid4().hex[:8]}"
+    options = ("--net=none", "-v", f"{name}:/empty", "swarm-test-pages:1", "sleep", "99")
+    old = host.docker("run", "-d", *options).strip()
+    (inspection,) = json.loads(host.docker("inspect", old))
+    (folder,) = (one["Source"] for one in inspection["Mounts"] if one["Name"] == name)
+    controller = SimpleNamespace(container=SimpleNamespace(pid=1), inspection=inspection)
+    owners = NodeVolumeOwners({"old": SimpleNamespace(controller=controller)}, MountFolders())
+    context, mounts = SimpleNamespace(task=make_task("new")), [{"Type": "volume", "Source": name}]
+
+    os.chown(folder, 999, 998)
+    uvloop.run(owners.prepare_mounts(context, mounts))
+    host.docker("create", *options)
+    assert Path(folder).stat().st_uid == 0, "the engine gives it to root"
+    uvloop.run(owners.finish_create(context, mounts))
+    assert (Path(folder).stat().st_uid, Path(folder).stat().st_gid) == (999, 998)

@@ -45,6 +45,9 @@ class FakeFiles:
     async def make_writable(self, folder, owner) -> None:
         self.writable[folder] = owner
 
+    async def read_owner(self, folder) -> None:
+        return None
+
     async def move_folder(self, source, target) -> bool:
         if source in self.folders and target not in self.folders:
             self.folders[target] = self.folders.pop(source)

@@ -289,7 +289,9 @@ def list_written(spec: ServiceSpec) -> set[str]:
 
 def describe_unmounted(mount: Mount, *, expires: bool = False) -> str:
     kept = "is kept for seven days" if expires else "is kept"
+    others = " (each replica has its own)" if get_first_volume(mount) != mount.source else ""
     return (
         f"the data of {normalize(mount.target)} is no longer mounted, but {kept} in volume "
-        f"{(mount.source or '').replace(_PER_SLOT, '_SLOT')}, which swarmctl volume ls lists"
+        f"{get_first_volume(mount)}{others}. To continue with that data, mount a volume with "
+        f'name: "{mount.source}" there'
     )

@@ -54,8 +54,12 @@ def list_revisions(view: View, directories: Collection[ServerDirectory]) -> list
     return list({one.id: one for key in keys for one in view.revisions.by("data-directory", key)}.values())
 
 
+def _list_service_ids(view: View, directories: Collection[ServerDirectory]) -> list[str]:
+    return sorted({one.service_id for one in list_revisions(view, directories)})
+
+
 def _list_slots(view: View, directories: Collection[ServerDirectory]) -> Iterator[list[Task]]:
-    for service_id in sorted({one.service_id for one in list_revisions(view, directories)}):
+    for service_id in _list_service_ids(view, directories):
         yield from group_by_slot(view.tasks.by("service", service_id)).values()
 
 
@@ -115,13 +119,24 @@ def find_only_copy(view: View, service: Service, task: Task) -> DirectoryUse | N
     own = resolve_opened(service.spec.task_template, task, None)
     if not own or has_own_copies(service) or has_run(view, task):
         return None
-    uses = list_copies(view, own)
+    uses = list_copies(view, own) or _list_resting(view, task, own)
     if len({use.node.id for use in uses}) != 1:
         return None
     use = uses[0]
     has_data = use.task.service_id != service.id or has_run(view, use.task)
     is_reachable = node_matches(defaults.constraints(service.spec.task_template), use.node)
     return use if has_data and is_reachable else None
+
+
+def _list_resting(view: View, task: Task, directories: Collection[ServerDirectory]) -> list[DirectoryUse]:
+    """Return the copies of the services that were stopped or scaled to 0 while a task waited for them."""
+    found = []
+    for service in filter(None, map(view.services.get, _list_service_ids(view, directories))):
+        if service.id != task.service_id and 0 < task.created_at < service.updated_at:
+            for claim in view.volume_claims.by("service", service.spec.name):
+                sketch = replace(slot_volumes.sketch_task(service, claim.slot), node_id=claim.current.node_id)
+                found += _list_uses(view, sketch, directories)
+    return found
 
 
 def has_run(view: View, task: Task) -> bool:

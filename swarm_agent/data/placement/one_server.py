@@ -28,7 +28,7 @@ from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.stored.records import Node, Reason, Revision, Service, Task
 from swarm_agent.core.store import View
-from swarm_agent.data.map import servers
+from swarm_agent.data.map import claims, servers
 from swarm_agent.data.map.servers import DirectoryUse
 
 
@@ -56,9 +56,12 @@ class ServerFilter(PlacementFilter):
 
     def bind(self, tx: Transaction, request: PlacementRequest) -> TaskBinding:
         service = tx.view.services.get(request.task.service_id)
-        if service is None or not (use := servers.find_only_copy(tx.view, service, request.task)):
+        if service is None:
             return TaskBinding()
-        return TaskBinding(wait=(_wait(tx, servers.describe_second_server(use, service)),))
+        use = servers.find_only_copy(tx.view, service, request.task) or _find_occupant(
+            tx.view, service, request.task
+        )
+        return TaskBinding(wait=(_wait(tx, servers.describe_second_server(use, service)),) if use else ())
 
     def build_check(self, view: View, service: Service, revision: Revision) -> NodeCheck | None:
         if not self.may_bind(view, service, revision):
@@ -94,6 +97,16 @@ class ServerHold(TaskHold):
         node = view.nodes.get(task.node_id)
         own = servers.list_own(view, task, node).items()
         return node is not None and any(servers.is_shared_on(node, *one) for one in own)
+
+
+def _find_occupant(view: View, service: Service, task: Task) -> DirectoryUse | None:
+    """Return the server of another service that has opened the copy for which a task waits."""
+    own = servers.list_own(view, task, None)
+    others = [
+        one for one in servers.list_open(view, own) if one.task.service_id != service.id and live(one.task)
+    ]
+    awaited = claims.list_awaited(view, service, task) if others else []
+    return next((one for one in others if any(c.current.node_id == one.node.id for c in awaited)), None)
 
 
 def _is_same_slot(one: Task, other: Task) -> bool:

@@ -288,6 +288,9 @@ def _follow_claim(
         return TaskBinding()
     if strict and (recovery := advice.format_moved_recovery(view, claim.volume, node)):
         text += f": {recovery}"
+    elif is_awaited and not is_own and not invalid_node(node) and not is_temporary:
+        # Choosing another copy would also move the service that works with this one.
+        text += f": let the task run on {claim.current.hostname}, or give its service a volume of its own"
     elif is_awaited and (invalid_node(node) or not is_temporary or _lacks_directory(view, claim)):
         text += f": {choices.format_choices(view, usage, claim, requirements, preferences)}"
     return _wait(usage, text, tuple(texts(usage, preferences, {code: 1})))

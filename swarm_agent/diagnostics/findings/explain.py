@@ -163,11 +163,11 @@ def _explained(
     replaced = moved_from(view, task)
     key = (task.revision_id, "" if replaced is None else replaced.node_id, task.preset)
     if any(reason.code == "volume" for reason in task.reasons):
+        if is_server(service):  # its reason may be another server, which only the scheduler finds
+            return Explanation(0, task.reasons)
         preferences = preferences_of(revision, service, view, usage, key[1])
         if wait := choose_node(view, usage, task, demand_of(revision, view), preferences).wait:
             return Explanation(0, wait)
-        if is_server(service):  # its reason is another server, which the filters of nodes do not show
-            return Explanation(0, task.reasons)
     if key not in seen:
         seen[key] = explain(view, usage, revision, service, key[1], key[2])
     return seen[key]

@@ -33,7 +33,9 @@ def test_no_client_starts_a_second_server(tmp_path):
         (warning,) = project.call("POST", "/services/create", spec)["Warnings"]
         assert warning.startswith("a task will not start")
         project.sleep(30)
-        assert "would accept it" not in project.run("why copy").out
+        explained = project.run("why copy").out
+        assert "would accept it" not in explained
+        assert "volume use" not in explained
         assert [
             one.name for host in project.cluster.hosts.values() for one in host.engine.running()
         ] == running

@@ -188,6 +188,27 @@ def test_server_of_another_stack_waits_until_the_first_has_stopped(first, second
     assert cluster.running(trial)
 
 
+def test_waiting_server_does_not_take_the_data_while_its_owner_has_no_replica():
+    cluster, live, trial = start(database(name="live"), database(name="trial"))
+    for replicas in (0, 1):
+        cluster.update(live, database(replicas, name="live"))
+        cluster.advance(60)
+        assert (len(cluster.running(live)), cluster.running(trial)) == (replicas, [])
+
+
+def test_returning_server_names_the_one_that_has_taken_its_data():
+    cluster, old = start(database(name="old"))
+    cluster.update(old, database(0, name="old"))
+    cluster.advance(10)
+    new = cluster.create(database(name="new"))
+    cluster.advance(10)
+    cluster.update(old, database(name="old"))
+    cluster.advance(10)
+    assert cluster.running(new)
+    assert "is in use by new.1" in get_reason(cluster, old)
+    assert "volume use" not in get_reason(cluster, old)
+
+
 def test_services_that_are_constrained_apart_have_a_copy_each():
     cluster, *_ = start(database(placement=on("n1")), database(name="replica", placement=on("n2")))
     assert list_nodes(cluster) == ["n1", "n2"]

@@ -62,6 +62,14 @@ class MountFolders:
         """Let a container write to a volume that root still owns. ``owner``: its user, if numeric."""
         await self._access(folder, lambda: _make_writable(folder, owner))
 
+    async def read_owner(self, folder: Path) -> tuple[int, int] | None:
+        """Return a folder's user and group; None if it is missing or belongs to root."""
+        return await self._access(folder, lambda: _read_owner(folder))
+
+    async def take_from_root(self, folder: Path, owner: tuple[int, int]) -> None:
+        """Give a folder this owner if it belongs to root."""
+        await self._access(folder, lambda: None if folder.stat().st_uid else os.chown(folder, *owner))
+
     async def move_folder(self, source: Path, target: Path) -> bool:
         """Replace an empty folder with another one. Return False if both have files."""
         return await self._access(source, lambda: _move_folder(source, target))
@@ -105,6 +113,14 @@ def _is_moved(folder: Path) -> bool:
 def _exchange_folders(one: Path, other: Path) -> None:
     syscalls.exchange_paths(one, other)
     sync_folder(one.parent)
+
+
+def _read_owner(folder: Path) -> tuple[int, int] | None:
+    try:
+        status = folder.stat()
+    except (FileNotFoundError, PermissionError):  # a network file system may refuse root
+        return None
+    return (status.st_uid, status.st_gid) if status.st_uid else None
 
 
 def _make_writable(folder: Path, owner: tuple[int, int] | None) -> None:

@@ -52,7 +52,16 @@ def list_opened(container: ContainerSpec) -> dict[ServerDirectory, Mount]:
             is_known = not re.search("[$`]", str(path))  # a shell may give each task its own
             return {ServerDirectory(program, _locate(mount, str(path))): mount} if is_known else {}
     usual = (mount for target, mount in written.items() if _USUAL.fullmatch(str(target)))
-    return {ServerDirectory(program, _locate(one, str(servers.get_subpath(one)))): one for one in usual}
+    return {ServerDirectory(program, _locate(one, _find_folder(container, one))): one for one in usual}
+
+
+def _find_folder(container: ContainerSpec, mount: Mount) -> str:
+    """Return the data's path within a mount's source. Bitnami's PostgreSQL has its own variable for it."""
+    subpath, target = servers.get_subpath(mount), servers.normalize(mount.target or "")
+    variables = dict(one.partition("=")[::2] for one in container.env or ())
+    stated = servers.normalize(variables.get("POSTGRESQL_DATA_DIR", ""))
+    is_own = stated.is_relative_to(target) and not _USUAL.fullmatch(str(stated))
+    return str(subpath / stated.relative_to(target) if is_own else subpath)
 
 
 def resolve_opened(template: TaskTemplate, task: Task, node: Node | None) -> dict[ServerDirectory, Mount]:

@@ -1,10 +1,14 @@
 """A second database server is noticed in the layouts of real images, as their Dockerfiles have them."""
 
+import dataclasses
+
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.core.control.controllers import Controllers
 from swarm_agent.core.objects.image_facts import ImageFacts
 from swarm_agent.diagnostics.findings import doctor
+from swarm_agent.wiring.control import CONTROL
 from tests.lib.model_cluster import ModelCluster
 from tests.unit.core.api.backend_double import play
 from tests.unit.diagnostics.findings.test_second_servers import declare
@@ -55,27 +59,33 @@ def test_new_service_with_two_servers_is_refused_or_warned(tmp_path, image, targ
     play(tmp_path, story)
 
 
-def test_stack_is_refused_only_until_it_is_deployed(tmp_path):
+def test_stack_is_refused_before_and_after_it_is_deployed(tmp_path):
     async def story(home):
         await prepare(home)
         home.backend.registry.update(IMAGES)
-        for replicas, expected in ((2, 400), (1, 200), (2, 200)):
+        for replicas, expected in ((2, 400), (1, 200), (2, 400)):
             stack = {"Services": [build_spec("postgres:18", f"{HOME}/18/docker", replicas)]}
             status, response = await home.ask("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": stack})
-            assert (status, "two database servers" in str(response)) == (expected, expected == 400), response
+            assert (status, "database servers" in str(response)) == (expected, expected == 400), response
 
     play(tmp_path, story)
 
 
-def test_servers_with_inferred_directories_may_share_a_volume(tmp_path):
+@pytest.mark.parametrize("folder", ["second", "data", None])
+def test_servers_with_inferred_directories_share_a_volume_only_with_a_folder_each(tmp_path, folder):
     async def story(home):
         await prepare(home)
         home.backend.registry.update(IMAGES)
         specs = [build_spec("bitnami/postgresql:17", BITNAMI, 1) | {"Name": f"shop_{one}"} for one in "ab"]
+        if folder:
+            specs[1]["TaskTemplate"]["ContainerSpec"]["Env"] = [f"POSTGRESQL_DATA_DIR={BITNAMI}/{folder}"]
         stack = {"Spec": {"Services": specs}}
         status, response = await home.ask("POST", "/swarm-agent/stacks/shop/deploy", stack)
-        assert status == 200, response
-        assert any("Ignore this if each server has" in one for one in response["Warnings"])
+        if folder == "second":
+            assert status == 200, response
+            assert any("Ignore this if each server has" in one for one in response["Warnings"])
+        else:
+            assert (status, "already has a database server" in str(response)) == (400, True), response
 
     play(tmp_path, story)
 
@@ -83,6 +93,8 @@ def test_servers_with_inferred_directories_may_share_a_volume(tmp_path):
 @layouts
 def test_deployed_service_gets_a_finding(image, target, has_data):
     cluster = ModelCluster.of("n1")
+    # As before an upgrade, when the scheduler still started second servers.
+    cluster.controllers = Controllers(cluster.store, cluster.id, dataclasses.replace(CONTROL, filters=()))
     cluster.create(declare("db", image, target=target, replicas=2))
     cluster.settle()
     (service,) = cluster.store.services.all()
@@ -104,7 +116,7 @@ def build_plain_spec(replicas=2, source="data", kind="volume", order="stop-first
     [
         ({}, "use one replica"),
         ({"kind": "bind", "source": "/srv/db"}, "use one replica"),
-        ({"replicas": 1, "order": "start-first"}, "use the order stop-first"),
+        ({"replicas": 1, "order": "start-first"}, "each update stops the old task first"),
         ({"replicas": 1}, ""),
         ({"limit": 1}, ""),
         ({"source": "data-{{.Task.Slot}}"}, ""),
@@ -114,21 +126,22 @@ def build_plain_spec(replicas=2, source="data", kind="volume", order="stop-first
     ],
 )
 @pytest.mark.parametrize("is_stack", [False, True])
-def test_second_server_without_standbys_gets_a_warning(tmp_path, settings, remedy, is_stack):
+def test_second_server_is_refused_in_a_stack_and_warned_in_dockers_api(tmp_path, settings, remedy, is_stack):
     async def story(home):
         await prepare(home)
         spec = build_plain_spec(**settings)
         stack = ("/swarm-agent/stacks/shop/deploy", {"Spec": {"Services": [spec]}})
         status, response = await home.ask("POST", *(stack if is_stack else ("/services/create", spec)))
-        assert status == (200 if is_stack else 201), response
-        warnings = [one for one in response["Warnings"] or () if "two database servers" in one]
-        assert [remedy in one for one in warnings] == [True] * bool(remedy)
+        is_refused = is_stack and remedy == "use one replica"
+        assert status == (400 if is_refused else 200 if is_stack else 201), response
+        texts = [response["message"]] if is_refused else response["Warnings"] or ()
+        assert [remedy in one for one in texts if "database servers" in one] == [True] * bool(remedy)
 
     play(tmp_path, story)
 
 
 @pytest.mark.parametrize("way", ["scale", "update"])
-def test_scaled_database_is_warned_that_slot_volumes_start_empty(tmp_path, way):
+def test_scaled_database_is_refused_or_warned_that_a_task_will_not_start(tmp_path, way):
     async def story(home):
         await prepare(home)
         await home.ask("POST", "/services/create", build_plain_spec(replicas=1))
@@ -138,8 +151,10 @@ def test_scaled_database_is_warned_that_slot_volumes_start_empty(tmp_path, way):
             "update": (f"/services/shop_db/update?version={service['Version']['Index']}", build_plain_spec()),
         }
         status, response = await home.ask("POST", *requests[way])
-        assert status == 200, response
-        (warning,) = [one for one in response["Warnings"] if "two database servers" in one]
-        assert "a new, empty volume" in warning
+        assert status == (400 if way == "scale" else 200), response
+        texts = [response["message"]] if way == "scale" else response["Warnings"]
+        (text,) = [one for one in texts if "database servers" in one]
+        assert ("cannot start" if way == "scale" else "a task will not start") in text
+        assert "use one replica" in text
 
     play(tmp_path, story)

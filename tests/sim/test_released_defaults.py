@@ -13,6 +13,7 @@ import pytest
 from devtools.hosts.hosts import ROOT
 from devtools.released import LAST_0_12
 from swarm_agent.core.objects import features
+from swarm_agent.data.departures.data import list_anonymous
 from tests.lib.deployments.clients import PLUGINS
 from tests.lib.deployments.stories import Story
 from tests.lib.deployments.swarm import Swarm
@@ -181,6 +182,22 @@ def test_data_survives_an_update_that_drops_what_the_recommended_defaults_wrote(
     swarm.sleep(30)
     assert not running & {one.id for service in WITH_DATA for _, one in swarm.find_containers(service)}
     assert {service: swarm.read_data(service) for service in WITH_DATA} == before
+
+
+def test_advised_update_names_an_anonymous_volume_and_keeps_its_data(swarm):
+    def list_advised():
+        store = swarm.cluster.store
+        found = (one for node in store.nodes.all() for one in list_anonymous(store, node, {}))
+        return {name for name, _, remedy in found if remedy.endswith(f"service update --force {name}")}
+
+    advised = list_advised() & set(WITH_DATA)
+    assert {"db-anonymous", "plain_declared"} <= advised
+    before = {service: swarm.read_data(service) for service in advised}
+    for service in sorted(advised):
+        swarm.wait_for(swarm.cluster.update(service, lambda spec: spec["TaskTemplate"].update(ForceUpdate=1)))
+    swarm.sleep(30)
+    assert {service: swarm.read_data(service) for service in advised} == before
+    assert not list_advised() & advised
 
 
 def test_move_in_progress_ends_with_its_data(swarm):

@@ -209,10 +209,16 @@ def test_services_on_one_volume_have_different_names():
 
 def test_task_beside_its_predecessor_gets_a_new_name_and_keeps_it():
     swarm, order = Swarm(), {"UpdateConfig": {"Order": "start-first"}}
-    first = swarm.deploy(**order)
+    first = swarm.deploy(container={"Image": "app:1"}, **order)
     assert swarm.crash() == first
-    second = swarm.deploy(**order)
+    second = swarm.deploy(container={"Image": "app:2"}, **order)
     assert first != second == swarm.crash()
+
+
+def test_broker_keeps_its_name_with_start_first_because_it_stops_first():
+    swarm, order = Swarm(), {"UpdateConfig": {"Order": "start-first"}}
+    first = swarm.deploy(**order)
+    assert swarm.deploy(**order) == first
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from swarm_agent.core.objects.spec.specs import SecretSpec
 from swarm_agent.core.objects.stored.records import Content, Secret
 from swarm_agent.core.objects.stored.volume_records import VolumeBackup
 from swarm_agent.data.backups.control import backups
+from swarm_agent.data.backups.restore import lookups
 from swarm_agent.data.operations import planning
 from tests.lib.levels import NEWEST
 from tests.unit.data.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
@@ -87,10 +88,18 @@ def test_restore_does_not_discard_a_standby_with_the_last_copy(swarm, monkeypatc
     assert swarm.planner.plan_restore(*request, force=True)
 
 
+def start_without_backups(swarm):
+    """The nodes have no restic, so this supplies the result of the check for earlier backups."""
+    swarm.start(BACKED_UP)
+    swarm.write(lookups.set_state(swarm.volume, "none"))
+    swarm.complete()
+    assert len(swarm.hosts()) == 1
+
+
 @pytest.fixture
 def pruned(swarm):
     """After docker stack rm and docker volume prune."""
-    swarm.start(BACKED_UP)
+    start_without_backups(swarm)
     swarm.write(replace(swarm.volume, last_backup=VolumeBackup(id="1", at=swarm.now)))
     swarm.undeploy()
     swarm.report("n1", volumes=())
@@ -123,7 +132,7 @@ def test_removed_volume_starts_empty(pruned):
     pruned.write(*pruned.planner.plan_removal(pruned.volume, force=True))
     pruned.complete()
     assert not len(pruned.store.volume_claims)
-    pruned.start(BACKED_UP)
+    start_without_backups(pruned)
     assert (len(pruned.hosts()), pruned.warnings()) == (1, "")
 
 

@@ -55,7 +55,9 @@ def network(target, **fields):
 def test_every_field_has_a_rule():
     # The policy judges the labels that these become.
     as_labels = {specs.StackBackup, specs.StackBackupEntry, specs.StackStandbys}
-    reachable = list_specs(specs.StackSpec) - {specs.StackSpec, specs.Empty, *REFUSED, *as_labels}
+    # No task gets these. ProjectInputs has only names, for reading the stack's next files.
+    of_stack = {specs.StackSpec, specs.ProjectInputs}
+    reachable = list_specs(specs.StackSpec) - {specs.Empty, *of_stack, *REFUSED, *as_labels}
     assert {spec: set(rules) for spec, rules in field_rules.RULES.items()} == {
         spec: set(spec.__struct_fields__) for spec in reachable
     }

@@ -186,7 +186,8 @@ def test_volume_without_a_backup_is_not_called_healthy(tmp_path, labels, checked
         backend.put(replace(node, description=replace(node.description, volumes=("shop_data",))))
         backend.settle()
         page = await read(home, "volumes")
-        assert f"shop_data {state} shop_db host1" in page
-        assert ("could not be checked for earlier backups" in page) == (state == "degraded")
+        is_waiting = state == "degraded"  # so no task has used the volume
+        assert f"shop_data {state} {'-' if is_waiting else 'shop_db'} host1" in page
+        assert ("may have backups, but its repository cannot be read" in page) == is_waiting
 
     play(tmp_path, scenario)

@@ -8,6 +8,7 @@ import pytest
 from swarm_agent import cli
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.image_facts import ImageFacts
+from swarm_agent.data.backups.restore import lookups
 from tests.unit.core.api.backend_double import NODE_ID, play, replace
 
 TARGET = "swarm-agent.backup-target.offsite"
@@ -35,6 +36,10 @@ async def prepare(home):
 async def deploy_and_inspect(home, folder):
     deploy = ["stack", "deploy", "shop", "-d", "--resolve-image=never", "-c", str(folder / "compose.yaml")]
     await asyncio.to_thread(cli.main, ["--socket", home.path, *deploy])
+    home.backend.settle()
+    # The node has no restic, so this supplies the result of the check for earlier backups.
+    for volume in list(home.backend.store.volumes.all()):
+        home.backend.put(lookups.set_state(volume, "none"))
     home.backend.settle()
     for path in ("stacks/shop", "findings", "volumes"):
         await home.get(f"/swarm-agent/{path}")

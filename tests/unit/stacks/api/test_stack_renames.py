@@ -127,7 +127,7 @@ SHARED = "warning: service shop_new shares shop_data with service shop_old, .* w
         (DOCKER, PGDATA, "postgres:15", "postgres:15, command: -c fsync=off", REFUSED),
         (RECOMMENDED, "data:/data", "redis:7", "valkey:8", REFUSED),
         (RECOMMENDED, PGDATA, "postgres:15", "own-build:1", REFUSED),
-        (DOCKER, PGDATA, "postgres:15", "pgvector:15", SHARED),
+        (DOCKER, PGDATA, "postgres:15", "pgvector:15", REFUSED),
         (DOCKER, "data:/data", "app:1", "app:1, command: work", SHARED),
         (RECOMMENDED, "data:/data", "app:1, command: serve", "app:1, command: work", SHARED),
         (RECOMMENDED, "data:/data", "web:1", "worker:1", SHARED),

@@ -50,7 +50,6 @@ UNMET = {
     "has 253 addresses, but the stack needs 253": with_deploy(replicas=252),
     "has 5 addresses": with_deploy(replicas=4)[:-1]
     + ", networks: {default: {ipam: {config: [subnet: 10.9.0.0/29]}}}}",
-    "service shop_web: no task will start": with_deploy(resources={"limits": {"memory": "5M"}}),
     "network.a has no effect": WEB + "networks: {default: {driver_opts: {com.docker.network.a: b}}}",
     "has no effect on the containers": "services: {web: {image: a, labels: [swarm-agent.http.port=80]}}",
 }
@@ -63,6 +62,14 @@ def test_unmet_declaration_fails_only_strict(shop, warning):  # noqa: F811
         output = await s.ctl("deploy", "shop", "-d")
         assert "service shop_web created" in output
         assert output.count(warning) == 1
+
+    shop(story)
+
+
+def test_service_that_cannot_start_is_refused_without_strict(shop):  # noqa: F811
+    async def story(s):
+        error = await refuse(s, with_deploy(resources={"limits": {"memory": "5M"}}))
+        assert "services.web: no task would start: engines refuse memory limits below 6 MiB" in error
 
     shop(story)
 

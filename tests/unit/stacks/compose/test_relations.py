@@ -110,12 +110,10 @@ def test_built_image_stays_built():
 @pytest.mark.parametrize(
     ("fields", "advice"),
     [
-        ({"volumes": ["/var/lib/mysql", "/app/node_modules"]}, "write db-mysql:/var/lib/mysql"),
         (
             {"volumes": ["data:/data:ro"], "scale": 2},
             "pin db to one node with deploy.placement.constraints: [node.hostname == HOST]",
         ),
-        ({"volumes": ["data:/data"]}, "volume-affinity to require in the deploy.labels of db"),
         ({"healthcheck": {"test": "curl http://db"}, "scale": 2}, "use localhost"),
     ],
 )
@@ -126,9 +124,11 @@ def test_advice_does_not_fail_strict(fields, advice):
     assert not project.warnings
 
 
-def test_volume_affinity_is_advised_only_once():
-    db = {"volumes": ["data:/data"]}
-    assert not list_notes(read(read(db=db), db=db))
+@pytest.mark.parametrize("volumes", [["data:/data"], ["/var/lib/mysql", "/app/node_modules"]])
+def test_data_that_the_swarm_keeps_needs_no_advice(volumes):
+    project = read(db={"volumes": volumes})
+    assert not list_notes(project)
+    assert not project.warnings
 
 
 def test_minor_fields_share_one_warning():

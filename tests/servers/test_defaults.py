@@ -26,10 +26,8 @@ def site():
             yield opened
 
 
-def check_rows(site, additional=frozenset()):
-    """``additional``: the servers of second replicas, which begin without data."""
+def check_rows(site):
     assert site.count_missing() == dict.fromkeys(SERVICES, 0)
-    site.empty -= additional
     assert (site.empty, site.sharing) == (set(), set())
 
 
@@ -68,13 +66,11 @@ def test_scaling_to_two_and_back_keeps_the_first_server(site):
     first = set(site.await_servers())
     site.scale(2)
     try:
-        await_states(site, ["running", "running"], ["pending", "running"])
-        running = sum(site.list_states(service).count("running") for service in SERVICES)
-        wait_until(lambda: len(site.list_servers()) == running, "the second servers")
-        additional = set(site.list_servers()) - first
+        await_states(site, ["pending", "running"])
+        assert set(site.list_servers()) == first
     finally:
         site.scale(1)
-    check_rows(site, additional)
+    check_rows(site)
     assert set(site.await_servers()) == first
 
 

@@ -11,7 +11,13 @@ from msgspec.structs import replace
 from swarm_agent.core.control import slot_volumes
 from swarm_agent.core.control.scheduler.feasibility import options_of
 from swarm_agent.core.control.tasks import group_by_slot, live, lost_node, runs_under_lease
-from swarm_agent.core.objects.databases.directories import OWN_VOLUME, ServerDirectory, resolve_opened
+from swarm_agent.core.objects.databases import catalogue, servers
+from swarm_agent.core.objects.databases.directories import (
+    OWN_VOLUME,
+    ServerDirectory,
+    list_opened,
+    resolve_opened,
+)
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.constraints import node_matches
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, Labels, Mount, TaskTemplate
@@ -126,6 +132,31 @@ def find_only_copy(view: View, service: Service, task: Task) -> DirectoryUse | N
     has_data = use.task.service_id != service.id or has_run(view, use.task)
     is_reachable = node_matches(defaults.constraints(service.spec.task_template), use.node)
     return use if has_data and is_reachable else None
+
+
+def describe_split(view: View, service: Service, task: Task) -> str:
+    """Return why a replica must not be added to a SQL server whose data is in a volume of its image, or "".
+
+    It would get an empty volume of its own, and half of the connections. Other products scale in that way.
+    """
+    if not has_one_server(service) or has_own_copies(service) or has_run(view, task):
+        return ""
+    slots = group_by_slot(view.tasks.by("service", service.id)).values()
+    placed = [
+        slot for slot in slots if any(live(one) and (one.node_id or has_run(view, one)) for one in slot)
+    ]
+    if len(placed) != 1 or not has_run(view, placed[0][0]):
+        return ""
+    first = f"{service.spec.name}.{placed[0][0].slot}"
+    return f"its database is in a volume of {first}, and a second server would start empty: {ONE_REPLICA}"
+
+
+def has_one_server(service: Service) -> bool:
+    """Return whether a replicated service is a SQL server with its data in a kept volume."""
+    container = defaults.container(service.spec.task_template)
+    server = servers.recognize(container, None) if service.kept_paths else None
+    is_sql = server is not None and catalogue.get_origin(server.product) in ("postgresql", "mysql")
+    return is_sql and defaults.is_replicated(service.spec) and not list_opened(container)
 
 
 def _list_resting(view: View, task: Task, directories: Collection[ServerDirectory]) -> list[DirectoryUse]:

@@ -25,6 +25,7 @@ from swarm_agent.core.store import View
 from swarm_agent.data.map import homes, servers
 
 _MAX_SLOTS = 100  # that are compared; the scheduler checks all
+_UNUSED_SLOT = -1
 
 
 def check_service(view: View, change: DeclaredService) -> None:
@@ -79,6 +80,8 @@ def _list_all(service: Service) -> dict[ServerDirectory, Mount]:
 
 
 def _find_problem(view: View, service: Service) -> str:
+    if servers.has_one_server(service) and _count(view, service) > 1:
+        return servers.describe_split(view, service, slot_volumes.sketch_task(service, _UNUSED_SLOT))
     if not (own := _list_all(service)) or not _count(view, service):
         return ""
     return _describe_replicas(view, service) or _describe_other_service(view, service, own)

@@ -1,6 +1,6 @@
 """Gives each data directory at most one database server, across replicas, services and stacks. Pure.
 
-1. A new replica waits if another server has the only copy of its directory.
+1. A new replica waits if another server has the only copy of its directory, or of its SQL database.
 2. A node is rejected if another replica or service has a server on its copy of the directory.
 3. A task gets its node only when no other task can have the directory open. On shared storage, that includes
    the tasks of all nodes, also of lost ones. The next task of a slot may be prepared meanwhile.
@@ -52,12 +52,14 @@ class ServerFilter(PlacementFilter):
     def may_bind(self, view: View, service: Service | None, revision: Revision) -> bool:  # noqa: ARG002
         if service is None or defaults.is_job(service.spec):
             return False
-        return bool(list_opened(defaults.container(revision.template)))
+        return bool(list_opened(defaults.container(revision.template))) or servers.has_one_server(service)
 
     def bind(self, tx: Transaction, request: PlacementRequest) -> TaskBinding:
         service = tx.view.services.get(request.task.service_id)
         if service is None:
             return TaskBinding()
+        if text := servers.describe_split(tx.view, service, request.task):
+            return TaskBinding(wait=(_wait(tx, text),))
         use = servers.find_only_copy(tx.view, service, request.task) or _find_occupant(
             tx.view, service, request.task
         )

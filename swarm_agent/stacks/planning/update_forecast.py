@@ -220,7 +220,8 @@ class _Rollout:
 
     def _check(self, node: Node) -> str:
         code = self._forecast.check(node)
-        if code and node.id not in self._cleared:
+        lacks_room = code and code != "ready" and not static_refusal(self._forecast.requirements, node)
+        if lacks_room and node.id not in self._cleared:
             self._cleared.add(node.id)
             for task in filter(self._is_outgoing, self._view.tasks.by("node", node.id)):
                 self._forecast.release(task)

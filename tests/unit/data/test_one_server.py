@@ -112,6 +112,19 @@ def test_added_replica_neither_joins_the_first_nor_starts_empty(mount):
     assert [one.slot for one in cluster.tasks(db)] == [1]
 
 
+@pytest.mark.parametrize(
+    ("image", "first", "running"), [("postgres:17", 1, 1), ("postgres:17", 2, 3), ("redis:8", 1, 3)]
+)
+def test_sql_server_with_a_kept_volume_gets_no_empty_second_server(image, first, running):
+    cluster, db = start(a_spec(first, image, name="db"))
+    cluster.write(replace(cluster.service(db), kept_paths=(PGDATA,), image_paths=(PGDATA,)))
+    cluster.advance(10)
+    assert bool(declare(cluster, a_spec(3, image, name="db"))) == (running == 1)
+    cluster.update(db, a_spec(3, image, name="db"))
+    cluster.advance(60)
+    assert len(cluster.running(db)) == running
+
+
 def test_added_replica_waits_after_a_scaling_to_zero():
     cluster, db = start(database())
     nodes = list_nodes(cluster)

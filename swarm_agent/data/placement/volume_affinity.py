@@ -174,7 +174,10 @@ def _is_predecessor(view: View, other: Task, task: Task) -> bool:
 
 
 def _describe_removed_writer(view: View, service: Service, task: Task) -> str:
-    """A renamed service waits until its task under the old name has stopped."""
+    """A renamed service waits until its task under the old name has stopped.
+
+    A service that already runs on that copy shares it on purpose, and does not wait.
+    """
     if not slot_volumes.waits_for_data(service) and not slot_volumes.has_one_slot(service):
         return ""
     for name in (name for name, mount in get_mounts(view, task).items() if not mount.read_only):
@@ -184,9 +187,15 @@ def _describe_removed_writer(view: View, service: Service, task: Task) -> str:
                 if other.status.state.terminal or view.services.get(other.service_id) is not None:
                     continue
                 mount = get_mounts(view, other).get(name)
-                if mount and not mount.read_only and other.service_name != task.service_name:
+                is_writer = mount and not mount.read_only and other.service_name != task.service_name
+                if is_writer and not _runs_on_copy(view, service, name, node_id):
                     return f'volume "{name}" is still in use by {_name_user(task, other)}'
     return ""
+
+
+def _runs_on_copy(view: View, service: Service, name: str, node_id: str) -> bool:
+    own = (one for one in view.tasks.by("node", node_id) if one.service_id == service.id and one.ready)
+    return any(mount and not mount.read_only for mount in (get_mounts(view, one).get(name) for one in own))
 
 
 def _name_user(task: Task, other: Task) -> str:

@@ -77,6 +77,10 @@ class TaskHold:
         """Return what else a task waits for once its dependencies are met. The hold must wake the slot."""
         return None
 
+    def awaits_stop(self, tx: Transaction, service: Service, task: Task) -> bool:
+        """Return whether a pending task is expected to get a node once its slot's old tasks have stopped."""
+        return False
+
     def delays_drain(self, view: View, task: Task, node: Node | None) -> bool:
         """Return whether a task stays on its draining node, because the feature moves it."""
         return False

@@ -97,6 +97,19 @@ def is_unwritten(view: View, claim: VolumeClaim) -> bool:
     return all(_is_unchanged(view, one, last.status.digests_after) for one in (claim, *others))
 
 
+def may_prove_unwritten(view: View, task: Task, claim: VolumeClaim) -> bool:
+    """Return whether, by its node's last report, a copy will be unwritten once the slot has stopped."""
+    name, node = claim.volume, view.nodes.get(claim.current.node_id)
+    if node is None or node.status.state != NodeState.READY or claim.pending or not _may_leave(view, task):
+        return False
+    for other in view.tasks.by("node", node.id):
+        mount = None if other.status.state.terminal else get_mounts(view, other).get(name)
+        if mount and not mount.read_only and (other.service_id, other.slot) != (task.service_id, task.slot):
+            return False
+    others = (one for one in view.volume_claims.by("volume", name) if one.current.node_id == node.id)
+    return all(_is_unchanged(view, one, node.description.unwritten_data) for one in (claim, *others))
+
+
 def _is_unchanged(view: View, claim: VolumeClaim, digests: Mapping[str, str]) -> bool:
     """Return whether these digests show a copy as it was before the claim's first task."""
     name, digest = claim.volume, digests.get(claim.volume)

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.core.objects.labels import host_paths
+from tests.lib.fake_engine import Program
 from tests.lib.sim_project import open_project
 
 WORKERS = {"Placement": {"Constraints": ["node.role==worker"]}}
@@ -38,6 +40,14 @@ class Site:
     def set_node(self, host, availability):
         self.do(self.cluster.set_node(host.name, Availability=availability))
         self.project.sleep(15)
+
+    def constrain(self, constraint):
+        placement = {"Constraints": ["node.role==worker", constraint]}
+        self.do(
+            self.cluster.update("shop_app", lambda spec: spec["TaskTemplate"].update(Placement=placement))
+        )
+        self.project.sleep(40)
+        return self.cluster.service("shop_app").update_status.state
 
     def cut_power(self, host):
         self.do(host.power_cut())
@@ -105,6 +115,33 @@ def test_the_label_releases_a_waiting_task(site, mount):
     site.do(site.cluster.update("shop_app", lambda spec: spec.update(Labels=labels)))
     site.project.sleep(10)
     assert len(site.list_hosts()) == 1
+
+
+@each_kind
+def test_a_new_constraint_moves_a_replica_only_until_it_has_written(site, mount):
+    site.create(mount)
+    (first,) = site.list_hosts()
+    first.engine.images = dict.fromkeys(first.engine.images, Program(stop_s=9))
+    assert site.constrain(f"node.hostname!={first.name}") == "completed"
+    assert site.project.list_findings() == []
+    second = site.write(mount)
+    assert second is not first
+    assert site.constrain(f"node.hostname=={first.name}") == "paused"
+    assert site.list_hosts() == [second]
+
+
+@pytest.mark.parametrize("obstacle", ["drain", "no directory"])
+def test_a_constraint_that_leaves_no_node_stops_no_replica(site, obstacle):
+    site.create(DIRECTORY, Labels={host_paths.REQUIRE: DIRECTORY["Source"]})
+    (host,) = site.list_hosts()
+    other = site.cluster["w2" if host.name == "w1" else "w1"]
+    if obstacle == "drain":
+        site.set_node(other, "drain")
+    else:
+        other.paths -= {DIRECTORY["Source"]}
+        site.project.sleep(90)
+    assert site.constrain(f"node.hostname=={other.name}") == "paused"
+    assert site.list_hosts() == [host]
 
 
 @each_kind

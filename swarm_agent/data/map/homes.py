@@ -18,7 +18,6 @@ from swarm_agent.core.control.scheduler.feasibility import local_volumes, option
 from swarm_agent.core.control.tasks import at_work, group_by_slot
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.kept_volumes import (
-    complete_spec,
     list_local_data,
     list_local_mounts,
     shares_local_data,
@@ -104,7 +103,7 @@ def is_scattered(view: View, spec: ServiceSpec) -> bool:
 
 
 def has_data(view: View, service: Service) -> bool:
-    return bool(list_local_data(complete_spec(service)) or _list_paths(view, service))
+    return bool(service.kept_paths or list_local_data(service.spec) or _list_paths(view, service))
 
 
 def has_common_data(view: View, service: Service) -> bool:

@@ -146,7 +146,7 @@ def test_switch_waits_for_the_node_of_the_anonymous_volume():
 
 
 @slow
-def test_present_anonymous_data_wins_over_an_older_named_volume():
+def test_kept_volume_returns_when_its_path_is_no_longer_ephemeral():
     async def story(c):
         await release(c, database())
         folders, path = locate(c, c.running("shop_db")[0])
@@ -161,8 +161,7 @@ def test_present_anonymous_data_wins_over_an_older_named_volume():
         await asyncio.sleep(20)
         write(c)
         await release(c, database("db:2"))
-        assert read(c) == [1]
-        assert [data for path, data in folders.items() if "-replaced-" in path.name] == ["older"]
+        assert read(c) == ["older"]
 
     play(story)
 

@@ -28,6 +28,7 @@ def test_deployer_keeps_volumes_and_reads_only_listed_images(tmp_path):
 
 def test_image_is_read_with_the_login_of_the_deployment(tmp_path):
     async def story(swarm):
+        upgrade_nodes(swarm.home.backend)
         await swarm.post("admin", DEPLOY, build_stack(recommend()) | {"RegistryAuth": {"shop_web": "e30="}})
         assert swarm.home.backend.registry_reads == [("nginx:1", ("e30=",))]
 

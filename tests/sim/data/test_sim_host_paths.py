@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+from pathlib import Path
 from urllib.parse import quote
 
 import pytest
@@ -229,6 +230,7 @@ def test_running_stack_keeps_its_tasks_and_waits_for_its_host():
         job = {"deploy": {"mode": "replicated-job"}}
         await deploy(c, db=PLAIN, job=PLAIN | job)
         (first,) = await locate(c)
+        c[first].files.folders[Path(DATA)] = "rows"
         before = set(c.store.tasks.rows)
         await deploy(c, db=DB | {"devices": [STICK]}, job=DB | job)
         await asyncio.sleep(20)

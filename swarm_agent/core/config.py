@@ -107,6 +107,10 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Whether containers on the swarm's networks may send only from their own addresses. Tasks of restricted
     stacks run only on such hosts."""
 
+    obey_firewall: bool = True
+    """Whether an active ufw or firewalld decides who reaches published ports. If false, they bypass it, as in Docker.
+    Without this key, they also do on a host that has been in its swarm since before 0.13.0."""
+
     forward_ipv6: bool = True
     """Whether published ports may be reached at this host's IPv6 addresses, and tasks reach others by IPv6. The host then forwards IPv6 packets, for
     the swarm alone. If false, it forwards none unless it did already."""

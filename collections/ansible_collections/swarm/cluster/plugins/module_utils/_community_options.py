@@ -86,12 +86,10 @@ def translate(given: Json, own: Mapping[str, tuple[tuple[str, ...], str]]) -> tu
 class CompatibleModule(PrivateOptionsModule):
     """Translates the options before Ansible validates them."""
 
-    def __init__(
-        self, private: Any, foreign: Mapping[str, tuple[tuple[str, ...], str]], **settings: Any
-    ) -> None:
+    def __init__(self, foreign: Mapping[str, tuple[tuple[str, ...], str]], **settings: Any) -> None:
         self._foreign = foreign
         self._errors: list[str] = []
-        super().__init__(private, **settings)
+        super().__init__(**settings)
         if self._errors:
             self.fail_json("; ".join(self._errors), path=self._errors[0].partition(":")[0])
 

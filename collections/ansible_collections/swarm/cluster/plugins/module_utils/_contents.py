@@ -7,9 +7,9 @@ import base64
 import binascii
 import hashlib
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _community_options, _content_versions, _missing, _numbered_contents, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._bounded_read import MAX_CONTENT_BYTES, read_file
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 MUTUALLY_EXCLUSIVE = [("data", "data_src")]
@@ -193,7 +193,7 @@ def build_argument_spec(kind):
 def main(kind):
     """The module ``swarm_secret`` or ``swarm_config``."""
     module = _community_options.CompatibleModule(
-        (), {}, argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE
+        {}, argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE
     )
 
     def run():
@@ -219,7 +219,7 @@ def look(client, kind, name):
 
 def info(kind):
     """The module ``swarm_secret_info`` or ``swarm_config_info``."""
-    module = AnsibleModule(argument_spec=dict(_client.ARGUMENTS, name={"type": "str"}), supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=dict(_client.ARGUMENTS, name={"type": "str"}), supports_check_mode=True)
 
     def run():
         client = _client.Client.of(module)

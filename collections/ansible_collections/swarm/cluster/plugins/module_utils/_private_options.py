@@ -4,35 +4,42 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Mapping
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils._hidden_values import HIDDEN
 from ansible_collections.swarm.cluster.plugins.module_utils._masking import expand_secrets, find_cut_secrets
 
+# The options that only name or address an object.
+NAMES = frozenset(
+    ("name", "image", "node", "nodes", "stack", "service", "services", "task", "owner", "socket", "context")
+)
+_PLAIN_TYPES = ("bool", "int", "float", "path")
 
-def _is_binary(value: Any) -> bool:
-    """Ansible would fail to log such a text, before the module can name the remedy."""
-    return isinstance(value, str) and bool(re.search(r"[\ud800-\udfff]", value))
+
+def _is_shown(name: str, option: Mapping[str, Any], value: Any) -> bool:
+    if isinstance(value, str) and re.search(r"[\ud800-\udfff]", value):
+        return False  # Ansible would fail to log it, before the module can name the remedy
+    if value is None or isinstance(value, bool) or value in ("", [], {}):
+        return True
+    is_plain = name in NAMES or option.get("type") in _PLAIN_TYPES or "choices" in option
+    return bool(option) and is_plain and not option.get("no_log")
 
 
 class PrivateOptionsModule(AnsibleModule):
-    """Ansible logs a module's options on the host, and returns them as ``invocation``.
+    """Hides all options but names, paths, numbers, switches and choices. Every module uses this class.
 
-    ``no_log`` does not suit the ``private`` ones: it would mask values such as "1" in the whole result.
+    Ansible logs a module's options on the host, and returns them as ``invocation``. ``no_log`` suits only
+    true secrets, because it would mask values such as "1" in the whole result.
     """
 
     params: dict[str, Any]
     no_log_values: set[str]
 
-    def __init__(self, private: Iterable[str], **settings: Any) -> None:
-        self._private = frozenset(private)
-        super().__init__(**settings)
-
     def _hide_options(self) -> dict[str, Any]:
         return {
-            name: HIDDEN if (value and name in self._private) or _is_binary(value) else value
+            name: value if _is_shown(name, self.argument_spec.get(name, {}), value) else HIDDEN
             for name, value in self.params.items()
         }
 

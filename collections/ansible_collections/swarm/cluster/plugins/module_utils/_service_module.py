@@ -39,18 +39,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._units import Invali
 
 Json = dict[str, Any]
 STATES = ["present", "absent", "rolled_back", "started", "stopped", "restarted"]
-PRIVATE_OPTIONS = (
-    "env",
-    "command",
-    "args",
-    "healthcheck",
-    "labels",
-    "container_labels",
-    "logging",
-    "log_driver",
-    "mounts",
-    "networks",
-)
 
 
 class ServiceModule:

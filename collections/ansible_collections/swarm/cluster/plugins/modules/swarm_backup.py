@@ -71,8 +71,8 @@ cluster_id:
 
 import os
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 TARGET_LEVEL = 10
@@ -104,7 +104,7 @@ def run(module):
 
 def main():
     spec = dict(_client.ARGUMENTS, path={"type": "path"}, key_file={"type": "path", "no_log": False}, wait_timeout={"type": "int", "default": 3600})
-    module = AnsibleModule(argument_spec=spec, required_together=[("path", "key_file")], supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, required_together=[("path", "key_file")], supports_check_mode=True)
     _outcome.finish(module, "swarm_backup", lambda: run(module))
 
 

@@ -55,9 +55,9 @@ containers:
 
 import time
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 REMOVAL_TIMEOUT_S = 120
 TASK_LABEL = "com.docker.swarm.task.id"
@@ -87,7 +87,7 @@ def has_inherited_labels(engine, container):
 
 
 def main():
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "engine_socket": {"type": "path", "default": "/var/run/docker.sock"},
             "label": {"type": "str", "required": True},

@@ -115,6 +115,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _former_nodes, _units
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 Json = dict[str, Any]
 PATH = "/swarm-agent/departures"
@@ -331,7 +332,7 @@ def main() -> None:
         wait_timeout={"type": "int", "default": 3600},
         resume={"type": "list", "elements": "str"},
     )
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec=spec, supports_check_mode=True, required_if=[("step", "prune", ["down_for"])]
     )
     try:

@@ -45,12 +45,12 @@ paths:
   elements: dict
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 def main():
-    module = AnsibleModule(argument_spec=dict(_client.ARGUMENTS), supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=dict(_client.ARGUMENTS), supports_check_mode=True)
 
     def run():
         client = _client.Client.of(module)

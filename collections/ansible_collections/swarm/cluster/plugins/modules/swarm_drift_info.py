@@ -189,8 +189,8 @@ import os
 import shutil
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _drift, _files, _firewalls, _process
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 PROXY_UNIT = "swarm-agent-proxy.service"
 PROXY_PATHS = (
@@ -258,7 +258,7 @@ def is_proxy_as_desired(files: list[dict[str, Any]], node: dict[str, Any]) -> bo
 
 
 def main() -> None:
-    module = AnsibleModule(argument_spec=ARGUMENTS, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=ARGUMENTS, supports_check_mode=True)
     has_proxy, has_firewall = False, True
     try:
         found = list_differences(module.params)

@@ -118,8 +118,8 @@ import re
 import socket
 import tempfile
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _hidden_values, _process
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 # Reverting one of these would hide the host's images, containers and volumes.
 STORAGE_KEYS = ("data-root", "graph", "storage-driver", "storage-opts", "userns-remap")
@@ -355,7 +355,7 @@ class SettingsModule:
 
 
 def main():
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
             "settings": {"type": "dict", "default": {}},

@@ -183,7 +183,7 @@ def main():
         stdin={"type": "str"},
         wait_timeout={"type": "int", "default": 86400},
     )
-    module = PrivateOptionsModule(["env", "stdin"], argument_spec=spec)
+    module = PrivateOptionsModule(argument_spec=spec)
     _outcome.finish(module, "swarm_exec " + module.params["task"], lambda: run(module))
 
 

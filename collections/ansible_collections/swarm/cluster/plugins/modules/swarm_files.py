@@ -84,8 +84,8 @@ import os
 import shutil
 import tempfile
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _files
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 def remove_directory(path):
@@ -126,7 +126,7 @@ def put(item):
 
 
 def main():
-    module = AnsibleModule(argument_spec={"files": dict(_files.ARGUMENT, required=True)}, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec={"files": dict(_files.ARGUMENT, required=True)}, supports_check_mode=True)
     os.umask(0o022)  # for new directories: a file's own mode decides who can read it
     changed, diffs = [], []
     try:

@@ -90,8 +90,8 @@ import subprocess
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _routes
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 COMMENT = "swarm-agent"
 # Rich rules have no comment. A positive priority also puts them after the user's rules.
@@ -258,7 +258,7 @@ def validate(params: dict[str, Any]) -> dict[str, Any]:
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "state": {"choices": ["present", "absent"], "default": "present"},
             "sources": {"type": "list", "elements": "str", "default": []},

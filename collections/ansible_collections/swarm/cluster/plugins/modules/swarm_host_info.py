@@ -139,6 +139,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _programs, _python
 from ansible_collections.swarm.cluster.plugins.module_utils import _engine_flags, _forwarding, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 # Each command is tried in a temporary network namespace of its own.
 KERNEL_PARTS = {
@@ -463,7 +464,7 @@ def main():
         pending={"type": "list", "elements": "str", "choices": ["engine_upgrade", "package_files"], "default": []},
         min_free_mb={"type": "int", "default": 500},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     params = module.params
     # The directories of administration commands, which this user's PATH may lack.
     os.environ["PATH"] = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"

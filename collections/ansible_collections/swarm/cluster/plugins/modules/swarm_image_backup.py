@@ -73,9 +73,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 Json = dict[str, Any]
 IMAGES = "/swarm-agent/images"
@@ -171,7 +171,7 @@ def main() -> None:
         state={"type": "str", "choices": ["saved", "restored"], "default": "saved"},
         job={"type": "dict"},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     job, client = module.params["job"], _client.Client.of(module)
     try:
         _outcome.finish(module, "swarm_image_backup", lambda: STEPS[job["step"]](client, job))

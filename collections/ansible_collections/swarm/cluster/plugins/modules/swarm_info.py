@@ -104,9 +104,9 @@ unlock_key:
 
 import os
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 MEMBERSHIP = "/var/lib/swarm-agent/membership.json"
 
@@ -144,7 +144,7 @@ def look(client, with_tokens):
 def main():
     spec = dict(_client.ARGUMENTS, join_tokens={"type": "bool", "default": False, "no_log": False})
     spec["count_services"] = {"type": "bool", "default": False}
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     try:
         client = _client.Client.of(module)
         result = look(client, module.params["join_tokens"])

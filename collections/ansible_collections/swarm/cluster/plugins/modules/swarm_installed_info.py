@@ -58,8 +58,8 @@ import hashlib
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _files, _platforms
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 FILES = {
     "config": "/etc/swarm-agent/agent.toml",
@@ -102,7 +102,7 @@ def inspect(root: Path, repository: _platforms.RepositoryLayout | None) -> dict[
 
 def main() -> None:
     spec = {"ignore": {"type": "list", "elements": "str", "default": []}}
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     try:
         found = inspect(Path("/"), _platforms.detect().repository)
     except PermissionError as error:

@@ -110,9 +110,9 @@ tasks:
   version_added: 0.9.0
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge, _job_output, _outcome, _service
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 
@@ -228,7 +228,7 @@ def main():
         wait={"type": "bool", "default": True},
         wait_timeout={"type": "int", "default": 3600},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_job " + module.params["name"], lambda: run(module))
 
 

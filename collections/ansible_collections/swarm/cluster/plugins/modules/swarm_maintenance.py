@@ -139,6 +139,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import 
     MAINTENANCE_LABEL,
     Json,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 NOTIFICATIONS_LEVEL = 7
 NODE_STEPS = ("report", "switch", "start", "finish", "rebalance", "check_movable", "check_moved")
@@ -488,7 +489,7 @@ def main() -> None:
     )
     required_if = [("step", step, ["node"]) for step in NODE_STEPS]
     required_if += [("step", step, ["reason"]) for step in SILENCE_STEPS]
-    module = AnsibleModule(argument_spec=spec, required_if=required_if, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, required_if=required_if, supports_check_mode=True)
     _outcome.finish(module, "swarm_maintenance", lambda: run(module))
 
 

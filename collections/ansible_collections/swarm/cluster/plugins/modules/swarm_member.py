@@ -139,9 +139,9 @@ manager:
 import os
 import time
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 # A member has a certificate.
 TRACE = os.path.join("certificates", "swarm-node.pem")
@@ -294,7 +294,7 @@ def main():
         state_dir={"type": "path", "default": "/var/lib/swarm-agent"},
         wait_timeout={"type": "int", "default": 60},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     try:
         module.exit_json(**MemberModule(module).run())
     except ApiError as error:

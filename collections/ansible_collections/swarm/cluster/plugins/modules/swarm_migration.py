@@ -90,7 +90,6 @@ import time
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _commands,
@@ -98,6 +97,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _process,
     _upgrade,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 AGENT = "swarm-agent.service"
 NETWORK = "swarm-agent-net.service"
@@ -259,7 +259,7 @@ class Migration:
 
 def main() -> None:
     steps = ["inspect", "prepare", "hold", "release", "stop", "revert", "start", "verify", "finish"]
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "step": {"type": "str", "choices": steps, "required": True},
             "program": {"type": "path", "default": "/opt/swarm-agent"},

@@ -140,7 +140,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._network_module impo
 
 
 def main():
-    module = _community_options.CompatibleModule((), _community_options.NETWORK, argument_spec=build_argument_spec(), supports_check_mode=True)
+    module = _community_options.CompatibleModule(_community_options.NETWORK, argument_spec=build_argument_spec(), supports_check_mode=True)
     _outcome.finish(module, "swarm_network " + module.params["name"], NetworkModule(module).run, assignments)
 
 

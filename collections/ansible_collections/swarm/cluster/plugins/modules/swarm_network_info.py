@@ -49,8 +49,8 @@ networks:
   sample: [{"Name": "front", "Driver": "overlay", "Peers": [], "Services": {}}]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 def look(client, name):
@@ -60,7 +60,7 @@ def look(client, name):
 
 
 def main():
-    module = AnsibleModule(argument_spec=dict(_client.ARGUMENTS, name={"type": "str"}), supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=dict(_client.ARGUMENTS, name={"type": "str"}), supports_check_mode=True)
 
     def run():
         client = _client.Client.of(module)

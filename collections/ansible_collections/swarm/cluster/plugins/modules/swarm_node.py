@@ -114,8 +114,8 @@ awaited:
 
 import time
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _maintenance, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 LIVE = ("running", "starting", "preparing", "ready")
@@ -250,7 +250,7 @@ def main():
         wait={"type": "bool", "default": True},
         wait_timeout={"type": "int", "default": 120},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True, required_if=[("state", "absent", ("node",))])
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True, required_if=[("state", "absent", ("node",))])
     _outcome.finish(module, "swarm_node", NodeModule(module).run)
 
 

@@ -94,8 +94,8 @@ packages:
 
 import os
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _apt, _dnf, _packages, _platforms, _programs
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 MANAGERS = {"apt": _apt.Apt, "dnf": _dnf.Dnf}
 
@@ -124,7 +124,7 @@ def check_versions(module):
 
 
 def main():
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "commands": {"type": "dict", "required": True},
             "kernel_modules": {"type": "dict", "default": {}},

@@ -61,6 +61,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _routes
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 MEMBERSHIP = Path("/var/lib/swarm-agent/membership.json")
 UFW_CONFIGURATION = Path("/etc/ufw/ufw.conf")
@@ -168,7 +169,7 @@ def take_step(module: AnsibleModule, result: dict[str, Any]) -> None:
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             **_client.ARGUMENTS,
             "step": {"required": True, "choices": ["plan", "observe", "assign", "send", "collect", "judge"]},

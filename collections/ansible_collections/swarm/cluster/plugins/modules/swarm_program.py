@@ -153,10 +153,10 @@ import tempfile
 import zipfile
 from pathlib import Path
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.validation import check_type_path
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _last_good, _platforms, _python, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils import _index, _kept_wheels, _pip_settings, _wheels
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._versions import find_current, is_installed, name_version
 
 INSTALL_TIMEOUT_S = 900  # for each step, on a slow host
@@ -307,7 +307,7 @@ def prepare_switch(module, directory, wanted):
 
 
 def main():
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "source": {"type": "path", "required": True},
             "wheels": {"type": "path"},

@@ -64,9 +64,9 @@ reclaimed:
 
 import re
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 def remove_volumes(client):
@@ -144,7 +144,7 @@ def main():
         images={"type": "str", "choices": ["none", "dangling", "unused"], "default": "none"},
         volumes={"type": "bool", "default": False},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_prune", lambda: run(module))
 
 

@@ -81,9 +81,9 @@ node_id:
 
 import re
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 # The head of a backup is msgpack in plain text: the name of the field, then a string of 25 characters.
@@ -149,7 +149,7 @@ def main():
         rehearsal={"type": "bool", "default": False},
         allow_calls={"type": "bool", "default": False},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_recover", lambda: run(module))
 
 

@@ -83,12 +83,12 @@ changes:
   sample: ["Password"]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _registry_login
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec=_registry_login.build_argument_spec(),
         required_if=_registry_login.REQUIRED_IF,
         supports_check_mode=True,

@@ -79,8 +79,8 @@ import os
 import shutil
 from pathlib import Path
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _apt, _dnf, _platforms, _repository
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 def find_other_sources(layout: _platforms.RepositoryLayout, url: str) -> list[str]:
@@ -110,7 +110,7 @@ def inspect_host(url: str) -> _repository.EngineHost:
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "repository": {"choices": ["auto", "distribution", "docker"], "default": "auto"},
             "version": {"type": "str", "default": ""},

@@ -111,6 +111,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _volumes,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 Json = dict[str, Any]
 Check = tuple[str, str, bool, str]  # kind, name, whether it passed, details
@@ -249,7 +250,7 @@ def main() -> None:
         skip_excluded={"type": "bool", "default": False},
         wait_timeout={"type": "int", "default": 300},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_restore_report", lambda: report(module))
 
 

@@ -98,6 +98,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _last_proxy, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 Json = dict[str, Any]
 
@@ -140,7 +141,7 @@ def list_routes(module: AnsibleModule) -> Json:
 
 def main() -> None:
     spec = dict(_client.ARGUMENTS, service={"type": "str"})
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_route_info", lambda: list_routes(module))
 
 

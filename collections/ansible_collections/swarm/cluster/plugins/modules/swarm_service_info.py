@@ -54,8 +54,8 @@ services:
     "state_text": "3 of 3 tasks run"}]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 BATCH = 50  # ids in one URL
 
@@ -112,7 +112,7 @@ def look(client, name):
 
 def main():
     spec = dict(_client.ARGUMENTS, name={"type": "str"})
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
 
     def run():
         client = _client.Client.of(module)

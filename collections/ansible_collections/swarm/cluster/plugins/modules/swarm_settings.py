@@ -269,8 +269,8 @@ settings:
 import re
 import time
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds, text_map
 
 ROTATE = {"rotate_worker_token": "rotateWorkerToken", "rotate_manager_token": "rotateManagerToken", "rotate_unlock_key": "rotateManagerUnlockKey"}
@@ -546,7 +546,7 @@ def main():
         wait_timeout={"type": "int", "default": 300},
         resume={"type": "dict"},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_settings", lambda: apply(module), wanted)
 
 

@@ -58,9 +58,9 @@ from datetime import datetime, timedelta
 from http import HTTPStatus
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 PREFIX = "swarm-agent-smoke-test-"
 # A batch of smoke tests has reached all its timeouts by then.
@@ -113,7 +113,7 @@ def main() -> None:
         "run_id": {"type": "str", "required": True},
         "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
     }
-    module = AnsibleModule(argument_spec=spec)
+    module = PrivateOptionsModule(argument_spec=spec)
     name = PREFIX + hashlib.sha256(module.params["run_id"].encode()).hexdigest()[:12]
     try:
         (create if module.params["state"] == "present" else remove)(_client.Client.of(module), name)

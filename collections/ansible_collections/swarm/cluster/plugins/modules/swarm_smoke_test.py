@@ -69,6 +69,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 # The name is fixed, so that a run finds what an interrupted one left.
 NAME = "swarm-agent-smoke-test"
@@ -195,7 +196,7 @@ def main() -> None:
         "network": {"type": "str", "required": True},
         "wait_timeout": {"type": "int", "default": 30},
     }
-    module = AnsibleModule(argument_spec=spec)
+    module = PrivateOptionsModule(argument_spec=spec)
     try:
         with exclude_other_tests():
             result = run(module)

@@ -481,7 +481,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import
 
 def main():
     module = _community_options.CompatibleModule(
-        ["compose", "request"], {}, argument_spec=build_argument_spec(), supports_check_mode=True, required_if=REQUIRED_IF
+        {}, argument_spec=build_argument_spec(), supports_check_mode=True, required_if=REQUIRED_IF
     )
     _outcome.finish(module, "swarm_stack " + module.params["name"], StackModule(module).run)
 

@@ -56,13 +56,13 @@ stacks:
 
 from urllib.parse import quote
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _hidden_values, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 def main():
     spec = dict(_client.ARGUMENTS, name={"type": "str"}, show_values={"type": "bool", "default": False})
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
 
     def run():
         client = _client.Client.of(module)

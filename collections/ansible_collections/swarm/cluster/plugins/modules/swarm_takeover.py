@@ -108,8 +108,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils._background import start_detached
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 LISTS = ("groups", "accept", "overlap", "stop_first")
 PREFIX = "swarm-takeover-"
@@ -170,7 +170,7 @@ def poll(job: Path) -> dict[str, Any]:
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "step": {"required": True, "choices": ["check", "import", "switch", "back", "finish"]},
             **{key: {"type": "list", "elements": "str", "default": []} for key in LISTS},

@@ -113,8 +113,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _last_good, _process, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 VERBS = {"started": "start", "restarted": "restart", "reloaded": "reload", "stopped": "stop"}
 RUNNING = ("active", "activating", "reloading")
@@ -330,7 +330,7 @@ class UnitModule:
 
 
 def main():
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "units": {"type": "list", "elements": "str", "required": True},
             "state": {"type": "str", "choices": ["started", "restarted", "reloaded", "stopped"], "required": True},

@@ -69,6 +69,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _apt, _dnf, _packages, _platforms
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 # An executable mapping, in /proc/PID/maps, of a system file that has been replaced or removed.
 _REPLACED = re.compile(r"^\S+ ..x. \S+ \S+ \d+ +(/(?:usr|lib\w*|s?bin)/.*) \(deleted\)$", re.MULTILINE)
@@ -120,7 +121,7 @@ def main() -> None:
         "patience": {"type": "int", "default": 15},
         "timeout": {"type": "int", "default": 3600},
     }
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     os.environ["PATH"] = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
     versions = {}
     try:

@@ -66,6 +66,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 FIRST_LEVEL_THAT_WAITS = 15
 HEADING = "After the upgrade, these services wait for the node with their data, and no longer start empty:"
@@ -126,7 +127,7 @@ def main() -> None:
         "source": {"type": "str"},
         "program": {"type": "str", "no_log": True},
     }
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     client, waiting = _client.Client.of(module), {}
     try:
         if module.params["program"]:

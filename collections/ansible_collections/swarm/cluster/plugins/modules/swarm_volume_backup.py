@@ -146,6 +146,7 @@ removed_keys:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 
@@ -239,7 +240,7 @@ def main() -> None:
         accept_size={"type": "bool", "default": False},
         remove_old={"type": "bool", "default": False},
     )
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec=spec, mutually_exclusive=[("name", "stack")], supports_check_mode=True
     )
     _outcome.finish(module, "swarm_volume_backup", lambda: run(module))

@@ -70,6 +70,7 @@ volumes:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 
 def list_swarm_volumes(module: AnsibleModule) -> list[_volumes.Json]:
@@ -95,7 +96,7 @@ def main():
         scope={"type": "str", "choices": ["host", "swarm"], "default": "host"},
         backups={"type": "bool", "default": False},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
 
     def run():
         if module.params["scope"] == "swarm":

@@ -121,9 +121,9 @@ loss_seconds:
 
 from urllib.parse import quote
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds
 
 STACK_LEVEL = 12
@@ -202,7 +202,7 @@ def main() -> None:
         force={"type": "bool", "default": False},
         source={"type": "str"},
     )
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec=spec,
         required_one_of=[("name", "stack")],
         required_if=[("failover", False, ("node", "stack"), True)],

@@ -70,6 +70,7 @@ from pathlib import Path
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.text.formatters import human_to_bytes
 from ansible_collections.swarm.cluster.plugins.module_utils import _commands
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 FSTAB = Path("/etc/fstab")
 LABEL = "swarm-volumes"
@@ -225,7 +226,7 @@ def parse_size(text: str) -> int:
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "path": {"type": "path", "default": "/var/lib/swarm-volumes"},
             "device": {"type": "path"},

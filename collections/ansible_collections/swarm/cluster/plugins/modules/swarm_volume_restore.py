@@ -139,9 +139,9 @@ from collections.abc import Callable
 from typing import NamedTuple
 from urllib.parse import quote
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _older_agents, _outcome, _volumes
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 LABEL = "swarm_volume_restore"
 JOINT_LEVEL = 12  # the feature level that restores a stack in one operation
@@ -318,7 +318,7 @@ def main() -> None:
         replace={"type": "bool", "default": False},
         force={"type": "bool", "default": False},
     )
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec=spec,
         mutually_exclusive=[("name", "stack")],
         required_by={"backup": "name", "backup_of": "name"},

@@ -143,8 +143,7 @@ def main() -> None:
         "step": {"type": "int"},
         "resume": {"type": "dict"},
     }
-    private = [*_workload_entries.LISTS, "resume"]
-    module = PrivateOptionsModule(private, argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     is_inventory = module.params["from_variables"]
     entries, problems = _workload_entries.parse_lists(module.params, "swarm_" if is_inventory else "")
     workloads = Workloads(module, entries)

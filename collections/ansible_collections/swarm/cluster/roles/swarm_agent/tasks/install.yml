@@ -27,13 +27,14 @@
     files: "{{ swarm_agent_files }}"
   register: swarm_agent_written
 
-# The file keeps its permissions, because it may hold passwords.
+# The file keeps its permissions and is not shown, because it may hold passwords.
 - name: Configure DOCKER_HOST # noqa: risky-file-permissions
   ansible.builtin.lineinfile:
     path: /etc/environment
     line: "{{ swarm_agent_environment_line }}"
     state: "{{ swarm_agent_sets_environment | ternary('present', 'absent') }}"
     create: true
+  diff: false
 
 # Agents restart one at a time, and one that loses its engine for long loses its tasks. So both paths must work.
 - name: Link the engine's future socket to its present one

@@ -7,6 +7,7 @@
     key_sha256: "{{ swarm_engine_repository_key_sha256 }}"
     offline: "{{ swarm_engine_packages_dir != '' }}"
   register: swarm_engine_source
+  no_log: &has_password "{{ swarm_engine_repository_url is search('://[^/]*@') }}"
 
 - name: Install the key of Docker's repository
   when: swarm_engine_source.managed
@@ -31,8 +32,10 @@
         mode: "0644"
         timeout: 30
       when: not ansible_check_mode
+      no_log: *has_password
 
 - name: Configure Docker's repository and the pinned release
   swarm.cluster.swarm_files:
     files: "{{ swarm_engine_source.files }}"
   when: swarm_engine_source.files | length > 0
+  no_log: *has_password

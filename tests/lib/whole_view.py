@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+import msgspec
+
 from swarm_agent.core.control.scheduler.usage import bare
 from swarm_agent.core.dispatcher.assignments import draining, kept
 from swarm_agent.core.dispatcher.compose_names import read_rules
@@ -249,7 +251,15 @@ class WholeView:
         out = []
         for service in sorted(self._store.services.all(), key=lambda s: s.id):
             out += self._published(service, "ingress", self._tasks.get(service.id, []))
-        return tuple(out)
+        return tuple(map(self._limit, out))
+
+    def _limit(self, port: PublishedPort) -> PublishedPort:
+        service = self._store.services.get(port.service_id)
+        if service is None or not (allowed := options(service.spec.labels or {}).publish_allow):
+            return port
+        return msgspec.structs.replace(
+            port, addresses=("0.0.0.0/32",), allowed=allowed, allowed_at=port.addresses
+        )
 
     def _host_ports(self, mine: list[Task], attached: list[Attachment]) -> tuple[PublishedPort, ...]:
         by_service: defaultdict[str, list[Task]] = defaultdict(list)
@@ -278,7 +288,7 @@ class WholeView:
                 for task in tasks
                 for port in task.status.ports
             ]
-        return tuple(sorted(out, key=lambda port: port.service_id))
+        return tuple(sorted(map(self._limit, out), key=lambda port: port.service_id))
 
     def _published(self, service: Service, mode: str, tasks: list[Task]) -> list[PublishedPort]:
         held = [t for t in tasks if t.node_address]

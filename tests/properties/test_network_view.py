@@ -82,6 +82,7 @@ LABELS: tuple[dict[str, str], ...] = (
     {"swarm-agent.http.hosts": "a.test", "swarm-agent.http.port": "80"},
     {"swarm-agent.http.hosts": "a.test,b.test", "swarm-agent.http.port": "80", "swarm-agent.http.path": "/x"},
     {"swarm-agent.publish.handover": "none"},
+    {"swarm-agent.publish.allow": "192.0.2.0/24"},
     {"swarm-agent.publish.port-addresses": "127.0.0.1:80, 127.0.0.2::8080"},
     {"swarm-agent.publish.tasks": "local", "swarm-agent.publish.addresses": "127.0.0.1"},
 )

@@ -1,10 +1,11 @@
-"""Keeps a port that is limited to some host addresses from becoming public by accident. Pure.
+"""Keeps a port that is limited to some host addresses or clients from becoming public by accident. Pure.
 
-Ports are part of a revision, but their addresses are labels, so a change can separate the two.
+Ports are part of a revision, but their limits are labels, so a change can separate the two.
 
-1. An address must belong to a port of the spec, and every node must be able to enforce it.
-2. A requested rollback keeps a port's own address if the port would be public otherwise.
-3. A rollback to a revision is refused if it adds a port whose address is no longer known.
+1. A limit must belong to a port of the spec, and every node must be able to enforce it.
+2. A requested rollback keeps a port's own address if the port would be public otherwise. Every rollback
+   keeps the list of clients if the ports would have none.
+3. A rollback to a revision is refused if it adds a port whose limit is no longer known.
 4. ``docker stack deploy``, which drops addresses, cannot open the ports that swarmctl deployed.
 5. Any other update that opens a port gets a warning.
 """
@@ -17,14 +18,17 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.labels.port_addresses import (
+    ALLOW_LABEL,
     DEFAULT_LABEL,
     LABEL,
+    MAX_BINDINGS,
     AddressTable,
     PortSelector,
     build_table,
     format_table,
 )
 from swarm_agent.core.objects.ports import map_addresses
+from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.wording import join_names
@@ -37,13 +41,18 @@ def has_addresses(spec: ServiceSpec | None) -> bool:
     return spec is not None and any(label in spec.labels for label in _LABELS)
 
 
+def _has_limits(spec: ServiceSpec | None) -> bool:
+    return spec is not None and (ALLOW_LABEL in spec.labels or has_addresses(spec))
+
+
 def remember_addresses(before: Service, after: Service) -> Service:
     """Mark a service whose revisions may have private ports."""
     specs = (before.previous_spec, before.spec, after.spec)
-    return replace(after, had_addresses=True) if any(map(has_addresses, specs)) else after
+    return replace(after, had_addresses=True) if any(map(_has_limits, specs)) else after
 
 
 def check_spec(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> None:
+    _check_allowed(view, spec, before)
     own = _read_own(spec)
     if not own:
         return
@@ -60,13 +69,53 @@ def check_spec(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> Non
         for port, subnets in own.items()
         if subnets != known.get(port) and any(":" in one or one.startswith("127.") for one in subnets)
     ]
-    older = [node for node in view.nodes.all() if 0 < node.feature_level < features.LEVEL_11]
-    if demanding and older:
-        names = sorted(node.description.hostname or node.id for node in older)
+    if demanding and (older := _name_older_nodes(view, features.LEVEL_11)):
         raise FailedPrecondition(
             f"the address of {_describe(demanding)} needs feature level 11 on every node: "
-            f"upgrade {', '.join(names[:5])}{' and others' if names[5:] else ''}, or remove the port"
+            f"upgrade {older}, or remove the port"
         )
+
+
+def _check_allowed(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> None:
+    if ALLOW_LABEL not in spec.labels:
+        if ALLOW_LABEL in (defaults.container(spec.task_template).labels or ()):
+            raise InvalidSpec(
+                f"label {ALLOW_LABEL} has no effect on containers, so every client would be admitted: "
+                "put it on the service, with deploy.labels in a Compose file or with --label",
+                f"TaskTemplate.ContainerSpec.Labels['{ALLOW_LABEL}']",
+            )
+        return
+    path, ports = f"Labels['{ALLOW_LABEL}']", map_addresses(spec)
+    if not ports:
+        raise InvalidSpec(
+            f"label {ALLOW_LABEL} limits published ports, and the service has none: remove the label. "
+            "For an HTTPS route, use swarm-agent.http.allow",
+            path,
+        )
+    if (
+        len(ports) * len(options(spec.labels).publish_allow) > MAX_BINDINGS
+    ):  # nodes get the list for each port
+        raise InvalidSpec(
+            f"label {ALLOW_LABEL} results in more than {MAX_BINDINGS} combinations of client and port: "
+            "list fewer, larger subnets",
+            path,
+        )
+    is_new = before is None or ALLOW_LABEL not in before.labels
+    if is_new and (older := _name_older_nodes(view, features.LEVEL_15)):
+        raise FailedPrecondition(f"label {ALLOW_LABEL} needs feature level 15 on every node: upgrade {older}")
+
+
+def _name_older_nodes(view: View, level: int) -> str:
+    older = (node for node in view.nodes.all() if 0 < node.feature_level < level)
+    names = sorted(node.description.hostname or node.id for node in older)
+    return f"{', '.join(names[:5])}{' and others' if names[5:] else ''}"
+
+
+def keep_allowed(restored: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
+    """Return the spec that a rollback writes, with the present list of clients if its ports have none."""
+    if not _admits_everyone(present, restored):
+        return restored
+    return _with_allowed(restored, present.labels[ALLOW_LABEL])
 
 
 def keep_private(restored: ServiceSpec, present: ServiceSpec) -> tuple[ServiceSpec, list[str]]:
@@ -74,36 +123,46 @@ def keep_private(restored: ServiceSpec, present: ServiceSpec) -> tuple[ServiceSp
 
     Specs of earlier releases lack the addresses that their Compose files had.
     """
+    warnings = []
+    if _admits_everyone(present, restored):
+        restored = keep_allowed(restored, present)
+        warnings.append(
+            f"the rollback would open the ports of service {present.name} to every client, so the label "
+            f"{ALLOW_LABEL} is kept. To open them, remove the label"
+        )
     own = _read_own(present)
     kept = {port: own[port] for port in _list_opened(present, restored) if port in own}
     if not kept:
-        return restored, []
+        return restored, warnings
     warning = (
         f"the rollback would make {_describe(list(kept))} of service {present.name} public, so its address "
         f"is kept. To open the port, deploy it without an address, or change the label {LABEL}"
     )
-    return _with_own(restored, _read_own(restored) | kept), [warning]
+    return _with_own(restored, _read_own(restored) | kept), [*warnings, warning]
 
 
 def restore_ports(spec: ServiceSpec, earlier: ServiceSpec) -> ServiceSpec:
-    """Return ``spec`` with the endpoint of ``earlier``, and with the addresses that belong to it."""
+    """Return ``spec`` with the endpoint of ``earlier``, and with the limits that belong to it."""
     restored = replace(spec, endpoint_spec=earlier.endpoint_spec)
     if map_addresses(spec).keys() == map_addresses(earlier).keys():
         return restored
     labels = {key: value for key, value in spec.labels.items() if key not in _LABELS}
     labels |= {key: value for key, value in earlier.labels.items() if key in _LABELS}
-    return keep_private(replace(restored, labels=labels), spec)[0]
+    allowed = spec.labels.get(ALLOW_LABEL) or earlier.labels.get(ALLOW_LABEL, "")
+    return keep_private(_with_allowed(replace(restored, labels=labels), allowed), spec)[0]
 
 
 def fit_to_revision(service: Service, restored: ServiceSpec) -> ServiceSpec:
     """Return ``restored``, which has a revision's ports, without the addresses of other ports."""
     present, ports = map_addresses(service.spec), map_addresses(restored)
     unknown = [port for port, subnets in ports.items() if port not in present and not subnets]
-    if unknown and (service.had_addresses or any(map(has_addresses, (service.spec, service.previous_spec)))):
+    if unknown and (service.had_addresses or any(map(_has_limits, (service.spec, service.previous_spec)))):
         raise FailedPrecondition(
             f"the revision publishes {_describe(unknown)}, which may have been private, because revisions "
             "do not record addresses. First publish the port again, or use swarmctl stack rollback"
         )
+    if not ports:
+        restored = _with_allowed(restored, "")
     own = _read_own(restored)
     kept = {port: subnets for port, subnets in own.items() if port in ports}
     return restored if kept == own else _with_own(restored, kept)
@@ -123,9 +182,28 @@ def check_docker_deployment(view: View, before: ServiceSpec, spec: ServiceSpec) 
 
 
 def list_warnings(before: ServiceSpec, spec: ServiceSpec) -> list[str]:
-    if not (opened := _list_opened(before, spec)):
-        return []
-    return [f"this change opens {_describe(opened)} of service {spec.name} at all addresses of the hosts"]
+    warnings = []
+    if opened := _list_opened(before, spec):
+        warnings.append(
+            f"this change opens {_describe(opened)} of service {spec.name} at all addresses of the hosts"
+        )
+    if _admits_everyone(before, spec):
+        warnings.append(
+            f"this change removes the label {ALLOW_LABEL}, which opens the ports of service {spec.name} "
+            "to every client"
+        )
+    return warnings
+
+
+def _admits_everyone(before: ServiceSpec, after: ServiceSpec) -> bool:
+    """Whether the change leaves published ports without their list of clients."""
+    return ALLOW_LABEL in before.labels and ALLOW_LABEL not in after.labels and bool(map_addresses(after))
+
+
+def _with_allowed(spec: ServiceSpec, allowed: str) -> ServiceSpec:
+    """Set the list of clients, or remove it if it is empty or the spec has no ports."""
+    labels = {key: value for key, value in spec.labels.items() if key != ALLOW_LABEL}
+    return replace(spec, labels=labels | ({ALLOW_LABEL: allowed} if allowed and map_addresses(spec) else {}))
 
 
 def _list_opened(before: ServiceSpec, after: ServiceSpec) -> list[PortSelector]:

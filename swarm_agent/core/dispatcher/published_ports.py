@@ -117,7 +117,8 @@ def host_ports(store: Store, node_id: str, service_id: str) -> tuple[PublishedPo
     ]
     service = store.services.get(service_id)
     table = map_addresses(service.spec) if service is not None else {}
-    out += [_picked(table, task, port) for task in tasks for port in task.status.ports]
+    allowed = options(service.spec.labels).publish_allow if service is not None else ()
+    out += [_limit(_picked(table, task, port), allowed) for task in tasks for port in task.status.ports]
     return tuple(out) or None
 
 
@@ -126,7 +127,7 @@ def published(service: Service | None, mode: str) -> tuple[PublishedPort, ...]:
     if service is None or service.endpoint is None:
         return ()
     chosen, table = options(service.spec.labels), map_addresses(service.spec)
-    return tuple(
+    ports = (
         PublishedPort(
             service_id=service.id,
             protocol=defaults.protocol(port),
@@ -144,6 +145,19 @@ def published(service: Service | None, mode: str) -> tuple[PublishedPort, ...]:
         if defaults.publish_mode(port) == mode and port.published_port
         # After a rollback, the endpoint lags behind the spec that has the addresses.
         if (subnets := find_addresses(table, port)) is not None
+    )
+    return (
+        tuple(_limit(port, chosen.publish_allow) for port in ports) if chosen.publish_allow else tuple(ports)
+    )
+
+
+def _limit(port: PublishedPort, allowed: tuple[str, ...]) -> PublishedPort:
+    """Limit the port to these clients, if any. An older node, which ignores them, serves it at no address."""
+    if not allowed:
+        return port
+    at = port.addresses + port.addresses6
+    return msgspec.structs.replace(
+        port, addresses=(_NO_ADDRESS,), addresses6=(), allowed=allowed, allowed_at=at
     )
 
 

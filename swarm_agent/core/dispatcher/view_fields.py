@@ -57,7 +57,15 @@ def select_of_service(service: Service) -> tuple[object, ...]:
     routing = (chosen.balance, chosen.publish_tasks, map_addresses(service.spec), chosen.publish_handover)
     names = (service.spec.name, service.spec.labels.get(STACK_LABEL), list_service_networks(service))
     is_job = defaults.is_job(service.spec)
-    return (service.endpoint, service.revision_id, names, is_job, routing, read_rules(service))
+    return (
+        service.endpoint,
+        service.revision_id,
+        names,
+        is_job,
+        routing,
+        chosen.publish_allow,
+        read_rules(service),
+    )
 
 
 def select_for_tasks(service: Service) -> tuple[object, ...]:
@@ -65,6 +73,7 @@ def select_for_tasks(service: Service) -> tuple[object, ...]:
     return (
         published(service, "host"),
         map_addresses(service.spec),
+        options(service.spec.labels).publish_allow,
         defaults.is_job(service.spec),
         read_rules(service),
     )

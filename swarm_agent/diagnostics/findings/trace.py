@@ -17,6 +17,7 @@ from swarm_agent.core.objects.ports import PortKey
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import PortConfig
 from swarm_agent.core.objects.stored.records import Node, Service, Task
+from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.core.store.uniqueness import all_subnets_of
 from swarm_agent.diagnostics.findings.doctor import name
@@ -161,6 +162,8 @@ def _passes_on(view: View, found: _Publication, report: PortReport) -> str:
         how = ", by client IP" if found.options.balance == "source" else ", round-robin"
     addresses = found.addresses or found.options.publish_addresses
     only = f"; only at its addresses in {', '.join(addresses)}" if addresses else ""
+    if allowed := found.options.publish_allow:
+        only += f"; only for clients in {join_names(allowed, MOST_NAMED)}"
     return f"forwards the request to {', '.join(sorted(named))}{more}{how}{only}"
 
 

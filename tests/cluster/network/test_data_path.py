@@ -262,7 +262,7 @@ def test_connections_stay_on_the_host_where_that_is_preferred(cluster: Cluster, 
 
 
 def test_the_users_firewall_filters_published_ports(cluster: Cluster) -> None:
-    """As docs/networking.md says."""
+    """Hosts may have such rules from before the label ``publish.allow``."""
     host = cluster.hosts[1].space
     match = ["-p", "tcp", "-m", "conntrack", "--ctorigdstport", str(PORT), "--ctdir", "ORIGINAL"]
     rule = ["DOCKER-USER", *match, "!", "-s", "192.0.2.0/24", "-j", "DROP"]

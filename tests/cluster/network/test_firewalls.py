@@ -126,7 +126,6 @@ def test_a_reload_closes_nothing_for_long(cluster: Cluster, n: int) -> None:
 
 
 def test_a_users_own_rule_takes_precedence(cluster: Cluster) -> None:
-    """The example of docs/networking.md#restrict-a-published-port."""
     host = cluster.hosts[2]
     rule = (
         f"meta l4proto tcp ct original proto-dst {PORT} ct direction original ip saddr != 192.0.2.0/24 drop"

@@ -198,7 +198,6 @@ def test_a_port_without_tasks_or_for_chosen_addresses_refuses_at_once(cluster: C
 
 
 def test_a_users_own_rule_closes_a_published_port(cluster: Cluster) -> None:
-    """The command is the one in docs/networking.md#restrict-a-published-port."""
     host = cluster.hosts[1]
     rule = ("FORWARD", "-p", "tcp", "-m", "conntrack", "--ctorigdstport", str(PORT), "--ctdir", "ORIGINAL", "-j", "DROP")  # fmt: skip
     host.space.run("ip6tables", "-P", "FORWARD", "DROP")

@@ -32,6 +32,7 @@ from swarm_agent.core.control.orchestrator.update_progress import (
     Touched,
     ended_by_itself,
 )
+from swarm_agent.core.control.private_ports import keep_allowed
 from swarm_agent.core.control.references import dealt_with, must_be_kept
 from swarm_agent.core.control.replica_count import keep_live_count
 from swarm_agent.core.control.revisions import carry_volumes, previous_of
@@ -296,7 +297,7 @@ def _pause(
 def _roll_back(p: Transaction, service: Service, before: Revision, cause: UpdateCause) -> None:
     """Roll back to the previous revision. The rollback itself cannot be rolled back."""
     assert service.previous_spec is not None
-    spec, before = carry_volumes(p.view, service, service.previous_spec, before)
+    spec, before = carry_volumes(p.view, service, keep_allowed(service.previous_spec, service.spec), before)
     if p.view.revisions.get(before.id) is None:
         p.put(before)
     restored = msgspec.structs.replace(

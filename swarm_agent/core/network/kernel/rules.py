@@ -23,7 +23,7 @@ from swarm_agent.core.network.kernel.nft_batch import (
     RuleUpdate,
     render_element,
 )
-from swarm_agent.core.network.model import hashing
+from swarm_agent.core.network.model import allowed_clients, hashing
 from swarm_agent.core.network.model.contract import HOST_LINK, PortKey
 from swarm_agent.core.network.model.plan import NodePlan, OverlayPlan, PortPlan
 from swarm_agent.core.network.model.port_groups import PortGroup, group_ports, select_alike
@@ -410,9 +410,13 @@ def update_kept(node: NodePlan, name: str, add: tuple[str, ...], remove: tuple[s
 
 
 def _port_rule(family: _Family, group: PortGroup) -> str:
-    # At other addresses the host refuses.
-    addresses = ", ".join(one for one in group.addresses if (":" in one) == bool(family.subnets6))
-    at = f"{family.name} daddr {{ {addresses} }} " if group.addresses else ""
+    # The host refuses other clients, and connections to other addresses.
+    sources = group.allowed and allowed_clients.list_sources(group.allowed)
+    at = "".join(
+        f"{family.name} {field} {{ {', '.join(_select_subnets(family, subnets))} }} "
+        for field, subnets in (("saddr", sources), ("daddr", group.addresses))
+        if subnets
+    )
     rule = f"{at}meta l4proto {group.protocol} dnat"
     if len(group.targets) == 1:
         (target,) = group.targets.values()
@@ -543,7 +547,7 @@ def _update_ports(
     for chain, group in has.items():
         if had.get(chain) != group:
             dnat = None
-            if len(group.targets) == 1 and not group.addresses:
+            if len(group.targets) == 1 and not (group.addresses or group.allowed):
                 (target,) = group.targets.values()
                 dnat = _build_dnat(family, group.backends, by_source=group.by_source)
                 dnat = dnat._replace(protocol=group.protocol, port=target)

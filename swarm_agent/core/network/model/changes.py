@@ -25,12 +25,17 @@ from swarm_agent.core.network.model.plan import (
 
 
 class Cut(Struct, frozen=True):
-    """Remove tracked connections, so that the new rules apply to their next packet. Empty fields match everything."""
+    """Remove tracked connections, so that the new rules apply to their next packet. Empty fields match everything.
+
+    With ``allowed``, a port's new list of clients, it removes only the flows that contradict the list: those of
+    other clients to ``backend``, or, without a backend, those of listed clients that were not translated.
+    """
 
     protocol: str = ""
     vip: str = ""
     port: int = 0
     backend: str = ""
+    allowed: tuple[str, ...] | None = None
 
 
 class MakeNode(Struct, frozen=True, tag=True):
@@ -257,6 +262,10 @@ def _port_cuts(
                 cuts.append(Cut("udp", port=number))  # flows that found no backend would never get one
         gone = had if moved or _loses_address(before, after) else had - has
         cuts.extend(Cut(protocol, port=number, backend=backend) for backend in in_order(gone))
+        if before.allowed != after.allowed:
+            kept = in_order(had - gone) if after.allowed else ()
+            refused = ("",) if protocol == "udp" and before.allowed else ()
+            cuts.extend(Cut(protocol, "", number, backend, after.allowed) for backend in (*kept, *refused))
     return tuple(cuts)
 
 

@@ -108,7 +108,7 @@ class StackService(Struct, frozen=True, array_like=True):
 
 
 class PublishedPort(Struct, frozen=True, array_like=True):
-    """``draining``: backends that get no new connections but keep their existing ones. The last five fields are a service's options
+    """``draining``: backends that get no new connections but keep their existing ones. The fields after it are a service's options
     (``objects.options``)."""
 
     service_id: str
@@ -123,6 +123,9 @@ class PublishedPort(Struct, frozen=True, array_like=True):
     addresses: tuple[str, ...] = ()
     handover: tuple[str, ...] = ()
     addresses6: tuple[str, ...] = ()  # feature level 11; only together with ``addresses``
+    allowed: tuple[str, ...] = ()  # feature level 15: subnets of the clients; empty: all
+    # With ``allowed``, this replaces both lists of addresses, which then close the port on older nodes.
+    allowed_at: tuple[str, ...] = ()
 
 
 class TaskAddress(Struct, frozen=True, array_like=True):

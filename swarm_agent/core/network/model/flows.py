@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from typing import NamedTuple
 
+from swarm_agent.core.network.model.allowed_clients import is_admitted
 from swarm_agent.core.network.model.changes import Cut
 from swarm_agent.core.network.model.contract import PortKey
 from swarm_agent.core.network.model.plan import NodePlan, OverlayPlan, PortPlan
@@ -28,6 +29,8 @@ FlowFilter = Callable[[TrackedFlow], bool]
 
 def match_cuts(cuts: Sequence[Cut]) -> FlowFilter:
     """Match the flows that any of the cuts names, and all TCP flows from or to a vanished task."""
+    lists = {(cut.protocol, cut.port, cut.backend): cut.allowed for cut in cuts if cut.allowed is not None}
+    cuts = [cut for cut in cuts if cut.allowed is None]
     vanished = _list_vanished(cuts)
     keys = {(cut.protocol, cut.vip or cut.port or "", cut.backend) for cut in cuts}
     # A virtual IP serves SCTP as it does TCP.
@@ -37,6 +40,9 @@ def match_cuts(cuts: Sequence[Cut]) -> FlowFilter:
         if flow.protocol == "tcp" and not vanished.isdisjoint(
             (flow.client, flow.backend or flow.destination)
         ):
+            return True
+        allowed = lists.get((flow.protocol, flow.port, flow.backend))
+        if allowed is not None and is_admitted(allowed, flow.client) != bool(flow.backend):
             return True
         return any(
             (flow.protocol, frontend, backend) in keys
@@ -90,7 +96,7 @@ def match_stale_ports(node: NodePlan, ports: Mapping[PortKey, PortPlan]) -> Flow
             return flow.protocol == "udp" and port is not None and bool(port.backends)
         if not is_task(flow.backend):
             return False  # another program's DNAT
-        if port is None or port.target != flow.backend_port:
+        if port is None or port.target != flow.backend_port or not is_admitted(port.allowed, flow.client):
             return True
         is_draining = flow.protocol != "udp" and flow.backend in port.draining
         return not is_draining and flow.backend not in port.backends

@@ -175,6 +175,7 @@ class PortPlan(Struct, frozen=True):
     addresses: tuple[str, ...] = ()
     ipv6: bool = False
     handover: str = ""  # if set, the port is shared with a Docker Swarm, and neither refused nor bound
+    allowed: tuple[str, ...] = ()  # see ``allowed_clients``
 
 
 class Left(Struct, frozen=True):
@@ -536,13 +537,15 @@ def _ports(view: NetworkView, own: ipaddress.IPv4Network, *, ipv6: bool) -> dict
     for port in sorted(view.ports, key=lambda p: (p.service_id, p.protocol, p.published), reverse=True):
         state = select_state(port.handover, view.node_id)
         ready = () if state == STANDBY else port.backends
+        addresses = port.allowed_at if port.allowed else port.addresses + port.addresses6
         ports[port.protocol, port.published] = PortPlan(
             port.target,
             *select(ready, port.draining if ready else port.draining + port.backends, port.mode, port.tasks),
             handover=state,
             by_source=port.by_source,
-            addresses=port.addresses + port.addresses6,
-            ipv6=everywhere and bool(port.addresses6 or not port.addresses),
+            addresses=addresses,
+            ipv6=everywhere and (not addresses or ":" in addresses[-1]),
+            allowed=port.allowed,
         )
     return ports
 

@@ -20,6 +20,7 @@ class PortGroup(NamedTuple):
     backends: tuple[str, ...]
     by_source: bool
     addresses: tuple[str, ...]
+    allowed: tuple[str, ...]
     targets: dict[int, int]  # by published port
 
 
@@ -34,10 +35,10 @@ def select_alike(ports: Mapping[PortKey, PortPlan], others: Iterable[PortPlan]) 
 
 def group_ports(ports: Mapping[PortKey, PortPlan]) -> dict[str, PortGroup]:
     """Return the ports that have backends, by the name of their chain."""
-    alike: dict[tuple[str, tuple[str, ...], bool, tuple[str, ...]], dict[int, int]] = {}
+    alike: dict[tuple[str, tuple[str, ...], bool, tuple[str, ...], tuple[str, ...]], dict[int, int]] = {}
     for (protocol, number), port in ports.items():
         if port.backends:
-            key = (protocol, port.backends, port.by_source, port.addresses)
+            key = (protocol, port.backends, port.by_source, port.addresses, port.allowed)
             alike.setdefault(key, {})[number] = port.target
     groups = {}
     for key, targets in alike.items():

@@ -137,6 +137,7 @@ class Options(NamedTuple):
         str, ...
     ] = ()  # subnets; a host serves published ports at its addresses in them. Empty: at all
     port_addresses: tuple[AddressEntry, ...] = ()  # of single ports, in place of ``publish_addresses``
+    publish_allow: tuple[str, ...] = ()  # subnets of the clients that may connect. Empty: all
     publish_handover: tuple[str, ...] = ()  # see ``handover``
     routes: tuple[http_routes.HttpRoute, ...] = ()
     ready_path: str = readiness.AUTO

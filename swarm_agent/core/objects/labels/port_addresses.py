@@ -17,7 +17,8 @@ from swarm_agent.core.objects.spec.specs import PortConfig
 
 LABEL = "swarm-agent.publish.port-addresses"
 DEFAULT_LABEL = "swarm-agent.publish.addresses"  # for the ports that LABEL does not name
-_MAX_BINDINGS = 50_000  # pairs of an address and a port
+ALLOW_LABEL = "swarm-agent.publish.allow"  # the clients of all ports
+MAX_BINDINGS = 50_000  # pairs of an address and a port
 _ENTRY = re.compile(
     r"(?P<address>\[[^\]]+\]|[^:]+):(?P<automatic>:?)(?P<first>[0-9]{1,5})(?:-(?P<last>[0-9]{1,5}))?"
     r"(?:/(?P<protocol>tcp|udp|sctp))?"
@@ -65,8 +66,8 @@ def parse_subnet(text: str) -> str:
 
 def parse_entries(value: str) -> tuple[AddressEntry, ...]:
     entries = tuple(_parse_entry(part.strip()) for part in value.split(","))
-    if sum(len(entry.numbers) for entry in entries) > _MAX_BINDINGS:
-        raise ValueError(f"the label lists more than {_MAX_BINDINGS} combinations of address and port")
+    if sum(len(entry.numbers) for entry in entries) > MAX_BINDINGS:
+        raise ValueError(f"the label lists more than {MAX_BINDINGS} combinations of address and port")
     return entries
 
 
@@ -87,11 +88,11 @@ def build_table(entries: Iterable[AddressEntry]) -> AddressTable:
         for number in entry.numbers:
             selector = PortSelector(entry.protocol, entry.is_automatic, number)
             found.setdefault(selector, []).append(entry.subnet)
-    collapsed = {subnets: _collapse(subnets) for subnets in set(map(tuple, found.values()))}
+    collapsed = {subnets: collapse_subnets(subnets) for subnets in set(map(tuple, found.values()))}
     return {selector: collapsed[tuple(subnets)] for selector, subnets in found.items()}
 
 
-def _collapse(subnets: tuple[str, ...]) -> tuple[str, ...]:
+def collapse_subnets(subnets: tuple[str, ...]) -> tuple[str, ...]:
     """Merge overlapping subnets, which nftables rejects in a set."""
     ipv4 = ipaddress.collapse_addresses(ipaddress.IPv4Network(one) for one in subnets if ":" not in one)
     ipv6 = ipaddress.collapse_addresses(ipaddress.IPv6Network(one) for one in subnets if ":" in one)

@@ -18,7 +18,7 @@ def test_only_a_range_shares_a_rule():
     assert list(group_ports(make_range(15))) == [f"port_tcp_{number}" for number in range(100, 115)]
     targets = {100 + number: number for number in range(16)}
     assert group_ports(make_range(16)) == {
-        "port_tcp_100": PortGroup("tcp", PORT.backends, False, (), targets)
+        "port_tcp_100": PortGroup("tcp", PORT.backends, False, (), (), targets)
     }
     assert len(group_ports(make_range(17))) == 1
 

@@ -192,7 +192,7 @@ groups:
         expr: >-
           swarm:findings{code=~"NODE_SILENT|DISK_FILLING|NODE_CONDITION|CLOCK_OFF|LIVE_RESTORE_OFF"} > 0
           or swarm:findings{code=~"CERTIFICATE_REFUSED|ROTATION_WAITS|PATH_NARROW|DATA_SHARED"} > 0
-          or swarm:findings{code="ROOT_CA_EXPIRING"} > 0
+          or swarm:findings{code=~"ROOT_CA_EXPIRING|ENCRYPTION_PENDING"} > 0
           or swarm:findings{code=~"RESOLVER_UNREACHABLE|CONTAINER_STUCK|CONTAINER_MISSING"} > 0
           or swarm:findings{code=~"SUBNET_IN_USE|PORT_HELD|PORT_NOT_LISTENING|UPDATE_STUCK"} > 0
           or swarm:findings{code=~"UPDATE_ROLLED_BACK|SERVICE_FAILED|SERVICE_NO_NODE|JOB_FAILED|JOB_OVERDUE"} > 0

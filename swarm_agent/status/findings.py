@@ -234,7 +234,7 @@ CODES: Final[dict[str, Code]] = {
     # paths
     "PATH_BLOCKED": Code(
         CRITICAL,
-        "Overlay packets are lost: check UDP 4789",
+        "Overlay packets are lost: check UDP 7947, or 4789 without encryption",
         "tasks on these nodes cannot reach each other, and some connections to published ports fail",
         "allow the data path port (UDP {port}) between the hosts, in host and cloud firewalls",
         examined=True,
@@ -246,6 +246,12 @@ CODES: Final[dict[str, Code]] = {
         "allow the WireGuard port (UDP 7947, or swarm_agent_wireguard_port) between the hosts, in host and "
         "cloud firewalls",
         examined=True,
+    ),
+    "ENCRYPTION_PENDING": Code(
+        WARNING,
+        "Traffic between nodes is not encrypted yet",
+        "anybody on the network between the hosts can read the traffic of tasks, published ports and routes",
+        "remove the cause, and encryption begins by itself. To opt out, set swarm_encrypt_networks: false",
     ),
     "PATH_NARROW": Code(
         WARNING,

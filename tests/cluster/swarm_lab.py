@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
+from swarm_agent.core.network.kernel.wireguard import kernel_has_it
 from tests.cluster.cpu_groups import move
 from tests.cluster.network.daemon_side import engine_request
 from tests.cluster.network.lab import ROOT, Host, Space, _wire, build_image, run, side_by_side, until
@@ -317,13 +318,15 @@ def swarm_lab(
     volumes: bool = False,
     pool_size: str = "",
     module: str = SwarmHost.module,
+    wireguard: bool = True,
 ) -> Iterator[Lab]:
     """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
 
     ``engines``: the engine release by host number, from ``releases.ENGINES``. The default is a mix, except in
     measured labs, whose figures must be comparable. ``SWARM_TEST_ENGINE`` replaces the default for all hosts;
     if it names a directory, that engine also replaces release 28.
-    Without ``agents``, hosts run only an engine, ready for Docker's swarm mode.
+    Without ``agents``, hosts run only an engine, ready for Docker's swarm mode. ``wireguard``: hosts run
+    wireguard-go if the kernel needs it, as after the playbook.
     """
     if engines is None:
         engines = {} if measured or "SWARM_TEST_ENGINE" in os.environ else MIXED_ENGINES
@@ -362,6 +365,8 @@ def swarm_lab(
         def start(host: SwarmHost) -> None:
             if agents:
                 host.start_netd()
+            if wireguard and not kernel_has_it():
+                host.start_wireguard()
             host.start_engine(live_restore=agents)
             host.docker("import", str(image), f"{IMAGE}:1")
             host.docker("tag", f"{IMAGE}:1", f"{IMAGE}:2")

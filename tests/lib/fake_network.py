@@ -37,6 +37,9 @@ class FakeNodeNetwork:
         self.started = False
         self.netd_error: Callable[[], str] = lambda: ""
         self.own_net = HostNet()
+        self.has_wireguard = True
+        self.unreached: set[str] = set()  # data addresses with which WireGuard gets no handshake
+        self._key = b""
         self.lost: set[str] = set()  # networks that ``missing`` finds lost
         self.troubles: dict[str, str] = {}
         self.found: tuple[Trouble, ...] = ()  # what else an examination finds
@@ -126,13 +129,18 @@ class FakeNodeNetwork:
         self.attached.pop(task_id, None)
 
     def use_key(self, private_key: bytes) -> None:
-        self.own_net = msgspec.structs.replace(
-            self.own_net, tunnel_key=public_key(private_key), tunnel_port=7947
-        )
+        self._key = public_key(private_key)
 
     async def host_net(self) -> HostNet:
         self._called("host_net", None)
-        return self.own_net
+        if not (self.has_wireguard and self._key):
+            return msgspec.structs.replace(self.own_net, has_wireguard=self.has_wireguard)
+        wanted = self.plan.encryption
+        tried = {wanted.peers[key].endpoint: n for key, n in wanted.on_trial.items()} if wanted else {}
+        peers = tuple(sorted(number for end, number in tried.items() if end not in self.unreached))
+        return msgspec.structs.replace(
+            self.own_net, tunnel_key=self._key, tunnel_port=7947, tunnel_peers=peers
+        )
 
     async def missing(self, endpoints: Mapping[str, str]) -> tuple[str, ...]:
         return tuple(network for network in endpoints if network in self.lost)

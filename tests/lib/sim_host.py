@@ -413,9 +413,9 @@ class Process:
         self._context = contextvars.Context()
         self._context.run(_process.set, self)
         self.engine = host.engine.client()
-        host.network = (
-            FakeNodeNetwork()
-        )  # what the real one keeps on disk it derives anew from the first view
+        # What the real one keeps on disk, it derives anew from the first view.
+        old, host.network = host.network, FakeNodeNetwork()
+        host.network.has_wireguard, host.network.unreached = old.has_wireguard, old.unreached
         host.network.netd_error = lambda: host.engine.faults.netd_error
         random_ = random.Random(host.rng.getrandbits(64))
         endpoint = self.endpoint = RpcEndpoint(host.net, host.addr, host.now, self.spawn)

@@ -105,6 +105,7 @@ class WholeView:
             mtu=tunnel_mtu(n.description.mtu for n in self._store.nodes.all()),
             underlay=self._store.cluster.underlay if self._store.cluster is not None else Underlay(),
             encrypted=encryption.of_node_network(self._store.networks.all(), self._store.cluster),
+            is_encryption_pending=encryption.is_pending(self._store.cluster),
             tunnel_key=node.description.tunnel_key if node.number and node.data_addr else b"",
             proxy=self._build_proxy_view(node),
         )

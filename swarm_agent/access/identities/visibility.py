@@ -255,6 +255,7 @@ def _reduce_cluster(cluster: Cluster, scope: ReadScope, service_names: set[str])
         subnet_size=cluster.subnet_size,
         underlay=cluster.underlay,
         feature_level=cluster.feature_level,
+        encrypted=cluster.encrypted,
         mutes={
             key: mute
             for key, mute in cluster.mutes.items()

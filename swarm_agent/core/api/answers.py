@@ -88,6 +88,13 @@ class MovesView(ApiAnswer, frozen=True, kw_only=True):
     applied: bool
 
 
+class EncryptionView(ApiAnswer, frozen=True, kw_only=True):
+    """State is on, off or pending. Reason is what a pending swarm waits for."""
+
+    state: str
+    reason: str
+
+
 class LoginView(ApiAnswer, frozen=True, kw_only=True):
     server: str
     username: str

@@ -191,6 +191,8 @@ ROUTES = (
           "Retry failed tasks without waiting", answers.RetriedView),
     route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/run", revisions.parse_run,
           "Run a job now", answers.JobStartedView, query=("force",), dry_run=True),
+    route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/encryption", swarm.inspect_encryption,
+          "Get whether all traffic between nodes is encrypted", answers.EncryptionView),
     route(MANAGER, ADMIN, "GET /swarm-agent/logins", logins.list_,
           "List registry logins", [answers.LoginView]),
     route(LEADER, ADMIN, "POST /swarm-agent/logins", logins.parse_set,

@@ -39,7 +39,7 @@ from swarm_agent.core.objects.stored.records import (
     Task,
     ipv6_subnets,
 )
-from swarm_agent.core.objects.underlay import MTU_OPTION, WIREGUARD_OVERHEAD, Underlay, tunnel_mtu
+from swarm_agent.core.objects.underlay import MTU_OPTION, Underlay, encrypted_mtu, tunnel_mtu
 from swarm_agent.core.rpc.messages import ManagerHealth
 from swarm_agent.core.store import Store
 
@@ -351,13 +351,11 @@ def network(record: Network, by: Carrier | None = None) -> Json:
     if not is_local(spec):  # the options of those are in each host's configuration network
         driver_options[VNI_OPTION] = str(record.vni)
         encrypted = encryption.asked_for(spec) or (by is not None and by.all_encrypted)
-        if encrypted:
-            driver_options[encryption.OPTION] = ""
         if by is not None and spec.ingress:
             driver_options[ROUTED_OPTION] = by.node_network
         elif by is not None and VNI_OPTION not in (spec.options or {}):
             # With a stated id, Docker returns exactly the given options, and Terraform relies on that.
-            driver_options[MTU_OPTION] = str(by.mtu - (WIREGUARD_OVERHEAD if encrypted else 0))
+            driver_options[MTU_OPTION] = str(encrypted_mtu(by.mtu) if encrypted else by.mtu)
     return {
         "Name": spec.name,
         "Id": record.id,

@@ -419,6 +419,7 @@ class ClusterNetworkState:
         cluster = self._store.cluster
         self._put(self._swarm, "underlay", cluster.underlay if cluster is not None else None)
         self._put(self._swarm, "encrypted", encryption.of_node_network(self._store.networks.all(), cluster))
+        self._put(self._swarm, "encryption-pending", encryption.is_pending(cluster) or None)
         pools = None
         if cluster is not None and cluster.feature_level >= features.LEVEL_10:
             pools = describe_pools(cluster, self._store.networks.all())

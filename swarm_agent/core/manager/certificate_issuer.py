@@ -27,6 +27,7 @@ from swarm_agent.core.objects.errors import (
     Unavailable,
     UserError,
 )
+from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.records import Cluster, Node, NodeDescription, NodeStatus
@@ -73,6 +74,10 @@ class CertificateIssuer:
             raise UserError(f'invalid Availability: "{request.availability}"')
         self._check_clock(request.clock, request.hostname)
         self._check_node_network(cluster, request)
+        if not request.host_net.has_wireguard and (
+            encryption.of_all(cluster) or encryption.is_pending(cluster)
+        ):
+            raise UserError(f"{hostname or 'this node'} cannot join: {encryption.WITHOUT_WIREGUARD}")
         if request.used_vxlan_port == cluster.underlay.vxlan_port:
             raise UserError(
                 f"{hostname or 'this node'} cannot join: its engine is in a Docker Swarm that also uses UDP "

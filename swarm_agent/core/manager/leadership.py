@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 from swarm_agent.core.control.autoscale.autoscaler import Autoscaler
 from swarm_agent.core.control.loop import ControlLoop
 from swarm_agent.core.dispatcher.dispatcher import Dispatcher
+from swarm_agent.core.manager.encryption_switch import EncryptionSwitch
 from swarm_agent.core.manager.extensions import LeaderLoop, Runnable
 from swarm_agent.core.manager.feature_level import FeatureLevelManager
 from swarm_agent.core.manager.reachability import ReachabilityMonitor
@@ -77,6 +78,7 @@ class Leadership:
         optional = (
             *self.manager.extensions.leader_loops,
             LeaderLoop("manager reachability", Leadership._create_monitor),
+            LeaderLoop("encryption", lambda leader: EncryptionSwitch(leader.store, leader.propose)),
             LeaderLoop("autoscaling", Leadership._create_autoscaler),
         )
         async with asyncio.TaskGroup() as group:

@@ -123,15 +123,32 @@ class NodeDescriber:
             self.due.set()
 
     async def watch_ports(self) -> None:
-        """Poll for ports in use, because the kernel sends no event when a program begins to listen."""
+        """Poll for ports in use, because the kernel sends no event when a program begins to listen.
+
+        WireGuard sends none either, and shares this timer.
+        """
         while True:
             try:
-                if self._held_ports.look(await self._network.port_holders()):
+                if (
+                    self._held_ports.look(await self._network.port_holders())
+                    or await self._has_tunnel_changed()
+                ):
                     self.due.set()
                 await self._views.look_at_ports()
             except (SwarmError, OSError) as err:
                 log.warning("cannot check which ports of this host are in use: %s", err)
             await asyncio.sleep(ticks.compute_delay(self._held_ports.poll_s))
+
+    async def _has_tunnel_changed(self) -> bool:
+        """Whether WireGuard has started or reached other peers. It is read only while that is awaited."""
+        view, known = self._views.told, self._host_net
+        is_awaited = view is not None and (
+            view.is_encryption_pending or (view.encrypted and not known.tunnel_key)
+        )
+        if not (is_awaited or known.tunnel_peers):
+            return False
+        found = await self._network.host_net()
+        return (found.tunnel_key, found.tunnel_peers) != (known.tunnel_key, known.tunnel_peers)
 
     async def run(self) -> None:
         while True:

@@ -29,6 +29,7 @@ from swarm_agent.core.node.bootstrap import ManagerAddresses, bootstrap, recover
 from swarm_agent.core.node.membership import MembershipRecord
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import SwarmError, Unavailable
+from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.core.objects.stored.records import AnyRecord, HostNet, UnlockKey
 from swarm_agent.core.objects.underlay import VXLAN_PORT, Underlay
@@ -96,10 +97,13 @@ class Enrollment:
         host = await address(wanted or ("" if listen_host == "0.0.0.0" else listen_host), "advertise address")
         data_addr = await address(request.data_path_addr or host, "data path address")
         place = ManagerAddresses(host, data_addr, listen_host, port, self._config.rpc_port)
-        underlay = await self._choose_underlay(request)
+        own = await self._own_networks()
+        underlay = self._choose_underlay(request, own)
         new = bootstrap(
             request, underlay, place, self._new_id, self._environment.certificates, self._config.level
         )
+        if encryption.of_all(new.cluster) and not own.has_wireguard:
+            raise HttpError(400, f"this host cannot create a swarm: {encryption.WITHOUT_WIREGUARD}")
         return EnrollmentPlan(
             new.membership, new.identity, (new.cluster, new.node, *new.networks), unlock=new.cluster.unlock
         )
@@ -110,10 +114,10 @@ class Enrollment:
         host, port = split_addr(given or "0.0.0.0", self._config.join_port)
         return host, self._config.join_port if port == DEFAULT_JOIN_PORT else port
 
-    async def _choose_underlay(self, request: InitRequest) -> Underlay:
+    def _choose_underlay(self, request: InitRequest, own: HostNet) -> Underlay:
         from swarm_agent.core.control.subnets import Exhausted, choose_underlay  # noqa: PLC0415
 
-        own, pools = await self._own_networks(), request.default_addr_pool or ()
+        pools = request.default_addr_pool or ()
         try:
             return choose_underlay(request.node_network, request.data_path_port, own, pools)
         except Exhausted as err:

@@ -70,6 +70,14 @@ def tunnel_mtu(link_mtus: Iterable[int]) -> int:
     return min((LINK_MTU, *known)) - VXLAN_OVERHEAD
 
 
+def encrypted_mtu(mtu: int) -> int:
+    """The MTU of an encrypted network, from that of a plain one.
+
+    Encryption never takes IPv6 away from a network. Its largest packets are then fragmented inside the tunnel.
+    """
+    return max(mtu - WIREGUARD_OVERHEAD, SMALLEST_LINK_MTU if mtu >= SMALLEST_LINK_MTU else 0)
+
+
 @functools.lru_cache(maxsize=16)
 def _parsed(text: str) -> ipaddress.IPv4Network:
     return ipaddress.IPv4Network(text)

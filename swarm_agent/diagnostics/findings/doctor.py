@@ -93,6 +93,8 @@ def find_in_nodes(
         yield None
     yield from _find_root_expiry(view, now)
     yield from _releases(nodes)
+    if encryption.is_pending(view.cluster) and (obstacle := encryption.find_obstacle(nodes)):
+        yield finding("ENCRYPTION_PENDING", "", "encryption", obstacle)
     yield from _managers(nodes)
     yield from _states(view, nodes, examined)
     yield from _paths(nodes, examined, silent, _carrying_port(view, nodes))

@@ -132,11 +132,25 @@ def select_findings(
     }
     name = service.spec.name
     causes = {one.caused_by for one in findings if one.service == name and one.caused_by}
+    connected = _list_connected_hosts(view, tasks)
     return [
         one
         for one in findings
-        if one.service == name or one.key in causes or (one.code, one.node) in conditions
+        if one.service == name
+        or one.key in causes
+        or (one.code, one.node) in conditions
+        or (one.code in ("PATH_BLOCKED", "TUNNEL_CLOSED") and connected.intersection(one.hosts))
     ]
+
+
+def _list_connected_hosts(view: View, tasks: Iterable[Task]) -> set[str]:
+    """Return the hosts of the tasks that depend on the tunnels, through a network, a port or a route."""
+    hosts = set()
+    for task in filter(at_work, tasks):
+        node, revision = view.nodes.get(task.node_id), view.revisions.get(task.revision_id)
+        if node and revision and (revision.networks or revision.endpoint.ports or revision.http_port):
+            hosts.add(node.description.hostname or node.id)
+    return hosts
 
 
 def drop_repeated(notes: Iterable[str], findings: Sequence[Finding]) -> list[str]:

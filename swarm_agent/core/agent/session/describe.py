@@ -122,6 +122,7 @@ async def describe(
         ipv6=host_net.ipv6,
         tunnel_key=host_net.tunnel_key,
         tunnel_port=host_net.tunnel_port,
+        tunnel_peers=host_net.tunnel_peers,
         other_swarm=other_swarm(info),
     )
 

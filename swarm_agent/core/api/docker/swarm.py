@@ -15,6 +15,7 @@ from swarm_agent.core.ca.unlock import new_unlock_key, parse_unlock_key, shown
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects.commands import UpdateSwarm
 from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec import validate, without_effect
 from swarm_agent.core.objects.spec.defaults import cluster_defaults
 from swarm_agent.core.objects.spec.normalise import normalise, parse_json
@@ -99,7 +100,8 @@ async def _declare(backend: Backend, node_id: str, body: InitRequest) -> None:
                 unlock = UnlockKey(key=new_unlock_key(backend.certificates.bits), version=unlock.version + 1)
         writes: list[Put | Delete] = []
         if (spec, unlock) != (now.spec, now.unlock):
-            writes.append(Put(msgspec.structs.replace(now, spec=spec, unlock=unlock), now.version))
+            changed = encryption.replace_spec(now, spec, backend.store.nodes.all())
+            writes.append(Put(msgspec.structs.replace(changed, unlock=unlock), now.version))
         node = backend.store.nodes.get(node_id)
         if body.availability and node is not None and node.spec.availability != body.availability:
             wanted = msgspec.structs.replace(node.spec, availability=body.availability)
@@ -180,6 +182,16 @@ async def unlock(backend: Backend, request: Request) -> Response:
 async def inspect(backend: Reader, request: Request) -> Response:
     show = views.cluster if flag(request, "noTokens") else views.swarm
     return json_response(show(the_cluster(backend.store)))
+
+
+async def inspect_encryption(backend: Reader, request: Request) -> Response:  # noqa: ARG001
+    cluster = the_cluster(backend.store)
+    if encryption.of_all(cluster):
+        return json_response({"State": "on", "Reason": ""})
+    if encryption.is_opted_out(cluster.spec):
+        return json_response({"State": "off", "Reason": ""})
+    reason = encryption.find_obstacle(list(backend.store.nodes.all()))
+    return json_response({"State": "pending", "Reason": reason or "waiting for the leader to switch"})
 
 
 async def unlock_key(backend: Reader, request: Request) -> Response:  # noqa: ARG001

@@ -16,7 +16,7 @@ from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import UpdateSwarm
 from swarm_agent.core.objects.errors import FailedPrecondition, Unimplemented
 from swarm_agent.core.objects.labels import encryption
-from swarm_agent.core.objects.labels.options import ENCRYPTED, KEEP_IMAGES, RECOMMENDED_DEFAULTS, swarm_label
+from swarm_agent.core.objects.labels.options import KEEP_IMAGES, RECOMMENDED_DEFAULTS
 from swarm_agent.core.objects.spec import validate, without_effect
 from swarm_agent.core.objects.spec.defaults import cluster_defaults
 from swarm_agent.core.objects.stored.records import Cluster, UnlockKey
@@ -49,8 +49,6 @@ async def update(backend: Leader, command: UpdateSwarm) -> Response:
             unlock = UnlockKey(version=unlock.version + 1) if unlock.key else unlock
         elif not unlock.key or command.rotate_unlock_key:
             unlock = UnlockKey(key=new_unlock_key(backend.certificates.bits), version=unlock.version + 1)
-        if swarm_label(filled.labels, ENCRYPTED) and not encryption.of_all(now):
-            encryption.must_be_possible(backend.store.nodes.all())
         before = now.spec.ca_config
         if roots != known and Roots(now.root_ca, now.next_root) != known:
             raise FailedPrecondition(
@@ -61,9 +59,9 @@ async def update(backend: Leader, command: UpdateSwarm) -> Response:
             force_rotate=wanted.force_rotate or before.force_rotate,
             external_cas=wanted.external_cas,
         )
+        spec = msgspec.structs.replace(filled, ca_config=config)
         changed = msgspec.structs.replace(
-            now,
-            spec=msgspec.structs.replace(filled, ca_config=config),
+            encryption.replace_spec(now, spec, backend.store.nodes.all()),
             root_ca=roots.now if roots != known else now.root_ca,
             next_root=roots.next if roots != known else now.next_root,
             join_tokens=tokens,

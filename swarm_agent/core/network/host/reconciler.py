@@ -47,7 +47,7 @@ from swarm_agent.core.network.kernel import (
     sysctl_conntrack,
 )
 from swarm_agent.core.network.kernel import guards as guarding
-from swarm_agent.core.network.kernel.encryption import Encryption
+from swarm_agent.core.network.kernel.encryption import Encryption, has_wireguard, list_handshakes
 from swarm_agent.core.network.kernel.namespace_handles import Spaces
 from swarm_agent.core.network.kernel.sockets import HostSockets, Seen
 from swarm_agent.core.network.model.attaching import attached_task, missing_for
@@ -295,13 +295,19 @@ class HostNetwork:
 
     async def host_net(self) -> HostNet:
         found = await asyncio.to_thread(address_report.read)
-        key = await asyncio.to_thread(self._encryption.offered)
+        is_able = await asyncio.to_thread(has_wireguard)
+        key = self._encryption.get_public_key() if is_able else b""
+        encryption, peers = self._current.encryption, tuple[int, ...]()
+        if encryption is not None and encryption.on_trial:
+            peers = await self._run(lambda: list_handshakes(self._s, encryption))
         return msgspec.structs.replace(
             found,
             ipv6=found.ipv6 and self._kernel.ipv6,
             source_guard=await asyncio.to_thread(self._guard.is_active),
             tunnel_key=key,
             tunnel_port=self._encryption.port if key else 0,
+            has_wireguard=is_able,
+            tunnel_peers=peers,
         )
 
     async def check_netd(self) -> str:

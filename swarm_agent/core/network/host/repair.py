@@ -115,6 +115,8 @@ class NetworkRepair:
             except FAILURES as error:
                 what = f"encryption on this node cannot be repaired: {error}"
                 troubles |= {id_: what for id_, overlay in current.overlays.items() if overlay.encrypted}
+                if current.node is not None and current.node.encrypted:
+                    troubles[NODE_NETWORK_ID] = what
         if current.node is not None:
             parts[NODE_NETWORK_ID] = NODE_NETNS, partial(self._look_at_node, spaces, current.node, current)
         for network_id, overlay in current.overlays.items():

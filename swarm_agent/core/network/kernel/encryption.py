@@ -49,11 +49,9 @@ class Encryption:
         if private_key not in self._keys:
             self._keys = (private_key, *self._keys[:1])
 
-    def offered(self) -> bytes:
-        """The public key to tell other hosts; empty if this one cannot encrypt."""
-        if not self._keys or not (kernel_has_it() or UserspaceControl(DEVICE).answers()):
-            return b""
-        return public_key(self._keys[0])
+    def get_public_key(self) -> bytes:
+        """The key for other hosts; empty before ``use_key``."""
+        return public_key(self._keys[0]) if self._keys else b""
 
     def make(self, spaces: Spaces, wanted: EncryptionPlan, *, following: bool = False) -> None:
         """Set everything up, or check and repair it. ``following``: as for ``wireguard.update``."""
@@ -105,10 +103,8 @@ class Encryption:
 
     def troubles(self, spaces: Spaces, wanted: EncryptionPlan) -> list[Trouble]:
         """One for each peer that does not answer. What is wrong on this host is found when that is checked."""
-        try:
-            with namespaces.entered(WIREGUARD_NETNS):
-                heard = _control(spaces.get(WIREGUARD_NETNS)).read().heard
-        except (OSError, KeyError):
+        reached = _list_reached(spaces)
+        if reached is None:
             return []
         settled = time.monotonic() - _SETTLED_S
         return [
@@ -118,8 +114,28 @@ class Encryption:
                 what=f"{peer.endpoint} is unreachable through the encrypted tunnel (UDP {peer.port})",
             )
             for key, peer in wanted.peers.items()
-            if time.time() - heard.get(key, 0) > _SILENT_S and self._made_at.get(key, settled) <= settled
+            if key not in reached and key not in wanted.unused and self._made_at.get(key, settled) <= settled
         ]
+
+
+def has_wireguard() -> bool:
+    return kernel_has_it() or UserspaceControl(DEVICE).answers()
+
+
+def list_handshakes(spaces: Spaces, wanted: EncryptionPlan) -> tuple[int, ...]:
+    """Return the numbers of the peers with a recent handshake, which proves the path in both directions."""
+    reached = _list_reached(spaces) or ()
+    return tuple(sorted(number for key, number in wanted.on_trial.items() if key in reached))
+
+
+def _list_reached(spaces: Spaces) -> set[bytes] | None:
+    """Return the keys of the peers with a recent handshake; None if the device cannot be read."""
+    try:
+        with namespaces.entered(WIREGUARD_NETNS):
+            heard = _control(spaces.get(WIREGUARD_NETNS)).read().heard
+    except (OSError, KeyError):
+        return None
+    return {key for key, at in heard.items() if time.time() - at <= _SILENT_S}
 
 
 def _control(space: NamespaceHandles) -> Control:

@@ -321,6 +321,8 @@ def _node_table(family: _Family, node: NodePlan) -> str:
   }}
   chain forward {{ type filter hook forward priority 0; policy accept;
     iifname "br0" oifname {{ "br0", "{SWING}" }} ct direction original drop
+    oifname "{NODE_LINK}" iifname "{NODE_LINK}" drop comment "for a peer, while the tunnel is replaced"
+    oifname "{NODE_LINK}" meta mark != 0 drop comment "likewise a reply"
     iifname "br0" {ip} saddr != {family.part(str(node.subnet))} ct direction original drop comment "an address of another network"
     iifname "br0" {ip} saddr @internal ct direction original reject with {reject} type admin-prohibited
     {to_link_local}

@@ -169,6 +169,7 @@ class NetworkView(Struct, frozen=True):
     underlay: Underlay = Underlay()
     local_networks: tuple[LocalNetwork, ...] = ()
     encrypted: bool = False
+    is_encryption_pending: bool = False  # WireGuard is set up for all peers, so that it can be tried out
     tunnel_key: bytes = b""
     proxy: ProxyView | None = None  # on proxy hosts
     services: tuple[StackService, ...] = ()

@@ -34,7 +34,13 @@ from swarm_agent.core.objects.ipv6 import NODE_SUBNET, SMALLEST_IPV6_MTU, Subnet
 from swarm_agent.core.objects.labels.handover import STANDBY, select_state
 from swarm_agent.core.objects.spec.local_networks import BRIDGE
 from swarm_agent.core.objects.stored.records import NetworkSubnet, ipv6_subnets
-from swarm_agent.core.objects.underlay import VXLAN_OVERHEAD, VXLAN_PORT, WIREGUARD_OVERHEAD, Underlay
+from swarm_agent.core.objects.underlay import (
+    VXLAN_OVERHEAD,
+    VXLAN_PORT,
+    WIREGUARD_OVERHEAD,
+    Underlay,
+    encrypted_mtu,
+)
 
 
 class Kernel(Struct, frozen=True):
@@ -114,6 +120,8 @@ class EncryptionPlan(Struct, frozen=True):
     address: str
     mtu: int
     peers: dict[bytes, WireGuardPeer]
+    on_trial: dict[bytes, int] = {}  # while encryption is pending, each peer's number
+    unused: frozenset[bytes] = frozenset()  # peers that are only on trial
 
 
 class NodePlan(Struct, frozen=True):
@@ -377,25 +385,34 @@ def _group_by_subnet(view: NetworkView) -> dict[str, tuple[str, ...]]:
 
 
 def _mtu(view: NetworkView, *, encrypted: bool) -> int:
-    return view.mtu - (WIREGUARD_OVERHEAD if encrypted else 0)
+    return encrypted_mtu(view.mtu) if encrypted else view.mtu
 
 
 def plan_encryption(view: NetworkView, sharing: set[str]) -> EncryptionPlan | None:
-    """``sharing``: ids of the nodes with endpoints on encrypted overlays."""
-    networks = {overlay.network_id for overlay in view.overlays if overlay.encrypted}
-    if not (view.encrypted or networks) or not view.tunnel_key:
+    """``sharing``: ids of the nodes with endpoints on encrypted overlays.
+
+    A host without WireGuard gets a plan too: its tunnels then lead nowhere, instead of staying in plain text.
+    """
+    is_needed = view.encrypted or any(overlay.encrypted for overlay in view.overlays)
+    is_on_trial = view.is_encryption_pending and bool(view.tunnel_key)
+    if not (is_needed or is_on_trial):
         return None
+    able = [peer for peer in view.peers if peer.tunnel_key and peer.number != view.number]
+    used = {peer.tunnel_key for peer in able if view.encrypted or peer.node_id in sharing}
+    on_trial = {peer.tunnel_key: peer.number for peer in able if is_on_trial}
     return EncryptionPlan(
         key=view.tunnel_key,
         address=view.underlay.host_address(view.number),
-        mtu=_mtu(view, encrypted=True) + VXLAN_OVERHEAD,
+        mtu=view.mtu + VXLAN_OVERHEAD - WIREGUARD_OVERHEAD,
         peers={
             peer.tunnel_key: WireGuardPeer(
                 peer.data_addr, peer.tunnel_port, view.underlay.host_address(peer.number)
             )
-            for peer in view.peers
-            if peer.tunnel_key and peer.number != view.number and (view.encrypted or peer.node_id in sharing)
+            for peer in able
+            if is_on_trial or peer.tunnel_key in used
         },
+        on_trial=on_trial,
+        unused=frozenset(on_trial.keys() - used),
     )
 
 

@@ -81,6 +81,7 @@ ENTRIES: dict[str, Any] = {
     "control": int,  # SWARM, by port
     "mtu": int,  # SWARM
     "encrypted": bool,  # SWARM: whether the node network is
+    "encryption-pending": bool,  # SWARM
     "pools": AddressPools,  # SWARM
     "published": Published,  # INGRESS, by service
     "backend": bool,  # INGRESS, by the service's number and the task's address: whether it is draining
@@ -353,6 +354,7 @@ class ReceivedView:
             underlay=next(iter(swarm.values("underlay")), Underlay()),
             local_networks=tuple(local for part in networks for local in part.values("local-network")),
             encrypted=any(swarm.values("encrypted")),
+            is_encryption_pending=any(swarm.values("encryption-pending")),
             tunnel_key=next(keys, b""),
             proxy=_build_proxy_view(self._parts[PROXY]) if PROXY in self._parts else None,
         )

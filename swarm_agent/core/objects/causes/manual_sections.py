@@ -33,6 +33,7 @@ _CODES_BY_SECTION: Final = {
         "TUNNEL_CLOSED",
         "NETWORK_BROKEN",
     ],
+    "docs/networking.md#encrypted-networks": ["ENCRYPTION_PENDING"],
     "docs/troubleshooting.md#a-name-does-not-resolve": ["NAMES_AWAY", "RESOLVER_UNREACHABLE"],
     "docs/troubleshooting.md#an-https-site-fails": [
         "PROXY_FAILING",

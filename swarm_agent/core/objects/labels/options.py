@@ -57,7 +57,7 @@ KEEP_IMAGES = f"{PREFIX}keep-images"
 RECOMMENDED_DEFAULTS = f"{PREFIX}recommended-defaults"
 SWARM_LABELS = {
     EXEC: "`true` allows `swarmctl exec` in every task.",
-    ENCRYPTED: "`true` [encrypts](../networking.md) all networks between hosts.",
+    ENCRYPTED: "`false` turns off the [encryption](../networking.md#encrypted-networks) between hosts, and `true` turns it on without waiting.",
     KEEP_IMAGES: "`true` has managers [keep a copy](../images.md#survive-a-registry-outage) of each deployed image.",
     RECOMMENDED_DEFAULTS: "`true` gives the files of new stacks [the meaning of Compose](default-rules.md#composes-meaning).",
 }

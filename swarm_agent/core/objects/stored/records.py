@@ -101,6 +101,7 @@ class Cluster(Record, frozen=True, kw_only=True, tag="cluster"):
     lineage: str = ""  # level 11: see ``objects.backup_choice``; "": it was never restored
     rehearsal: str = ""  # level 11: see ``core.store.rehearsal``
     lost_nodes: tuple[LostNode, ...] = ()  # level 12: the last ones that were removed as lost
+    encrypted: bool = False  # level 15: the default that the label overrides; read ``encryption.of_all``
 
 
 # --- nodes -------------------------------------------------------------------------------------------------------
@@ -151,6 +152,8 @@ class HostNet(Part, frozen=True, kw_only=True):
     ipv6: bool = True
     tunnel_key: bytes = b""
     tunnel_port: int = 0
+    has_wireguard: bool = True  # also known before the host has a key
+    tunnel_peers: tuple[int, ...] = ()  # as in ``NodeDescription``
     source_guard: bool = False  # it is enforced
 
     def get_mtu(self, address: str) -> int:
@@ -218,6 +221,8 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     # Feature level 15. The digests of the volumes and host paths that are still as they were before a task.
     unwritten_data: dict[str, str] = {}
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # feature level 15
+    # Feature level 15. While encryption is pending, the numbers of the nodes with a recent handshake.
+    tunnel_peers: tuple[int, ...] = ()
 
 
 class NodeStatus(Part, frozen=True, kw_only=True):

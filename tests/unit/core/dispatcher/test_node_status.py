@@ -22,6 +22,7 @@ DETAILS = {
     "pool": (PoolState(), 13),
     "network_mounts": ({"/mnt": True}, 15),
     "unwritten_data": ({"v": "empty"}, 15),
+    "tunnel_peers": ((2,), 15),
 }
 
 

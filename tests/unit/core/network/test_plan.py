@@ -124,6 +124,22 @@ def test_hosts_without_a_common_encrypted_network_are_no_peers() -> None:
     assert (everything.node.mtu, everything.node.tunnel_ends({2: "192.0.2.2"})) == (1390, {2: "10.240.0.2"})
 
 
+def test_pending_encryption_tries_all_peers_and_changes_no_tunnel() -> None:
+    clear = view(peers=ABLE, tunnel_key=b"own")
+    pending = msgspec.structs.replace(clear, is_encryption_pending=True)
+    assert kinds(changes(plan(clear), plan(pending))) == [MakeEncryption]
+    assert plan(pending).encryption.on_trial == {b"\2" * 32: 2, b"\3" * 32: 3}
+    assert plan(msgspec.structs.replace(pending, tunnel_key=b"")).encryption is None
+
+
+@pytest.mark.parametrize(("link", "mtu"), [(1280, 1170), (1330, 1280), (1380, 1280), (1420, 1310)])
+def test_encryption_over_a_vpn_keeps_ipv6_where_plain_tunnels_have_it(link: int, mtu: int) -> None:
+    clear = view(peers=ABLE, tunnel_key=b"own", mtu=link - 50)
+    found = plan(msgspec.structs.replace(clear, encrypted=True))
+    assert (found.node.mtu, found.encryption.mtu) == (mtu, link - 60)
+    assert found.node.ipv6 == plan(clear).node.ipv6
+
+
 def test_encryption_comes_first_and_goes_last() -> None:
     clear, secret = plan(view(peers=ABLE)), plan(view(peers=ABLE, overlays=(SECRET,), tunnel_key=b"own"))
     made = kinds(changes(clear, secret))

@@ -1,0 +1,141 @@
+"""A new swarm encrypts by default, and an existing one switches only when no node is cut off."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.labels.options import ENCRYPTED
+from tests.lib.sim_cluster import simulation
+from tests.lib.sim_host import ApiError
+
+OPT_OUT = {ENCRYPTED: "false"}
+
+
+def play(story):
+    with simulation(1) as sim:
+        sim.run(story(sim.cluster))
+
+
+def list_encrypting(c):
+    return sorted(name for name, host in c.hosts.items() if host.network.plan.node.encrypted)
+
+
+def list_containers(c):
+    return [one for host in c.hosts.values() for one in host.engine.running()]
+
+
+async def set_labels(c, labels):
+    swarm = await c.api("GET", "/swarm")
+    await c.api(
+        "POST", f"/swarm/update?version={swarm['Version']['Index']}", swarm["Spec"] | {"Labels": labels}
+    )
+    await asyncio.sleep(15)
+
+
+async def restart(host, level=None):
+    await host.stop()
+    host.feature_level = level
+    host.start()
+    await asyncio.sleep(15)
+
+
+async def assert_waits(c, cause):
+    assert cause in (await c.api("GET", "/swarm-agent/encryption"))["Reason"]
+    findings = (await c.api("GET", "/swarm-agent/doctor"))["Findings"]
+    assert [cause in one["What"] for one in findings if one["Code"] == "ENCRYPTION_PENDING"] == [True]
+    assert list_encrypting(c) == []
+
+
+def test_new_swarm_encrypts_without_a_trace_in_its_specs():
+    async def story(c):
+        await c.start(1, 1)
+        await c.api("POST", "/networks/create", {"Name": "app", "Driver": "overlay"})
+        await set_labels(c, {"team": "a"})
+        assert list_encrypting(c) == ["m1", "w1"]
+        assert (await c.api("GET", "/swarm"))["Spec"]["Labels"] == {"team": "a"}
+        assert "encrypted" not in (await c.api("GET", "/networks/app"))["Options"]
+        assert await c.api("GET", "/swarm-agent/encryption") == {"State": "on", "Reason": ""}
+
+        host = c.add_host("w2")
+        host.network.has_wireguard = False
+        token = (await c.api("GET", "/swarm"))["JoinTokens"]["Worker"]
+        request = {"AdvertiseAddr": host.addr, "RemoteAddrs": [f"{c['m1'].addr}:2377"], "JoinToken": token}
+        with pytest.raises(ApiError, match=r"w2 cannot join.*swarm_encrypt_networks: false"):
+            await host.api("POST", "/swarm/join", request)
+        assert len(list(c.store.nodes.all())) == 2
+
+        await set_labels(c, OPT_OUT)
+        await host.api("POST", "/swarm/join", request)
+        await set_labels(c, {})
+        await assert_waits(c, "WireGuard is missing on w2")
+        host.network.has_wireguard = True
+        await asyncio.sleep(15)
+        assert list_encrypting(c) == ["m1", "w1", "w2"]
+
+    play(story)
+
+
+def test_host_without_wireguard_creates_a_swarm_only_with_the_opt_out():
+    async def story(c):
+        host = c.add_host("m1")
+        host.network.has_wireguard = False
+        with pytest.raises(ApiError, match="swarm_encrypt_networks: false"):
+            await host.api("POST", "/swarm/init", {"AdvertiseAddr": host.addr})
+        await host.api("POST", "/swarm/init", {"AdvertiseAddr": host.addr, "Spec": {"Labels": OPT_OUT}})
+        await asyncio.sleep(15)
+        assert (await host.api("GET", "/swarm-agent/encryption"))["State"] == "off"
+        assert (list_encrypting(c), host.network.plan.encryption) == ([], None)
+
+    play(story)
+
+
+def test_upgraded_swarm_switches_once_every_node_is_reached_and_keeps_its_tasks():
+    async def story(c):
+        c.feature_level = features.LEVEL_14
+        await c.start(1, 2)
+        await c.create("web", 3, EndpointSpec={"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]})
+        await c.until_running("web", 3)
+        before = list_containers(c)
+        c["w1"].network.unreached = {c["w2"].addr}
+        for name in ("m1", "w1"):
+            await restart(c[name])
+        await assert_waits(c, "waiting for the upgrade of w2")
+        await restart(c["w2"])
+        await assert_waits(c, "w1 has no WireGuard handshake with w2. Allow UDP 7947")
+        c["w1"].network.unreached = set()
+        await asyncio.sleep(15)
+        assert list_encrypting(c) == ["m1", "w1", "w2"]
+        assert not any(node.description.tunnel_peers for node in c.store.nodes.all())
+        assert list_containers(c) == before
+
+    play(story)
+
+
+def test_node_that_is_down_holds_the_switch():
+    async def story(c):
+        await c.start(1, 1)
+        await set_labels(c, OPT_OUT)
+        await c["w1"].power_cut()
+        await asyncio.sleep(60)
+        await set_labels(c, {})
+        assert "not ready (w1)" in (await c.api("GET", "/swarm-agent/encryption"))["Reason"]
+
+    play(story)
+
+
+def test_node_that_loses_wireguard_keeps_its_tasks_and_sends_no_plain_text():
+    async def story(c):
+        await c.start(1, 1)
+        await c.create("web", Mode={"Global": {}}, EndpointSpec={"Ports": [{"TargetPort": 80}]})
+        await c.until_running("web", 2)
+        before = list_containers(c)
+        for has_wireguard, wait_s, peers in ((False, 60, 0), (True, 6, 1)):
+            c["w1"].network.has_wireguard = has_wireguard
+            await asyncio.sleep(wait_s)
+            assert list_encrypting(c) == ["m1", "w1"]
+            assert c["w1"].network.plan.encryption is not None
+            assert len(c["m1"].network.plan.encryption.peers) == peers
+        assert list_containers(c) == before
+
+    play(story)

@@ -11,10 +11,9 @@ from typing import Any
 
 from swarm_agent.access.policy import label_rules, references
 from swarm_agent.access.policy.walk import Rule, Scope, Table, allow, allow_only, refuse
-from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec import defaults, local_networks, specs
 from swarm_agent.core.objects.spec.constraints import parse_constraint
-from swarm_agent.core.objects.underlay import MTU_OPTION
+from swarm_agent.core.objects.underlay import ENCRYPTED_OPTION, MTU_OPTION
 from swarm_agent.core.objects.volumes import find_details
 
 DOCKER_SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
@@ -151,7 +150,7 @@ def _check_logging(scope: Scope, driver: specs.DriverSpec) -> Iterator[str]:
 
 def _check_network_options(scope: Scope, options: specs.Labels) -> Iterator[str]:  # noqa: ARG001
     for key in options:
-        if key not in (encryption.OPTION, MTU_OPTION):
+        if key not in (ENCRYPTED_OPTION, MTU_OPTION):
             yield f"option {key} is not allowed"
 
 

@@ -23,6 +23,8 @@ WIREGUARD_PORT = 7947
 HOST_PREFIX = 22
 MTU_OPTION = "com.docker.network.driver.mtu"
 """A network's own MTU."""
+ENCRYPTED_OPTION = "encrypted"
+"""``docker network create --opt encrypted``, which has no value there."""
 MTUS = range(576, 65486)  # what every host must take, to what fits into a tunnel
 LINK_MTU = 1500
 SMALLEST_LINK_MTU = 1280  # as IPv6 demands; a node that claims less is not believed

@@ -18,9 +18,8 @@ from swarm_agent.core.objects.labels.options import ENCRYPTED
 from swarm_agent.core.objects.spec.local_networks import is_local
 from swarm_agent.core.objects.spec.specs import ClusterSpec, NetworkCreate
 from swarm_agent.core.objects.stored.records import Cluster, Network, Node
+from swarm_agent.core.objects.underlay import ENCRYPTED_OPTION
 
-OPTION: Final = "encrypted"
-"""``docker network create --opt encrypted``, which has no value there."""
 PLUGIN: Final = ("Network", "wireguard")
 """What the description of a node has among the engine's plugins if it can encrypt."""
 WITHOUT_WIREGUARD: Final = (
@@ -35,13 +34,13 @@ _VALUES: Final = {"": True, "true": True, "1": True, "false": False, "0": False}
 
 def asked_for(spec: NetworkCreate) -> bool:
     """Whether the network's own option says so. Raises InvalidSpec for a value that it does not have."""
-    value = (spec.options or {}).get(OPTION)
+    value = (spec.options or {}).get(ENCRYPTED_OPTION)
     if value is None:
         return False
     if value.lower() not in _VALUES:
         raise InvalidSpec(
-            f"invalid value {value!r} for option {OPTION}: leave it empty, or use true or false",
-            f"Options.{OPTION}",
+            f"invalid value {value!r} for option {ENCRYPTED_OPTION}: leave it empty, or use true or false",
+            f"Options.{ENCRYPTED_OPTION}",
         )
     return _VALUES[value.lower()]
 

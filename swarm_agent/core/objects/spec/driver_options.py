@@ -6,11 +6,10 @@ import re
 from collections.abc import Iterable
 
 from swarm_agent.core.objects.errors import InvalidSpec
-from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.spec.engine_needs import is_older
 from swarm_agent.core.objects.spec.specs import NetworkCreate, TaskTemplate
 from swarm_agent.core.objects.stored.records import Node
-from swarm_agent.core.objects.underlay import MTU_OPTION, NODE_VNI
+from swarm_agent.core.objects.underlay import ENCRYPTED_OPTION, MTU_OPTION, NODE_VNI
 from swarm_agent.core.objects.wording import join_names
 
 DOCKER_PREFIX = "com.docker.network."
@@ -38,7 +37,7 @@ def parse_vni(spec: NetworkCreate) -> int:
 
 
 def list_ignored_options(spec: NetworkCreate) -> list[str]:
-    known = (VNI_OPTION, MTU_OPTION, encryption.OPTION)
+    known = (VNI_OPTION, MTU_OPTION, ENCRYPTED_OPTION)
     exceptions = {BINDING_OPTION: ", except on the ports of Compose files that you deploy with swarmctl"}
     return [
         f"network {spec.name}: option {key} has no effect{exceptions.get(key, '')}"

@@ -60,7 +60,7 @@ from swarm_agent.core.objects.spec.specs import (
     UpdateConfig,
 )
 from swarm_agent.core.objects.timetable import Timetable
-from swarm_agent.core.objects.underlay import MTU_OPTION, MTUS
+from swarm_agent.core.objects.underlay import ENCRYPTED_OPTION, MTU_OPTION, MTUS
 
 _NAME = re.compile(r"[a-zA-Z0-9](?:[-_A-Za-z0-9]*[A-Za-z0-9])?")  # Docker's form backtracks exponentially
 _MIN_MEMORY = 4 * 1024 * 1024
@@ -462,7 +462,7 @@ def network(spec: NetworkCreate) -> None:
     if spec.config_only or (spec.config_from or {}).get("Network"):
         raise Unimplemented("config-only networks are not supported for the overlay driver")
     for key, value in (spec.options or {}).items():
-        if key == encryption.OPTION:
+        if key == ENCRYPTED_OPTION:
             encryption.asked_for(spec)
             continue
         if key != MTU_OPTION and key.startswith(driver_options.DOCKER_PREFIX) and "crypt" not in key.lower():

@@ -204,7 +204,7 @@ groups:
           or swarm:findings{code=~"VOLUME_BACKUP_NEAR_LIMIT|VOLUME_BACKUP_OVER_LIMIT"} > 0
           or swarm:findings{code=~"VOLUME_DATA_OUTSIDE|IMAGE_UNAVAILABLE_UNUSED"} > 0
           or swarm:findings{code=~"IMAGE_COPIES_LOW|IMAGE_NOT_KEPT|IMAGE_STORE_FULL|STANDBY_IMAGE_MISSING"} > 0
-          or swarm:findings{code=~"VOLUME_OPTIONS_DIFFER|NOTIFICATION_FAILED|MIGRATION_UNDONE"} > 0
+          or swarm:findings{code=~"VOLUME_OPTIONS_DIFFER|NOTIFICATION_FAILED|MIGRATION_UNDONE|KEY_UNCONFIRMED"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -725,6 +725,19 @@ CODES: Final[dict[str, Code]] = {
         "destroy these hosts when you are done. A real recovery needs blank hosts and the playbook "
         "swarm.cluster.restore",
     ),
+    "KEY_UNCONFIRMED": Code(
+        WARNING,
+        "A key of an identity has not been confirmed since the swarm was recovered",
+        "the key is refused, because the recovered state may lack its revocation",
+        "find the key with swarmctl identity ls --keys. If it is still trusted, run: swarmctl identity "
+        "confirm {identity} --key FINGERPRINT",
+    ),
+    "IDENTITY_SUSPENDED": Code(
+        INFO,
+        "An identity was deleted from the inventory",
+        "its keys and certificates are refused until its entry returns",
+        "to end its access for good, run: swarmctl identity rm {identity}",
+    ),
     "MIGRATION_UNDONE": Code(
         WARNING,
         "A volume was restored from before a migration completed",

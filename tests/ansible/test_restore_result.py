@@ -19,6 +19,10 @@ ITEM = {"Kind": "volume", "Services": ["broken"], "Backup": "", "SavedAt": None,
 ITEM |= {"Volume": "any", "OptedOut": False}
 UPLOADS = ITEM | {"Name": "uploads", "State": "missing"}
 SAVED = {"Backup": "5cbcea09", "SavedAt": "2026-11-02T03:00:00.1Z", "AgeSeconds": 7500}
+KEYS = [
+    {"Type": "certificate", "Fingerprint": f"SHA256:{state}", "AddedAt": SAVED["SavedAt"], "State": state}
+    for state in ("active", "unconfirmed")
+]
 
 
 class Agent(http.server.BaseHTTPRequestHandler):
@@ -30,6 +34,8 @@ class Agent(http.server.BaseHTTPRequestHandler):
             found = [{"ID": name, "Spec": {"Name": name, "Mode": MODES[name]}} for name in server.names]
         elif "restored-data" in self.path:
             found = {"Rehearsal": "", "Items": server.items, "Migrations": [], "Excluded": {}}
+        elif self.path.endswith("/identities"):
+            found = [{"Name": "ci", "Expired": False, "Keys": KEYS}]
         elif self.path.endswith("/routes"):
             found = server.routes
         elif "progress" in self.path:
@@ -118,6 +124,8 @@ def test_report_has_the_age_of_backups_and_the_nodes_that_were_not_replaced(tmp_
     output = list_problems(tmp_path, [], items, cluster_found={"nodes": nodes})[2]
     assert "volume shop_data restored 5cbcea09 2026-11-02T03:00:00Z 2h5m" in output
     assert "Former nodes that are down: lost. Remove" in output
+    assert "swarmctl identity confirm ci --key SHA256:unconfirmed" in output
+    assert "SHA256:active" not in output
 
 
 def test_missing_data_is_named_without_waiting(tmp_path):

@@ -14,6 +14,8 @@ def build_commands(list_violations: policy_writes.PolicyCheck) -> CommandHandler
     return {
         commands.SetIdentity: identity_writes.set_,
         commands.RemoveIdentity: identity_writes.remove,
+        commands.WithdrawIdentity: identity_writes.withdraw,
+        commands.ConfirmKey: identity_writes.confirm,
         commands.RevokeKeys: identity_writes.revoke,
         commands.IssueCertificate: identity_writes.issue,
         commands.SetPolicies: partial(policy_writes.set_, list_violations=list_violations),

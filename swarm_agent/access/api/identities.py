@@ -14,7 +14,14 @@ from swarm_agent.core.api.leader.execute import at_leader
 from swarm_agent.core.api.views import time_text
 from swarm_agent.core.http.server import HttpError, Request, Response, json_response
 from swarm_agent.core.objects import features
-from swarm_agent.core.objects.commands import IssueCertificate, RemoveIdentity, RevokeKeys, SetIdentity
+from swarm_agent.core.objects.commands import (
+    ConfirmKey,
+    IssueCertificate,
+    RemoveIdentity,
+    RevokeKeys,
+    SetIdentity,
+    WithdrawIdentity,
+)
 from swarm_agent.core.objects.spec.normalise import parse_json
 from swarm_agent.core.objects.stored.identity_records import Identity, IdentityRole
 
@@ -30,7 +37,8 @@ class _Json(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 
 class IdentityRequest(_Json, frozen=True):
     """Fields that are left out keep their value. Expires is a date, which means its start in UTC, or an
-    RFC 3339 time. SSHKeys replaces all SSH keys."""
+    RFC 3339 time. SSHKeys replaces all SSH keys. With Owner, the name of an inventory, it only suspends
+    those that this owner no longer lists."""
 
     role: IdentityRole | None = None
     stacks: tuple[str, ...] | None = None
@@ -38,6 +46,19 @@ class IdentityRequest(_Json, frozen=True):
     ssh_keys: Annotated[tuple[str, ...], msgspec.Meta(max_length=changes.MAX_KEYS)] | None = msgspec.field(
         default=None, name="SSHKeys"
     )
+    owner: str | None = None
+
+
+class WithdrawRequest(_Json, frozen=True):
+    """Owner is the name of the inventory that no longer lists the identity."""
+
+    owner: str
+
+
+class ConfirmRequest(_Json, frozen=True):
+    """Key is a fingerprint."""
+
+    key: str
 
 
 class ClientCertificateRequest(_Json, frozen=True):
@@ -54,11 +75,12 @@ class RevokeRequest(_Json, frozen=True):
 
 
 class IdentityKeyView(ApiAnswer, frozen=True, kw_only=True):
-    """``Type``: certificate or ssh."""
+    """``Type``: certificate or ssh. ``State``: active, suspended or unconfirmed."""
 
     type: str
     fingerprint: str
     added_at: str
+    state: str
 
 
 class IdentityView(ApiAnswer, frozen=True, kw_only=True):
@@ -67,6 +89,8 @@ class IdentityView(ApiAnswer, frozen=True, kw_only=True):
     stacks: tuple[str, ...]
     expires: str
     expired: bool
+    suspended: bool
+    owners: tuple[str, ...]
     keys: list[IdentityKeyView]
 
 
@@ -96,7 +120,21 @@ async def parse_set(backend: Reader, request: Request, wanted: str) -> SetIdenti
     given = await _read(backend, request, wanted, IdentityRequest)
     ssh_keys = None if given.ssh_keys is None else tuple(map(keys.parse_ssh_key, given.ssh_keys))
     expires = 0 if given.expires is None else _parse_expiry(given.expires)
-    return SetIdentity(wanted, given.role, given.stacks, expires, ssh_keys)
+    if given.owner is not None:
+        _check_owner(backend, given.owner)
+    return SetIdentity(wanted, given.role, given.stacks, expires, ssh_keys, given.owner or "")
+
+
+async def parse_withdraw(backend: Reader, request: Request, wanted: str) -> WithdrawIdentity:
+    owner = (await _read(backend, request, wanted, WithdrawRequest)).owner
+    _check_owner(backend, owner)
+    return WithdrawIdentity(wanted, owner)
+
+
+async def parse_confirm(backend: Reader, request: Request, wanted: str) -> ConfirmKey:
+    fingerprint = (await _read(backend, request, wanted, ConfirmRequest)).key
+    _require_level_15(backend, "confirming a key")
+    return ConfirmKey(wanted, fingerprint)
 
 
 async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveIdentity:  # noqa: ARG001
@@ -133,13 +171,16 @@ def _describe(identity: Identity, now: int) -> IdentityView:
         stacks=identity.stacks,
         expires=time_text(identity.expires),
         expired=identity.expires <= now,
+        suspended=identity.suspended,
+        owners=identity.owners,
         keys=[
             IdentityKeyView(
                 type="ssh" if key.ssh else "certificate",
                 fingerprint=key.fingerprint,
                 added_at=time_text(key.added_at),
+                state="suspended" if identity.suspended else key.state,
             )
-            for key in identity.keys
+            for key in sorted(identity.all_keys, key=lambda key: key.added_at)
         ],
     )
 
@@ -162,6 +203,16 @@ def _check(backend: Reader, name: str) -> None:
     changes.check_name(name)
     if backend.store.feature_level < features.LEVEL_8:
         raise HttpError(501, "identities need feature level 8: upgrade all managers")
+
+
+def _check_owner(backend: Reader, owner: str) -> None:
+    changes.check_owner(owner)
+    _require_level_15(backend, "an owner of identities")
+
+
+def _require_level_15(backend: Reader, what: str) -> None:
+    if backend.store.feature_level < features.LEVEL_15:
+        raise HttpError(501, f"{what} needs feature level 15: {features.ADVICE}")
 
 
 async def _read(backend: Reader, request: Request, name: str, into: type[T]) -> T:

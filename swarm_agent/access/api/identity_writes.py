@@ -11,7 +11,14 @@ from swarm_agent.access.identities.authentication import get_trust
 from swarm_agent.core.api.backend import Leader
 from swarm_agent.core.ca.client_credentials import compute_fingerprint
 from swarm_agent.core.http.server import Response, json_response
-from swarm_agent.core.objects.commands import IssueCertificate, RemoveIdentity, RevokeKeys, SetIdentity
+from swarm_agent.core.objects.commands import (
+    ConfirmKey,
+    IssueCertificate,
+    RemoveIdentity,
+    RevokeKeys,
+    SetIdentity,
+    WithdrawIdentity,
+)
 from swarm_agent.core.store import Group
 
 
@@ -21,6 +28,14 @@ async def set_(backend: Leader, command: SetIdentity) -> Response:
 
 async def remove(backend: Leader, command: RemoveIdentity) -> Response:
     return await _commit(backend, lambda: changes.remove(backend.store, command.name, backend.now()))
+
+
+async def withdraw(backend: Leader, command: WithdrawIdentity) -> Response:
+    return await _commit(backend, lambda: changes.withdraw(backend.store, command.name, command.owner))
+
+
+async def confirm(backend: Leader, command: ConfirmKey) -> Response:
+    return await _commit(backend, lambda: changes.confirm(backend.store, command.name, command.fingerprint))
 
 
 async def revoke(backend: Leader, command: RevokeKeys) -> Response:

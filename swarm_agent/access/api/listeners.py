@@ -90,9 +90,9 @@ class SshSockets:
             await asyncio.sleep(ticks.compute_delay(SYNC_S))
 
     def sync(self) -> None:
-        """Expired identities keep their keys here, so that they get an error that names the cause."""
+        """Expired, suspended and unconfirmed keys stay here, to get an error that names the cause."""
         rows = self._backend.store.tables[Identity].all() if is_managing(self._backend) else ()
-        wanted = {ClientCredential(row.id, key.fingerprint): key.ssh for row in rows for key in row.keys}
+        wanted = {ClientCredential(row.id, key.fingerprint): key.ssh for row in rows for key in row.all_keys}
         wanted = {credential: key for credential, key in wanted.items() if key}
         if wanted == self._written:
             return

@@ -5,7 +5,8 @@ Rules, in order:
 1. A manager that has had no leader for ``MAX_STALE_S`` may have missed a revocation, and accepts nobody.
 2. The key is not revoked.
 3. The identity exists and has the key.
-4. The identity has not expired.
+4. Neither the identity nor the key is suspended, and the key needs no confirmation after a recovery.
+5. The identity has not expired.
 """
 
 from __future__ import annotations
@@ -42,13 +43,30 @@ def authenticate(view: View, credential: ClientCredential, now: int, stale_s: fl
     if revoked_at := get_trust(view).revoked.get(credential.fingerprint):
         raise AccessRefused(f"this key of identity {name} was revoked on {format_time(revoked_at)}")
     identity: Identity | None = view.tables[Identity].get(name)
-    if identity is None or all(key.fingerprint != credential.fingerprint for key in identity.keys):
+    if identity is None or (key := identity.find_key(credential.fingerprint)) is None:
         raise AccessRefused(f"this swarm has no identity {name} with this key")
+    if identity.suspended:
+        raise AccessRefused(describe_suspension(f"identity {name}"))
+    if key.state == "suspended":
+        raise AccessRefused(describe_suspension(f"this key of identity {name}"))
+    if key.state == "unconfirmed":
+        raise AccessRefused(
+            f"this key of identity {name} is unconfirmed, because the swarm was recovered from older state "
+            f"that may lack its revocation. An admin can run: swarmctl identity confirm {name} --key "
+            f"{key.fingerprint}"
+        )
     if now >= identity.expires:
         raise AccessRefused(
             f"identity {name} expired on {format_time(identity.expires)}: an admin can extend it"
         )
     return identity
+
+
+def describe_suspension(subject: str) -> str:
+    return (
+        f"{subject} is suspended, because it was deleted from the inventory. An admin can list it in "
+        "swarm_identities again and run the playbook swarm.cluster.site"
+    )
 
 
 def get_trust(view: View) -> ClientTrust:

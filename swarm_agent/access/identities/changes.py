@@ -8,17 +8,22 @@ Rules:
 4. A revoked key is never accepted again, even after its identity is removed. Declaring it is not an error,
    so that an outdated inventory can still be applied.
 5. The client CA is deleted with the last identity.
+6. An identity or SSH key belongs to the owners (inventories) that list it. It is suspended when the last one
+   stops, and resumes when any lists it again. An owner leaves the keys that were added by hand, but treats
+   those from before feature level 15 as its own.
+7. Listing an SSH key confirms it after a recovery. Any other key is confirmed by its fingerprint.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.access.identities.authentication import format_time, get_trust
+from swarm_agent.access.identities.authentication import describe_suspension, format_time, get_trust
+from swarm_agent.core.objects import features
 from swarm_agent.core.objects.commands import SetIdentity
 from swarm_agent.core.objects.errors import AlreadyExists, NotFound, UserError
 from swarm_agent.core.objects.stored.identity_records import (
@@ -34,6 +39,9 @@ MAX_IDENTITIES: Final = 500
 MAX_KEYS: Final = 50  # of one identity
 MAX_STACKS: Final = 200
 MAX_HOSTS: Final = 100
+MAX_OWNERS: Final = 20  # of one identity
+_OWNER: Final = re.compile(r"[a-z0-9]([a-z0-9_.-]{0,38}[a-z0-9])?")
+_KEY_VERBS: Final = {"suspended": "resumed", "unconfirmed": "confirmed"}
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9._@-]{0,62}")
 _STACK: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}")
 
@@ -52,6 +60,11 @@ def check_name(name: str) -> None:
         )
 
 
+def check_owner(owner: str) -> None:
+    if not _OWNER.fullmatch(owner):
+        raise UserError("an owner must be up to 40 lower-case letters and digits, with _ . or - between them")
+
+
 def find_identity(view: View, name: str) -> Identity:
     identity: Identity | None = view.tables[Identity].get(name)
     if identity is None:
@@ -67,7 +80,10 @@ def declare(view: View, command: SetIdentity, now: int) -> IdentityChange:
     stacks = command.stacks if command.stacks is not None else () if role == "admin" else base.stacks
     new = replace(base, role=role, stacks=tuple(sorted(set(stacks))), expires=command.expires or base.expires)
     _check_stacks(new)
+    if command.owner:
+        new = replace(new, owners=_add_owner(new.owners, command.owner), suspended=False)
     trust, warnings = get_trust(view), []
+    former_holders: list[Identity] = []
     if command.ssh_keys is not None:
         warnings += [
             f"the SSH key {key.fingerprint} of {new.id} was revoked on {format_time(at)} and stays revoked: "
@@ -76,8 +92,10 @@ def declare(view: View, command: SetIdentity, now: int) -> IdentityChange:
             if (at := trust.revoked.get(key.fingerprint))
         ]
         wanted = {key.fingerprint: key for key in command.ssh_keys if key.fingerprint not in trust.revoked}
-        kept = tuple(key for key in new.keys if not key.ssh or wanted.pop(key.fingerprint, None) is not None)
-        new = _add_keys(view, replace(new, keys=kept), wanted.values(), now)
+        former_holders = _release_keys(view, new.id, wanted.keys(), command.owner)
+        new = _set_ssh_keys(view, new, wanted, command.owner, now)
+    if new.suspended:
+        warnings.append(describe_suspension(f"identity {new.id}"))
     if new.expires <= now:
         warnings.append(f"identity {new.id} expired on {format_time(new.expires)}")
     warnings += [
@@ -88,8 +106,35 @@ def declare(view: View, command: SetIdentity, now: int) -> IdentityChange:
     if new == old:
         return IdentityChange(warnings=tuple(warnings))
     # Writing the trust row too keeps a concurrent change from taking or revoking the same key.
-    writes = (Put(new, new.version), Put(trust, trust.version))
-    return IdentityChange(writes, _describe(old, new), tuple(warnings))
+    writes = tuple(Put(row, row.version) for row in (new, *former_holders, trust))
+    moves = (f"took over a key of identity {row.id}" for row in former_holders)
+    return IdentityChange(writes, (*_describe(old, new), *moves), tuple(warnings))
+
+
+def withdraw(view: View, name: str, owner: str) -> IdentityChange:
+    """End an owner's declaration of an identity, which suspends it unless another owner lists it."""
+    old, trust = find_identity(view, name), get_trust(view)
+    if owner not in old.owners:
+        return IdentityChange()
+    others = tuple(one for one in old.owners if one != owner)
+    keys = (_withdraw_key(key, owner) for key in old.all_keys)
+    new = replace(old, owners=others, suspended=not others).with_keys(keys)
+    return IdentityChange((Put(new, new.version), Put(trust, trust.version)), _describe(old, new))
+
+
+def confirm(view: View, name: str, fingerprint: str) -> IdentityChange:
+    """Accept a key again that a recovery has left unconfirmed."""
+    old, trust = find_identity(view, name), get_trust(view)
+    if revoked_at := trust.revoked.get(fingerprint):
+        raise UserError(f"this key was revoked on {format_time(revoked_at)}: make a new one")
+    if (key := old.find_key(fingerprint)) is None:
+        raise NotFound(f"identity {name} has no such key; see swarmctl identity ls --keys")
+    if old.suspended or key.state == "suspended":
+        raise UserError(describe_suspension(f"identity {name}" if old.suspended else "this key"))
+    if key.state == "active":
+        return IdentityChange()
+    new = old.with_keys(replace(one, state="active") if one is key else one for one in old.all_keys)
+    return IdentityChange((Put(new, new.version), Put(trust, trust.version)), _describe(old, new))
 
 
 def add_certificate(
@@ -98,6 +143,10 @@ def add_certificate(
     """``trust``: the stored row, with a CA. ``host``: where the client will connect."""
     if identity.expires <= now:
         raise UserError(f"identity {identity.id} expired on {format_time(identity.expires)}: extend it first")
+    if identity.suspended:
+        raise UserError(describe_suspension(f"identity {identity.id}"))
+    if holder := next((row for row in view.tables[Identity].all() if row.find_key(fingerprint)), None):
+        raise AlreadyExists(f"the key {fingerprint} already belongs to identity {holder.id}")
     if fingerprint in trust.revoked:
         raise UserError("this key was revoked: make a new one")
     if host not in trust.hosts:
@@ -107,19 +156,19 @@ def add_certificate(
                 "one of those addresses"
             )
         trust = replace(trust, hosts=(*trust.hosts, host))
-    new = _add_keys(view, identity, [IdentityKey(fingerprint=fingerprint)], now)
+    new = _limit_keys(identity, [*identity.all_keys, IdentityKey(fingerprint=fingerprint, added_at=now)])
     return IdentityChange((Put(new, new.version), Put(trust, trust.version)))
 
 
 def revoke(view: View, name: str, fingerprint: str, now: int) -> IdentityChange:
     """Revoke one key or, without ``fingerprint``, all keys of an identity."""
     identity, trust = find_identity(view, name), get_trust(view)
-    revoked = [key.fingerprint for key in identity.keys if fingerprint in ("", key.fingerprint)]
+    revoked = [key.fingerprint for key in identity.all_keys if fingerprint in ("", key.fingerprint)]
     if not revoked:
         if fingerprint and fingerprint not in trust.revoked:
             raise NotFound(f"identity {name} has no such key; see swarmctl identity ls --keys")
         return IdentityChange()
-    identity = replace(identity, keys=tuple(key for key in identity.keys if key.fingerprint not in revoked))
+    identity = identity.with_keys(key for key in identity.all_keys if key.fingerprint not in revoked)
     trust = replace(trust, revoked=trust.revoked | dict.fromkeys(revoked, now))
     writes = (Put(identity, identity.version), Put(trust, trust.version))
     return IdentityChange(writes, tuple(f"revoked key {one}" for one in revoked))
@@ -128,7 +177,7 @@ def revoke(view: View, name: str, fingerprint: str, now: int) -> IdentityChange:
 def remove(view: View, name: str, now: int) -> IdentityChange:
     """Remove an identity and revoke its keys."""
     identity, trust = find_identity(view, name), get_trust(view)
-    trust = replace(trust, revoked=trust.revoked | {key.fingerprint: now for key in identity.keys})
+    trust = replace(trust, revoked=trust.revoked | {key.fingerprint: now for key in identity.all_keys})
     if len(view.tables[Identity]) == 1:
         trust = replace(trust, ca_cert=b"", ca_key=b"", hosts=())
     writes = (Delete("identity", name, identity.version), Put(trust, trust.version))
@@ -166,28 +215,88 @@ def _check_stacks(identity: Identity) -> None:
             )
 
 
-def _add_keys(view: View, identity: Identity, keys: Iterable[IdentityKey], now: int) -> Identity:
-    added = tuple(replace(key, added_at=now) for key in keys)
-    owners = {key.fingerprint: row.id for row in view.tables[Identity].all() for key in row.keys}
-    for key in added:
-        if owner := owners.get(key.fingerprint):
-            raise AlreadyExists(f"the key {key.fingerprint} already belongs to identity {owner}")
-    if len(identity.keys) + len(added) > MAX_KEYS:
+def _add_owner(owners: tuple[str, ...], owner: str) -> tuple[str, ...]:
+    if owner not in owners and len(owners) >= MAX_OWNERS:
+        raise UserError(f"at most {MAX_OWNERS} owners can declare one identity")
+    return tuple(sorted({*owners, owner}))
+
+
+def _withdraw_key(key: IdentityKey, owner: str) -> IdentityKey:
+    """Return a key as it is once ``owner`` does not list it."""
+    if not key.ssh or key.by_hand:
+        return key
+    owners = tuple(one for one in key.owners if one != owner)
+    return replace(key, owners=owners, state=key.state if owners else "suspended")
+
+
+def _set_ssh_keys(
+    view: View, identity: Identity, wanted: Mapping[str, IdentityKey], owner: str, now: int
+) -> Identity:
+    """Activate the wanted keys. The other SSH keys are withdrawn by an owner, and otherwise removed."""
+    marks_hand = view.cluster is not None and view.cluster.feature_level >= features.LEVEL_15
+    known = {key.fingerprint for key in identity.all_keys}
+    added = [
+        replace(key, added_at=now, by_hand=marks_hand)
+        for key in wanted.values()
+        if key.fingerprint not in known
+    ]
+    keys = []
+    for key in (*identity.all_keys, *added):
+        if key.fingerprint not in wanted:
+            if owner or not key.ssh:
+                keys.append(_withdraw_key(key, owner))
+        elif owner:
+            keys.append(replace(key, state="active", owners=_add_owner(key.owners, owner), by_hand=False))
+        else:
+            keys.append(replace(key, state="active", by_hand=key.by_hand or key.state == "suspended"))
+    return _limit_keys(identity, keys)
+
+
+def _release_keys(view: View, name: str, fingerprints: Collection[str], owner: str) -> list[Identity]:
+    """Return the other identities that have one of these keys, without it. Raises if one still needs it."""
+    changed = []
+    for row in view.tables[Identity].all():
+        taken = [key for key in row.all_keys if key.fingerprint in fingerprints and row.id != name]
+        for key in taken:
+            is_free = row.suspended or key.state == "suspended" or key.owners == (owner,)
+            if not (key.ssh and is_free):
+                raise AlreadyExists(f"the key {key.fingerprint} already belongs to identity {row.id}")
+        if taken:
+            changed.append(row.with_keys(key for key in row.all_keys if key not in taken))
+    return changed
+
+
+def _limit_keys(identity: Identity, keys: list[IdentityKey]) -> Identity:
+    """Give an identity these keys. The oldest suspended ones make room, since they can be added again."""
+    suspended = sorted((key for key in keys if key.state == "suspended"), key=lambda key: key.added_at)
+    dropped = suspended[: max(len(keys) - MAX_KEYS, 0)]
+    if len(keys) - len(dropped) > MAX_KEYS:
         raise UserError(f"an identity has at most {MAX_KEYS} keys: revoke those that are no longer used")
-    return replace(identity, keys=identity.keys + added)
+    return identity.with_keys(key for key in keys if key not in dropped)
 
 
 def _describe(old: Identity | None, new: Identity) -> tuple[str, ...]:
     if old is None:
         return (f"created identity {new.id}",)
-    before, after = ({key.fingerprint for key in row.keys} for row in (old, new))
+    before, after = ({key.fingerprint: key for key in row.all_keys} for row in (old, new))
+    kept = [(before[one], after[one]) for one in sorted(before.keys() & after.keys())]
     pairs = (
         ("role", old.role, new.role),
         ("stacks", ", ".join(old.stacks) or "none", ", ".join(new.stacks) or "none"),
         ("expires", format_time(old.expires), format_time(new.expires)),
+        ("owners", ", ".join(old.owners) or "none", ", ".join(new.owners) or "none"),
     )
+    verb = "suspended" if new.suspended else "resumed"
     return (
+        *([f"{verb} identity {new.id}"] if old.suspended != new.suspended else []),
         *(f"{name}: {was} -> {now}" for name, was, now in pairs if was != now),
-        *(f"added key {one}" for one in sorted(after - before)),
-        *(f"removed key {one}" for one in sorted(before - after)),
+        *(f"added key {one}" for one in sorted(after.keys() - before.keys())),
+        *(f"removed key {one}" for one in sorted(before.keys() - after.keys())),
+        *(_describe_key(was, now) for was, now in kept if was != now),
     )
+
+
+def _describe_key(old: IdentityKey, new: IdentityKey) -> str:
+    if old.state == new.state:
+        return f"owners of key {new.fingerprint}: {', '.join(new.owners)}"
+    return f"{_KEY_VERBS[old.state] if new.state == 'active' else new.state} key {new.fingerprint}"

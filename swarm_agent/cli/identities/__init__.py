@@ -25,11 +25,17 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
         print(json.dumps(found, indent=2))
     elif arguments.keys:
         keys = [
-            (one["Name"], key["Type"], key["Fingerprint"], _format_time(key["AddedAt"]))
+            (
+                one["Name"],
+                key["Type"],
+                key["Fingerprint"],
+                _format_time(key["AddedAt"]),
+                key.get("State", "active"),
+            )
             for one in found
             for key in one["Keys"]
         ]
-        print_table(("NAME", "TYPE", "FINGERPRINT", "ADDED (UTC)"), keys)
+        print_table(("NAME", "TYPE", "FINGERPRINT", "ADDED (UTC)", "STATE"), keys)
     else:
         rows = [
             (
@@ -38,10 +44,11 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
                 ",".join(one["Stacks"]) or "-",
                 len(one["Keys"]),
                 _format_time(one["Expires"]) + (" (expired)" if one["Expired"] else ""),
+                _format_state(one),
             )
             for one in found
         ]
-        print_table(("NAME", "ROLE", "STACKS", "KEYS", "EXPIRES (UTC)"), rows)
+        print_table(("NAME", "ROLE", "STACKS", "KEYS", "EXPIRES (UTC)", "STATE"), rows)
 
 
 def set_(path: str, arguments: argparse.Namespace) -> None:
@@ -64,6 +71,11 @@ def revoke(path: str, arguments: argparse.Namespace) -> None:
     _print_result(answer, "that key is already revoked" if arguments.key else f"{arguments.name} has no keys")
 
 
+def confirm(path: str, arguments: argparse.Namespace) -> None:
+    answer = call(path, "POST", f"{_locate(arguments)}/confirm", {"Key": arguments.key})
+    _print_result(answer, "that key needs no confirmation")
+
+
 def remove(path: str, arguments: argparse.Namespace) -> None:
     _print_result(call(path, "DELETE", _locate(arguments)), "")
 
@@ -72,6 +84,14 @@ def _locate(arguments: argparse.Namespace) -> str:
     if not arguments.name:
         raise Failed("the identity's name is empty")
     return f"{_TARGET}/{quote(arguments.name, safe='')}"
+
+
+def _format_state(identity: dict[str, Any]) -> str:
+    if identity.get("Suspended"):
+        return "suspended"
+    if count := sum(key.get("State") == "unconfirmed" for key in identity["Keys"]):
+        return f"{count} unconfirmed"
+    return "expired" if identity["Expired"] else "active"
 
 
 def _format_time(text: str) -> str:
@@ -143,7 +163,12 @@ def register(commands: Any) -> None:
         verbs, "revoke", "revoke an identity's keys for good, and close its connections", revoke
     )
     revoking.add_argument("--key", metavar="FINGERPRINT", help="only this key")
+    confirming = add_command(verbs, "confirm", "accept a key again after a recovery of the swarm", confirm)
+    confirming.add_argument(
+        "--key", required=True, metavar="FINGERPRINT", help="the key that is still trusted"
+    )
     for verb in (
+        confirming,
         setting,
         issuing,
         revoking,

@@ -31,6 +31,7 @@ from swarm_agent.core.manager.node_tunnels import NodeTunnels
 from swarm_agent.core.manager.recovery import (
     choose_log_start,
     extend_lineage,
+    unconfirm_keys,
 )
 from swarm_agent.core.manager.replica import Replica
 from swarm_agent.core.manager.role_manager import admit, become_only_manager, stay_manager
@@ -209,12 +210,14 @@ class Manager:
                 )
         if recovery is not None:
             await self._wait_to_lead("of the recovered cluster")
+            await unconfirm_keys(self.store, replica.propose)
             await extend_lineage(self.store, replica.propose, recovery, replica.now())
             for step in self.extensions.after_restore:  # before any node can take a task
                 await step(self.store, replica.propose)
             await become_only_manager(self.store, replica.propose, recovery.node)
         if alone:
             await self._wait_to_lead("as the only manager")
+            await unconfirm_keys(self.store, replica.propose)
             for step in self.extensions.after_force_new_cluster:
                 await step(self.store, replica.propose)
             await stay_manager(self.store, replica.propose, self.settings.node_id)

@@ -11,6 +11,7 @@ from swarm_agent.core.manager.backup import Recovery
 from swarm_agent.core.objects import backup_choice, features
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.labels.options import options
+from swarm_agent.core.objects.stored.identity_records import Identity
 from swarm_agent.core.objects.stored.records import AnyRecord, Cluster, JobStatus, Node, Service, Task
 from swarm_agent.core.raft import Member
 from swarm_agent.core.raft.core import ConfState, SnapshotMeta
@@ -54,6 +55,13 @@ def _convert_row(row: AnyRecord, mode: str, scheduled: set[str]) -> AnyRecord:
             row, status=status, description=description, data_addr="", manager_addr="", rpc_addr=""
         )
     return row
+
+
+async def unconfirm_keys(store: Store, propose: Propose) -> None:
+    """Refuse the keys of identities until they are confirmed, because the state may lack a revocation."""
+    for name in sorted(row.id for row in store.tables[Identity].all()):
+        while (row := store.tables[Identity].get(name)) and row.keys:
+            await propose((Group("identities", (Put(row.unconfirm_keys(), row.version),)),))
 
 
 async def extend_lineage(store: Store, propose: Propose, recovery: Recovery, now: int) -> None:

@@ -331,6 +331,21 @@ class SetIdentity(Command, frozen=True):
     stacks: tuple[str, ...] | None = None
     expires: int = 0
     ssh_keys: tuple[IdentityKey, ...] | None = None
+    owner: str = ""  # level 15: the inventory that declares it
+
+
+class WithdrawIdentity(Command, frozen=True):
+    """An inventory no longer lists an identity. Feature level 15."""
+
+    name: str
+    owner: str
+
+
+class ConfirmKey(Command, frozen=True):
+    """Accept a key again after a recovery. Feature level 15."""
+
+    name: str
+    fingerprint: str
 
 
 class RemoveIdentity(Command, frozen=True):
@@ -585,6 +600,8 @@ AnyCommand = (
     | SilenceNotifications
     | SetIdentity
     | RemoveIdentity
+    | WithdrawIdentity
+    | ConfirmKey
     | RevokeKeys
     | IssueCertificate
     | CommitImage

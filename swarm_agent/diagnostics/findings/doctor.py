@@ -32,7 +32,15 @@ from swarm_agent.core.store import View
 from swarm_agent.core.store.uniqueness import all_subnets_of
 from swarm_agent.data.backups.control import migrations
 from swarm_agent.data.findings import managed_volumes, unsaved_data, volume_data, volumes
-from swarm_agent.diagnostics.findings import autoscaling, deployments, down_nodes, jobs, names, second_servers
+from swarm_agent.diagnostics.findings import (
+    autoscaling,
+    deployments,
+    down_nodes,
+    identities,
+    jobs,
+    names,
+    second_servers,
+)
 from swarm_agent.https.certificates.bundles import format_time
 from swarm_agent.https.control import route_findings
 from swarm_agent.status import labels
@@ -103,7 +111,7 @@ def find_in_nodes(
 
 
 def find_in_objects(view: View, usage: ClusterUsage | None) -> Iterator[Finding | None]:
-    """Findings about networks, names, labels and the state's backup. They do not depend on the time."""
+    """Findings about networks, names, labels, identities and the state's backup. They do not depend on the time."""
     if usage is not None:
         used = subnets.by_hosts(sorted(view.nodes.all(), key=lambda n: (n.description.hostname, n.id)))
         for network in sorted(view.networks.all(), key=lambda n: n.spec.name or ""):
@@ -115,6 +123,7 @@ def find_in_objects(view: View, usage: ClusterUsage | None) -> Iterator[Finding 
         service = one.service.spec.name or ""
         yield finding("MIGRATION_UNDONE", "", one.volume, one.text, service=service, command=one.command)
     yield from managed_volumes.find_state_problems(view)
+    yield from identities.find_inactive(view)
 
 
 def find_in_service(

@@ -91,6 +91,8 @@ _CODES_BY_SECTION: Final = {
     "docs/recovery.md#a-hosts-address-changed": ["ADDRESS_LOST"],
     "docs/recovery.md#a-host-was-cloned": ["NODE_DUPLICATED"],
     "docs/recovery.md#rehearse-a-recovery": ["REHEARSAL"],
+    "docs/security.md#revoke-access": ["IDENTITY_SUSPENDED"],
+    "docs/security.md#confirm-keys-after-a-recovery": ["KEY_UNCONFIRMED"],
     "docs/troubleshooting.md#a-node-does-not-finish-leaving": ["DEPARTURE_STUCK"],
     "docs/upgrading.md#feature-levels": ["RELEASES_DIFFER"],
     "docs/migrating.md#4-finish": ["ENGINE_SHARED"],

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.core.objects.base import Record
 
 IdentityRole = Literal["viewer", "deployer", "admin"]
+KeyState = Literal["active", "suspended", "unconfirmed"]
 ROLES: Final[tuple[IdentityRole, ...]] = ("viewer", "deployer", "admin")
 ALL_STACKS: Final = "*"  # for viewers; includes objects without a stack
 CLIENT_TRUST_ID: Final = "clienttrust"
@@ -25,6 +28,10 @@ class IdentityKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     fingerprint: str  # "SHA256:...", as ssh-keygen -l shows it
     ssh: str = ""  # "TYPE BASE64"; "" for the key of a certificate
     added_at: int = 0
+    # Level 15. An SSH key that has no owner and was not added by hand is from before that level.
+    state: KeyState = "active"
+    owners: tuple[str, ...] = ()  # the inventories that list this SSH key
+    by_hand: bool = False
 
 
 class Identity(Record, frozen=True, kw_only=True, tag="identity"):
@@ -33,7 +40,30 @@ class Identity(Record, frozen=True, kw_only=True, tag="identity"):
     role: IdentityRole
     stacks: tuple[str, ...] = ()  # sorted; an admin has none
     expires: int
-    keys: tuple[IdentityKey, ...] = ()
+    keys: tuple[IdentityKey, ...] = ()  # the active ones
+    # Level 15, but a recovery writes it at any level. An older manager refuses these keys too.
+    inactive_keys: tuple[IdentityKey, ...] = ()
+    owners: tuple[str, ...] = ()  # level 15: the inventories that list it
+    suspended: bool = False  # level 15: its last owner has deleted its entry
+
+    @property
+    def all_keys(self) -> tuple[IdentityKey, ...]:
+        return self.keys + self.inactive_keys
+
+    def find_key(self, fingerprint: str) -> IdentityKey | None:
+        return next((key for key in self.all_keys if key.fingerprint == fingerprint), None)
+
+    def with_keys(self, keys: Iterable[IdentityKey]) -> Identity:
+        """Return the identity with exactly these keys, each in the field for its state."""
+        given = tuple(keys)
+        active = tuple(key for key in given if key.state == "active")
+        return replace(self, keys=active, inactive_keys=tuple(key for key in given if key.state != "active"))
+
+    def unconfirm_keys(self) -> Identity:
+        """Return the identity as it continues from older state, which may lack a revocation."""
+        return self.with_keys(
+            (*self.inactive_keys, *(replace(key, state="unconfirmed") for key in self.keys))
+        )
 
     @property
     def is_admin(self) -> bool:

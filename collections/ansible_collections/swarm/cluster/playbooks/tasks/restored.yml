@@ -16,7 +16,7 @@
     - name: Report the result
       ansible.builtin.debug:
         msg: >-
-          {{ (cluster_report.table + cluster_report.not_started
+          {{ (cluster_report.table + cluster_report.not_started + cluster_report.unconfirmed
               + [cluster_source_report | default(''), cluster_source_notes | join(' ')]
               + cluster_report.migrations | map('regex_replace', '^', 'WARNING: ') | list
               + [cluster_rehearsal_note if cluster_report.rehearsal else cluster_lost_note if cluster_lost else '']) | select }}

@@ -76,6 +76,11 @@ def _map_existing(rows: list[list[str]], objects: Objects) -> dict[Key, str]:
     }
 
 
+def check_owner(owner: str) -> None:
+    if not re.fullmatch(r"[a-z0-9]([a-z0-9_.-]{0,38}[a-z0-9])?", owner):
+        raise Invalid("owner", "must be up to 40 lower-case letters and digits, with _ . or - between them")
+
+
 class Record:
     """``owned`` has the existing objects that this owner's lists have made or adopted, and their list's kind.
 
@@ -84,10 +89,7 @@ class Record:
     """
 
     def __init__(self, owner: str, objects: Objects) -> None:
-        if not re.fullmatch(r"[a-z0-9]([a-z0-9_.-]{0,38}[a-z0-9])?", owner):
-            raise Invalid(
-                "owner", "must be up to 40 lower-case letters and digits, with _ . or - between them"
-            )
+        check_owner(owner)
         self.name = RECORD_PREFIX + owner
         stored = objects.get(("config", self.name))
         self._rows = _parse_rows(stored) if stored else []

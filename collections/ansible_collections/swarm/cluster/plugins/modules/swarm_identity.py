@@ -11,7 +11,7 @@ short_description: Manage identities with limited, revocable access to the swarm
 version_added: 0.6.0
 description:
   - An identity has a role, stacks, an expiry and keys. C(swarmctl identity issue) makes its client
-    certificates, which this module leaves alone unless it revokes or removes the identity.
+    certificates, which this module leaves alone unless it suspends, revokes or removes the identity.
   - A revoked SSH key stays revoked. Declaring it only causes a warning.
   - Must run on a manager, or with an admin's O(context).
 extends_documentation_fragment:
@@ -21,7 +21,7 @@ attributes:
   check_mode:
     support: full
   diff_mode:
-    support: none
+    support: full
   idempotent:
     support: full
 options:
@@ -49,11 +49,23 @@ options:
     description: Public keys, each a line of a C(.pub) file. They replace its SSH keys.
     type: list
     elements: str
+  confirmed_keys:
+    description: Fingerprints of its certificates that may work again after a recovery of the swarm.
+    type: list
+    elements: str
+    version_added: 0.13.0
   identities:
     description:
       - Several identities by name, each with the options above. Here, one without C(ssh_keys) has none.
-      - Identities of the swarm that are not listed stay, and cause a warning.
+      - Identities that are not listed and have no owner stay, and cause a warning.
     type: dict
+  owner:
+    description:
+      - A name for the source of O(identities). The identities and SSH keys that it has listed earlier and no
+        longer lists are suspended until they return. Those of other owners stay, as do those added by hand.
+      - Below feature level 15, unlisted identities stay with a warning, and unlisted SSH keys are removed.
+    type: str
+    version_added: 0.13.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -83,11 +95,12 @@ from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _workload_record
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 PATH = "/swarm-agent/identities"
 LEVEL = 8
+OWNER_LEVEL = 15
 LEVEL_TIMEOUT_S = 15
 OPTIONS = {
     "state": {"type": "str", "choices": ["present", "revoked", "absent"]},
@@ -95,6 +108,7 @@ OPTIONS = {
     "stacks": {"type": "list", "elements": "str"},
     "expires": {"type": "str"},
     "ssh_keys": {"type": "list", "elements": "str", "no_log": False},
+    "confirmed_keys": {"type": "list", "elements": "str", "no_log": False},
 }
 
 
@@ -113,40 +127,99 @@ def list_wanted(params: dict[str, Any]) -> dict[str, dict[str, Any]]:
     return wanted
 
 
-def wait_for_level(client: _client.Client) -> None:
-    """The level rises shortly after the last manager's upgrade."""
+def find_shared_keys(wanted: dict[str, dict[str, Any]]) -> dict[str, str]:
+    """Return the entries that have an SSH key of an earlier entry, each with that entry's name."""
+    holders: dict[tuple[str, ...], str] = {}
+    shared = {}
+    for name, options in wanted.items():
+        for key in options["ssh_keys"] or () if options["state"] in (None, "present") else ():
+            if (first := holders.setdefault(tuple(key.split()[:2]), name)) != name:
+                shared[name] = first
+    return shared
+
+
+def wait_for_level(client: _client.Client) -> int:
+    """Return the feature level, which rises shortly after the last manager's upgrade."""
     deadline = time.monotonic() + LEVEL_TIMEOUT_S
-    while _client.require_manager(client)["Swarm"].get("FeatureLevel", 1) < LEVEL:
+    while (level := _client.require_manager(client)["Swarm"].get("FeatureLevel", 1)) < LEVEL:
         if time.monotonic() > deadline:
             raise _client.ApiError(f"identities need feature level {LEVEL}: upgrade all managers", 501)
         time.sleep(0.5)
+    return int(level)
 
 
-def apply(client: _client.Client, name: str, options: dict[str, Any], found: Any) -> Any:
-    """``found``: the identity as the swarm has it, or None."""
-    path, state = f"{PATH}/{quote(name, safe='')}", options["state"] or "present"
+def locate(name: str) -> str:
+    return f"{PATH}/{quote(name, safe='')}"
+
+
+def declare(client: _client.Client, name: str, options: dict[str, Any], found: Any, owner: str | None) -> Any:
+    fields = {"Role": "role", "Stacks": "stacks", "Expires": "expires", "SSHKeys": "ssh_keys"}
+    body = {field: options[key] for field, key in fields.items()}
+    answer = client.change("POST", locate(name), body={**body, "Owner": owner} if owner else body)
+    states = {key["Fingerprint"]: key.get("State", "active") for key in found["Keys"]} if found else {}
+    # In check mode, the swarm has not resumed it, and would refuse the confirmation.
+    is_undecided = client.check_mode and owner and found and found["Suspended"]
+    for key in () if is_undecided else options["confirmed_keys"] or ():
+        if key not in states:
+            answer["Warnings"].append(f"identity {name} has no key {key}: delete it from confirmed_keys")
+        elif states[key] != "active":
+            answer["Changes"] += client.change("POST", f"{locate(name)}/confirm", body={"Key": key})[
+                "Changes"
+            ]
+    return answer
+
+
+def apply(client: _client.Client, name: str, options: Any, found: Any, owner: str | None) -> Any:
+    """``options``: None if the owner no longer lists the identity. ``found``: the stored one, or None."""
+    if options is None:
+        return client.change("POST", f"{locate(name)}/withdraw", body={"Owner": owner})
+    state = options["state"] or "present"
     if state == "present":
-        fields = {"Role": "role", "Stacks": "stacks", "Expires": "expires", "SSHKeys": "ssh_keys"}
-        return client.change("POST", path, body={field: options[key] for field, key in fields.items()})
+        return declare(client, name, options, found, owner)
     if found is None:
         return {"Changes": [], "Warnings": [f"there is no identity {name}"] if state == "revoked" else []}
     if state == "absent":
-        return client.change("DELETE", path)
+        return client.change("DELETE", locate(name))
     if client.check_mode:
         return {"Changes": [f"revoked key {key['Fingerprint']}" for key in found["Keys"]], "Warnings": []}
-    return client.call("POST", f"{path}/revoke", body={})
+    return client.call("POST", f"{locate(name)}/revoke", body={})
+
+
+def describe_unlisted(unlisted: list[Any], owner: str | None, level: int) -> list[str]:
+    """Return warnings about the unlisted identities that keep their access, except those of other owners."""
+    warnings = [
+        f"identity {one['Name']} keeps its access, because these owners still declare it: {', '.join(others)}"
+        for one in unlisted
+        if owner in one.get("Owners", ()) and (others := [other for other in one["Owners"] if other != owner])
+    ]
+    if names := [
+        one["Name"] for one in unlisted if not one.get("Suspended") and not (owner and one["Owners"])
+    ]:
+        cause = f", because a suspension needs feature level {OWNER_LEVEL}" if level < OWNER_LEVEL else ""
+        warnings.append(
+            f"these identities are not declared, and keep their access: {', '.join(names)}{cause}. "
+            "Declare them, with state absent to remove them"
+        )
+    return warnings
 
 
 def settle(module: AnsibleModule) -> dict[str, Any]:
     client, wanted = _client.Client.of(module), list_wanted(module.params)
     if any(not name for name in wanted):
         raise _client.ApiError("the name of an identity is empty")
-    wait_for_level(client)
+    if module.params["owner"] is not None:
+        _workload_record.check_owner(module.params["owner"])
+    level = wait_for_level(client)
+    owner = module.params["owner"] if level >= OWNER_LEVEL else None
     found = {one["Name"]: one for one in client.get(PATH)}
-    changes, errors = [], []
-    for name, options in wanted.items():
+    unlisted = [one for name, one in found.items() if name not in wanted]
+    withdrawn = [one["Name"] for one in unlisted if owner and owner in one["Owners"]]
+    shared = find_shared_keys(wanted)
+    changes = []
+    errors = [f"identity {name}: one of its SSH keys is also listed for {shared[name]}" for name in shared]
+    for name in (*(one for one in wanted if one not in shared), *withdrawn):
         try:
-            answer = apply(client, name, options, found.get(name))
+            answer = apply(client, name, wanted.get(name), found.get(name), owner)
         except _client.Unreachable:
             raise
         except _client.ApiError as error:  # a mistake in one entry must not delay another's revocation
@@ -157,12 +230,10 @@ def settle(module: AnsibleModule) -> dict[str, Any]:
             module.warn(warning)
     if errors:
         module.fail_json(msg=f"swarm_identity: {'; '.join(errors)}", changed=bool(changes), changes=changes)
-    if module.params["identities"] is not None and (others := sorted(found.keys() - wanted.keys())):
-        module.warn(
-            f"these identities are not declared, and keep their access: {', '.join(others)}. "
-            "Declare them, with state absent to remove them"
-        )
-    return {"changed": bool(changes), "changes": changes}
+    if module.params["identities"] is not None:
+        for warning in describe_unlisted(unlisted, owner, level):
+            module.warn(warning)
+    return {"changed": bool(changes), "changes": changes, "diff": {"prepared": "\n".join(changes)}}
 
 
 def main() -> None:
@@ -172,9 +243,10 @@ def main() -> None:
             **OPTIONS,
             "name": {"type": "str"},
             "identities": {"type": "dict"},
+            "owner": {"type": "str"},
         },
         required_one_of=[("name", "identities")],
-        mutually_exclusive=[("identities", option) for option in ("name", *OPTIONS)],
+        mutually_exclusive=[("owner", "name"), *(("identities", option) for option in ("name", *OPTIONS))],
         supports_check_mode=True,
     )
     _outcome.finish(module, "swarm_identity", lambda: settle(module))

@@ -87,6 +87,12 @@ not_started:
   returned: success
   type: list
   elements: str
+unconfirmed:
+  description: A sentence for each key of an identity that is refused until it is confirmed, with the command.
+  returned: success
+  type: list
+  elements: str
+  version_added: 0.13.0
 problems:
   description: A sentence for each reason why the site is not completely back.
   returned: success
@@ -174,6 +180,17 @@ def check_routes(client: Client, excluded: Json, deadline: float) -> list[Check]
     return checks
 
 
+def list_unconfirmed(client: Client) -> list[str]:
+    return [
+        f"The {'SSH key' if key['Type'] == 'ssh' else 'certificate'} that identity {one['Name']} got on "
+        f"{key['AddedAt'][:10]} is refused until you confirm it. If it is still trusted, run: "
+        f"swarmctl identity confirm {one['Name']} --key {key['Fingerprint']}"
+        for one in client.get("/swarm-agent/identities")
+        for key in one["Keys"]
+        if key.get("State") == "unconfirmed" and not one["Expired"]
+    ]
+
+
 def wait_for_nodes(client: Client, deadline: float) -> list[str]:
     """Return the problem if a node has neither reported nor been marked as down."""
     while True:
@@ -237,6 +254,7 @@ def report(module: AnsibleModule) -> Json:
             for kind, name, works, text in checks
             if text.startswith(NOT_STARTED)
         ],
+        "unconfirmed": list_unconfirmed(client),
         "problems": problems,
         "rehearsal": data["Rehearsal"],
     }

@@ -57,6 +57,11 @@ class Unread:
         options = variable_references.load_role_options("swarm_workloads")
         return bool(self.unreadable) or not self.settings.isdisjoint(options)
 
+    @property
+    def has_identities(self) -> bool:
+        options = ("swarm_identities", "swarm_workloads_owner")
+        return bool(self.unreadable) or not self.settings.isdisjoint(options)
+
 
 def format_advice() -> str:
     plugins = ",".join([*constants.VARIABLE_PLUGINS_ENABLED, playbook_variables.PLUGIN])

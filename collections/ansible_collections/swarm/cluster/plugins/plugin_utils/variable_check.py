@@ -71,6 +71,7 @@ class VariableCheck:
             "unused": unread.messages if may_create else [],
             "unread": sorted(unread.names) or (["an unreadable file"] if unread.has_any else []),
             "lacks_workloads": unread.has_workloads,
+            "lacks_identities": unread.has_identities,
             "keeping_hosts": self._list_undecided(hosts) if unread.has_any else [],
         }
 

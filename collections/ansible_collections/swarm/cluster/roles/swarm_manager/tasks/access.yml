@@ -10,6 +10,9 @@
   always:
     - name: Declare the identities
       swarm.cluster.swarm_identity:
-        identities: "{{ swarm_identities }}"
+        # Deleting the last entry leaves the variable without a value.
+        identities: "{{ {} if swarm_identities is none else swarm_identities }}"
+        # A run that lacks some of the user's variables may lack entries, or have the wrong owner.
+        owner: "{{ omit if cluster_variable_check.lacks_identities | default(false) else swarm_workloads_owner | default('inventory') }}"
       delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
       when: swarm_identities is defined

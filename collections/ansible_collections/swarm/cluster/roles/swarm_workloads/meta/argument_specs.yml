@@ -31,5 +31,5 @@ argument_specs:
         description: Remove the objects that the lists have made and no longer declare. If unset, they only cause a warning.
         type: bool
       swarm_workloads_owner:
-        description: Distinguishes repositories that declare workloads for the same swarm. If unset, C(inventory).
+        description: Distinguishes repositories that declare workloads or identities for the same swarm. If unset, C(inventory).
         type: str

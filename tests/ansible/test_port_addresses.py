@@ -33,6 +33,19 @@ def test_service_keeps_addresses_until_publish_changes(tmp_path, capsys):
     play(tmp_path, scenario)
 
 
+def test_private_port_opens_only_with_a_host_ip_for_all_addresses(tmp_path, capsys):
+    async def scenario(home):
+        modules = Modules(home, capsys)
+        run = functools.partial(modules.run, "swarm_service", image="a", **COMMON)
+        await run(publish=[PUBLIC | {"host_ip": "127.0.0.1"}])
+        assert "would become public" in (await run(publish=[PUBLIC]))["msg"]
+        assert (await run(publish=[PUBLIC | {"host_ip": "0.0.0.0"}]))["changed"]
+        home.backend.settle()
+        assert list_served(modules) == {"81/tcp": "0.0.0.0/0"}
+
+    play(tmp_path, scenario)
+
+
 @pytest.mark.parametrize(
     ("publish", "error"),
     [

@@ -3,11 +3,11 @@
 Ports are part of a revision, but their limits are labels, so a change can separate the two.
 
 1. A limit must belong to a port of the spec, and every node must be able to enforce it.
-2. A requested rollback keeps a port's own address if the port would be public otherwise. Every rollback
+2. A requested rollback keeps a port's address if the port would be public otherwise. Every rollback
    keeps the list of clients if the ports would have none.
 3. A rollback to a revision is refused if it adds a port whose limit is no longer known.
-4. ``docker stack deploy``, which drops addresses, cannot open the ports that swarmctl deployed.
-5. Any other update that opens a port gets a warning.
+4. An update gives a private port all addresses only if it states 0.0.0.0 or ::.
+5. An update that removes the list of clients gets a warning.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from swarm_agent.core.objects.labels.port_addresses import (
 )
 from swarm_agent.core.objects.ports import map_addresses
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.core.objects.spec.specs import ServiceSpec
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
@@ -130,13 +130,13 @@ def keep_private(restored: ServiceSpec, present: ServiceSpec) -> tuple[ServiceSp
             f"the rollback would open the ports of service {present.name} to every client, so the label "
             f"{ALLOW_LABEL} is kept. To open them, remove the label"
         )
-    own = _read_own(present)
-    kept = {port: own[port] for port in _list_opened(present, restored) if port in own}
-    if not kept:
+    if not (opened := _list_opened(present, restored)):
         return restored, warnings
+    addresses = map_addresses(present)
+    kept = {port: addresses[port] for port in opened}
     warning = (
         f"the rollback would make {_describe(list(kept))} of service {present.name} public, so its address "
-        f"is kept. To open the port, deploy it without an address, or change the label {LABEL}"
+        "is kept. To open the port, deploy it with the address 0.0.0.0"
     )
     return _with_own(restored, _read_own(restored) | kept), [*warnings, warning]
 
@@ -168,31 +168,29 @@ def fit_to_revision(service: Service, restored: ServiceSpec) -> ServiceSpec:
     return restored if kept == own else _with_own(restored, kept)
 
 
-def check_docker_deployment(view: View, before: ServiceSpec, spec: ServiceSpec) -> None:
-    stack = view.stacks.get(before.labels.get(STACK_LABEL, ""))
-    if stack is None or has_addresses(spec) or not (opened := _list_opened(before, spec)):
-        return
-    if any(one.name == spec.name and has_addresses(one) for one in stack.spec.services):
-        removals = " ".join(f"--label-rm {label}" for label in _LABELS if label in before.labels)
+def check_update(before: ServiceSpec, spec: ServiceSpec) -> None:
+    """Refuse to open a private port for which ``spec`` has no address.
+
+    Clients that replace all labels, and ``docker stack deploy``, drop an address unasked.
+    """
+    opened = _list_opened(before, spec)
+    stated = map_addresses(spec) if opened else {}
+    if omitted := [port for port in opened if not stated[port]]:
+        entry = format_table({omitted[0]: ["0.0.0.0"]})
         raise FailedPrecondition(
-            f"docker stack deploy drops the addresses of ports, so {_describe(opened)} would become public. "
-            "Use swarmctl stack deploy. To make it public on purpose, first run docker service update "
-            f"{removals} {spec.name}"
+            f"{_describe(omitted)} of service {spec.name} would become public, because this change omits "
+            "its address. State the address again, or 0.0.0.0 to open the port: in ports for swarmctl, as "
+            f"host_ip in Ansible, or for docker in the label {LABEL}, such as {entry}"
         )
 
 
 def list_warnings(before: ServiceSpec, spec: ServiceSpec) -> list[str]:
-    warnings = []
-    if opened := _list_opened(before, spec):
-        warnings.append(
-            f"this change opens {_describe(opened)} of service {spec.name} at all addresses of the hosts"
-        )
-    if _admits_everyone(before, spec):
-        warnings.append(
-            f"this change removes the label {ALLOW_LABEL}, which opens the ports of service {spec.name} "
-            "to every client"
-        )
-    return warnings
+    if not _admits_everyone(before, spec):
+        return []
+    return [
+        f"this change removes the label {ALLOW_LABEL}, which opens the ports of service {spec.name} "
+        "to every client"
+    ]
 
 
 def _admits_everyone(before: ServiceSpec, after: ServiceSpec) -> bool:
@@ -210,7 +208,12 @@ def _list_opened(before: ServiceSpec, after: ServiceSpec) -> list[PortSelector]:
     if not has_addresses(before):
         return []
     had = map_addresses(before)
-    return [port for port, subnets in map_addresses(after).items() if had.get(port) and not subnets]
+    public = (port for port, subnets in map_addresses(after).items() if not _is_private(subnets))
+    return [port for port in public if _is_private(had.get(port, ()))]
+
+
+def _is_private(subnets: tuple[str, ...]) -> bool:
+    return not all(subnet.endswith("/0") for subnet in subnets)
 
 
 def _read_own(spec: ServiceSpec) -> AddressTable:

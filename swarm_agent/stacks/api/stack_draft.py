@@ -560,6 +560,7 @@ class StackDraft:
             template = msgspec.structs.replace(spec.task_template, force_update=force)
             spec = keep_stored_spelling(msgspec.structs.replace(spec, task_template=template), there.spec)
             service_rows.acceptable(backend, view, spec, there.spec)
+            private_ports.check_update(there.spec, spec)
             service, revision = service_rows.updated(
                 backend, view, there, spec, auth, versions=versions, image_paths=paths
             )

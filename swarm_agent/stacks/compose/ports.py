@@ -9,11 +9,14 @@ from swarm_agent.core.objects.labels.port_addresses import (
     DEFAULT_LABEL,
     LABEL,
     PortSelector,
+    build_table,
     format_table,
+    parse_entries,
     parse_subnet,
 )
+from swarm_agent.core.objects.ports import map_addresses
 from swarm_agent.core.objects.spec.driver_options import BINDING_OPTION
-from swarm_agent.core.objects.spec.specs import PortConfig
+from swarm_agent.core.objects.spec.specs import PortConfig, ServiceSpec
 from swarm_agent.stacks.compose.fields import ComposeFields
 from swarm_agent.stacks.compose.names import DEFAULT_NETWORK, StackNames
 
@@ -27,7 +30,7 @@ class _Binding(NamedTuple):
 
 
 def read_ports(
-    given: ComposeFields, names: StackNames, own_labels: Mapping[str, str]
+    given: ComposeFields, names: StackNames, own_labels: Mapping[str, str], service: str
 ) -> tuple[tuple[PortConfig, ...], dict[str, str]]:
     """Return the ports, and labels that take precedence over the service's own."""
     default = _find_default_address(given, names)
@@ -37,7 +40,22 @@ def read_ports(
         groups.setdefault(PortSelector.of(binding.port), []).append(binding)
     ports = [port for selector, group in groups.items() for port in _merge(given, selector, group)]
     ports.sort(key=lambda p: (p.target_port or 0, p.published_port or 0, p.protocol, p.publish_mode))
-    return tuple(ports), _build_labels(groups, own_labels)
+    deployed = given.reading.sources.deployed.get(service)
+    return tuple(ports), _build_labels(groups, own_labels, _list_openable(deployed, own_labels))
+
+
+def _list_openable(deployed: ServiceSpec | None, own: Mapping[str, str]) -> set[PortSelector]:
+    """Return the ports for which a stated 0.0.0.0 goes into the label, because the leader needs it there.
+
+    Those are the ports that have an address now, and get none from the file's own labels.
+    """
+    if deployed is None or DEFAULT_LABEL in own:
+        return set()
+    try:
+        labelled = build_table(parse_entries(own[LABEL])) if LABEL in own else {}
+    except ValueError:  # validation reports it
+        return set()
+    return {port for port, subnets in map_addresses(deployed).items() if subnets and port not in labelled}
 
 
 def _find_default_address(given: ComposeFields, names: StackNames) -> str:
@@ -96,13 +114,17 @@ def _merge(given: ComposeFields, selector: PortSelector, group: list[_Binding]) 
     return [group[0].port]
 
 
-def _build_labels(groups: Mapping[PortSelector, list[_Binding]], own: Mapping[str, str]) -> dict[str, str]:
+def _build_labels(
+    groups: Mapping[PortSelector, list[_Binding]], own: Mapping[str, str], openable: set[PortSelector]
+) -> dict[str, str]:
     subnets = {selector: {one.subnet for one in group} for selector, group in groups.items()}
     private = {selector: found - {""} for selector, found in subnets.items() if found - _WILDCARDS}
-    if not private:
+    opened = {port: _WILDCARDS - {""} for port in openable - private.keys() if any(subnets.get(port, ()))}
+    if not private and not opened:
         return {}
     # If all ports have the same IPv4 addresses, the label that every feature level knows is enough.
     shared, *others = {", ".join(sorted(one.address for one in group)) for group in groups.values()}
-    if not others and ":" not in shared and LABEL not in own and own.get(DEFAULT_LABEL, shared) == shared:
+    is_uniform = not others and not opened and ":" not in shared
+    if is_uniform and LABEL not in own and own.get(DEFAULT_LABEL, shared) == shared:
         return {DEFAULT_LABEL: shared}
-    return {LABEL: ", ".join(filter(None, (format_table(private), own.get(LABEL))))}
+    return {LABEL: ", ".join(filter(None, (format_table(private | opened), own.get(LABEL))))}

@@ -68,7 +68,7 @@ def service(
     )
     note_devices(given)
     own_labels = deploy.labels("labels") or {}
-    ports, address_labels = read_ports(given, names, own_labels)
+    ports, address_labels = read_ports(given, names, own_labels, names.scoped(name))
     labels = {
         **_tracks(given, names, own_labels),
         **_depends_on(given, names),

@@ -139,7 +139,7 @@ def plan_undo(view: View, stack: Stack) -> StackRestoration:
             )
             continue
         wanted[name] = state
-        if good is not None and state is not None and name in present:
+        if state is not None and name in present:
             spec, kept = private_ports.keep_private(state.spec, present[name].spec)
             wanted[name] = replace(state, spec=spec)
             warnings += kept

@@ -73,11 +73,10 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     is_deployment = (
         STACK_LABEL in spec.labels and spec.task_template.networks != command.spec.task_template.networks
     )
-    if is_deployment:
-        private_ports.check_docker_deployment(backend.store, service.spec, spec)
 
     def change(now: Service) -> list[Put | Delete]:
         resolved(backend.store, spec)  # a network may have been removed meanwhile
+        private_ports.check_update(now.spec, spec)
         view, replaced = _remove_replaced(backend.store, command.replaces)
         changed, revision = updated(
             backend, view, now, spec, command.registry_auth
@@ -148,8 +147,7 @@ async def roll_back(backend: Leader, command: RollBackService) -> Response:
         before = previous_of(backend.store, now)
         if now.previous_spec is None or before is None:
             raise FailedPrecondition(f"service {now.id} does not have a previous spec")
-        spec, kept = private_ports.keep_private(now.previous_spec, now.spec)
-        notices[:] = kept + private_ports.list_warnings(now.spec, spec)
+        spec, notices[:] = private_ports.keep_private(now.previous_spec, now.spec)
         return back_to(backend, backend.store, now, spec, before, "manually requested rollback")
 
     usage = backend.controllers.usage

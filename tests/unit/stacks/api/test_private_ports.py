@@ -133,6 +133,64 @@ def test_older_node_prevents_the_deployment(shop, older):
 
 
 @pytest.mark.parametrize("scope", ["stack", "service"])
+def test_address_that_all_ports_share_survives_a_rollback(shop, scope):
+    async def story(s):
+        await deploy(s, "'82:80'")
+        await deploy(s, "'127.0.0.1:82:80'")
+        assert LABEL not in get_service(s).spec.labels
+        if scope == "stack":
+            await s.ctl("rollback", "shop", "-d")
+        else:
+            await update(s.home, "shop_web", await get_spec(s), "&rollback=previous")
+        assert LABEL in get_service(s).spec.labels
+        assert list_served(s) == {"82/tcp": LOCAL}
+
+    shop(story)
+
+
+@pytest.mark.parametrize("private", [MIXED, "'127.0.0.1:82:80'"])
+def test_file_opens_a_private_port_only_by_stating_all_addresses(shop, private):
+    async def story(s):
+        await deploy(s, private)
+        assert "82/tcp of service shop_web would become public" in await refuse(s, build_file("'82:80'"))
+        assert list_served(s)["82/tcp"] == LOCAL
+        await deploy(s, "'0.0.0.0:82:80'")
+        opened = get_service(s).spec
+        assert list_served(s) == {"82/tcp": "0.0.0.0/0 ::/0"}
+        await deploy(s, "'0.0.0.0:82:80'")
+        assert get_service(s).spec == opened
+        await deploy(s, "'82:80'")
+        assert list_served(s) == {"82/tcp": ""}
+
+    shop(story)
+
+
+@pytest.mark.parametrize("label", [f"{DEFAULT_LABEL}: 127.0.0.1", f"{LABEL}: '127.0.0.1:82'"])
+def test_label_in_the_file_still_limits_a_port_at_all_addresses(shop, label):
+    async def story(s):
+        for image in "ab":
+            await deploy(s, "'0.0.0.0:82:80'", more=f"deploy: {{labels: {{{label}}}}}", image=image)
+            assert list_served(s) == {"82/tcp": LOCAL}
+
+    shop(story)
+
+
+def test_client_that_replaces_the_labels_does_not_open_a_private_port(shop):
+    async def story(s):
+        await deploy(s, MIXED)
+        spec = await get_spec(s)
+        del spec["Labels"][LABEL]
+        assert "such as 0.0.0.0:82/tcp" in str(await update(s.home, "shop_web", spec))
+        assert list_served(s) == SERVED
+        spec["Labels"][LABEL] = "0.0.0.0:82/tcp"
+        await update(s.home, "shop_web", spec)
+        assert list_served(s) == {"81/tcp": "", "82/tcp": "0.0.0.0/0"}
+        assert (await get_spec(s))["Labels"] == spec["Labels"]
+
+    shop(story)
+
+
+@pytest.mark.parametrize("scope", ["stack", "service"])
 def test_corrected_port_keeps_its_tasks_and_survives_a_rollback(shop, scope):
     async def story(s):
         await deploy(s, PUBLIC)  # what earlier releases stored for MIXED
@@ -145,8 +203,6 @@ def test_corrected_port_keeps_its_tasks_and_survives_a_rollback(shop, scope):
             output = str(await update(s.home, "shop_web", await get_spec(s), "&rollback=previous"))
         assert "would make port 82/tcp of service" in output
         assert list_served(s) == SERVED
-        assert "opens port 82/tcp" in await deploy(s, PUBLIC)
-        assert list_served(s) == {"81/tcp": "", "82/tcp": ""}
 
     shop(story)
 
@@ -197,7 +253,9 @@ def test_docker_commands_do_not_open_a_private_port(shop):
         assert "change the label together" in str(await update(s.home, "shop_web", moved))
         del redeployed["Labels"][LABEL]
         redeployed["TaskTemplate"]["Networks"][0]["Target"] = "shop_default"
-        assert "82/tcp would become public" in str(await update(s.home, "shop_web", redeployed))
+        assert "82/tcp of service shop_web would become public" in str(
+            await update(s.home, "shop_web", redeployed)
+        )
         added["EndpointSpec"]["Ports"].append({"TargetPort": 80, "PublishedPort": 83})
         await update(s.home, "shop_web", added)
         s.home.backend.settle()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import ipaddress
+import os
 import re
 import select
 import socket
@@ -15,12 +16,14 @@ from http import HTTPStatus
 from typing import Any, TypeVar
 
 from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.connection_owner import can_find_owners, find_owner
 from swarm_agent.cli.tasks import CHUNK, disconnect, find_tasks, open_stream
 from swarm_agent.cli.terminal import print_warning
 from swarm_agent.core.objects.causes.codes import Cause
 
 MAX_TRIED = 3  # tasks for one connection; a host that has failed counts as ready for some seconds
 _RESET = struct.pack("ii", 1, 0)  # SO_LINGER: closing then sends a reset
+_LOCALHOST = ipaddress.IPv4Address("127.0.0.1")
 _T = TypeVar("_T")
 
 
@@ -36,9 +39,13 @@ def forward_ports(path: str, arguments: argparse.Namespace) -> None:
     """Forward connections until interrupted. A failed connection is reported, and ends nothing else."""
     _check(path, arguments.service, arguments.ports[0][1])
     with contextlib.ExitStack() as stack:
-        ports = {stack.enter_context(_listen(arguments.address, own)): to for own, to in arguments.ports}
-        if not arguments.address.is_loopback:
+        host = arguments.address or _LOCALHOST
+        ports = {stack.enter_context(_listen(host, own)): to for own, to in arguments.ports}
+        checks_users = arguments.address is None and can_find_owners()
+        if not host.is_loopback:
             print_warning(f"everyone who reaches this machine can connect to {arguments.service}")
+        elif arguments.address is None and not checks_users:
+            print_warning(f"every user of this machine can connect to {arguments.service}")
         for listener, port in ports.items():
             address = _format_address(*listener.getsockname()[:2])
             print(f"forwarding {address} to port {port} of {arguments.service}", flush=True)
@@ -47,8 +54,22 @@ def forward_ports(path: str, arguments: argparse.Namespace) -> None:
         while True:
             for listener in select.select(list(ports), [], [])[0]:
                 with contextlib.suppress(BlockingIOError, ConnectionError):  # the client has left already
-                    work = (path, arguments.service, ports[listener], listener.accept()[0], ended)
-                    threading.Thread(target=serve_connection, args=work, daemon=True).start()
+                    local = listener.accept()[0]
+                    if not checks_users or admit_own_user(local):
+                        work = (path, arguments.service, ports[listener], local, ended)
+                        threading.Thread(target=serve_connection, args=work, daemon=True).start()
+
+
+def admit_own_user(local: socket.socket) -> bool:
+    """Reset a connection unless it is this user's or root's. Servers often trust a local client."""
+    owner = find_owner(local)
+    if owner in (0, os.geteuid()):
+        return True
+    who = "an unknown user" if owner is None else f"user {owner}"
+    print_warning(f"refused a connection of {who}. To admit all users, pass --address {_LOCALHOST}")
+    with local, contextlib.suppress(OSError):
+        local.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+    return False
 
 
 def _check(path: str, service: str, port: int) -> None:
@@ -154,7 +175,6 @@ def register(commands: Any) -> None:
     command.add_argument(
         "--address",
         type=ipaddress.ip_address,
-        default="127.0.0.1",
         metavar="IP",
-        help="the address to listen on (default %(default)s)",
+        help="listen on this address, for all users (default: 127.0.0.1, on Linux only for you and root)",
     )

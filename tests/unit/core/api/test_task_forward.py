@@ -3,13 +3,14 @@
 import argparse
 import asyncio
 import contextlib
+import os
 import socket
 import threading
 
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.cli import port_forward
+from swarm_agent.cli import connection_owner, port_forward
 from swarm_agent.core.agent.tasks.task_ports import choose_addresses
 from swarm_agent.core.api.native import task_forward
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket
@@ -160,6 +161,52 @@ def test_older_manager_is_named(tmp_path, monkeypatch, capsys):
 
     play(tmp_path, story)
     assert "this manager cannot forward ports: upgrade" in capsys.readouterr().err
+
+
+def test_owner_of_a_connection_is_known_until_it_closes():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client = socket.create_connection(listener.getsockname())
+        with client, listener.accept()[0] as local:
+            client.shutdown(socket.SHUT_WR)
+            assert connection_owner.find_owner(local) == os.geteuid()
+            client.close()
+            assert connection_owner.find_owner(local) is None
+
+
+@pytest.mark.parametrize(
+    ("owner", "options", "is_served"),
+    [
+        (os.geteuid(), [], True),
+        (0, [], True),
+        (54321, [], False),
+        (None, [], False),
+        (54321, ["--address", "127.0.0.1"], True),
+    ],
+)
+def test_other_users_need_a_stated_address(monkeypatch, capsys, owner, options, is_served):
+    clients = []
+
+    def connect_once(listeners, *_):
+        if clients:
+            raise InterruptedError("enough")
+        clients.append(socket.create_connection(listeners[0].getsockname(), 30))
+        return listeners, [], []
+
+    def greet(_path, _service, _port, local, _ended):
+        with local:
+            local.sendall(b"hello")
+
+    monkeypatch.setattr(port_forward, "_check", lambda *_: None)
+    monkeypatch.setattr(port_forward, "find_owner", lambda _: owner)
+    monkeypatch.setattr(port_forward, "serve_connection", greet)
+    monkeypatch.setattr(port_forward, "select", argparse.Namespace(select=connect_once))
+    parser = argparse.ArgumentParser()
+    port_forward.register(parser.add_subparsers())
+    with pytest.raises(InterruptedError):
+        port_forward.forward_ports("", parser.parse_args(["port-forward", "db", ":5432", *options]))
+    with clients[0] as client, contextlib.nullcontext() if is_served else pytest.raises(ConnectionResetError):
+        assert client.recv(5) == b"hello"
+    assert ("refused a connection" in capsys.readouterr().err) != is_served
 
 
 @pytest.mark.parametrize(("text", "ports"), [("80", (80, 80)), ("8080:80", (8080, 80)), (":80", (0, 80))])

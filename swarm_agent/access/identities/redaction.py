@@ -1,7 +1,7 @@
 """Hides from viewers what may be secret in their own stacks. Pure.
 
-That is environment values, commands, driver options, and the output that errors quote. Hidden values become
-``HIDDEN``, so that a viewer can tell that they are set.
+That is environment values, commands, driver options, credentials in labels, and the output that errors quote.
+Hidden values become ``HIDDEN``, so that a viewer can tell that they are set.
 """
 
 from __future__ import annotations
@@ -13,13 +13,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from swarm_agent.core.objects.findings import Finding
-from swarm_agent.core.objects.labels.options import SECRET_LABELS
 from swarm_agent.core.objects.ports import hide_holders
-from swarm_agent.core.objects.spec.hidden_values import hide_label
+from swarm_agent.core.objects.spec.hidden_values import hide_labels
 from swarm_agent.core.objects.spec.specs import (
     ContainerSpec,
     DriverSpec,
-    Labels,
     Mount,
     NetworkAttachmentConfig,
     SecretSpec,
@@ -65,7 +63,7 @@ def _hide_in_update(status: UpdateStatus) -> UpdateStatus:
 def hide_in_spec(spec: ServiceSpec) -> ServiceSpec:
     return replace(
         spec,
-        labels=_hide_in_labels(spec.labels),
+        labels=hide_labels(spec.labels),
         task_template=_hide_in_template(spec.task_template),
         networks=_hide_in_networks(spec.networks),
     )
@@ -80,7 +78,7 @@ def hide_in_task(task: Task) -> Task:
     status = replace(
         task.status, err=hide_in_text(task.status.err), message=hide_in_text(task.status.message)
     )
-    return replace(task, status=status, service_labels=_hide_in_labels(task.service_labels))
+    return replace(task, status=status, service_labels=hide_labels(task.service_labels))
 
 
 def hide_port_holders(task: Task) -> Task:
@@ -182,6 +180,7 @@ def _hide_in_container(container: ContainerSpec) -> ContainerSpec:
         command=container.command and (HIDDEN,),
         args=container.args and (HIDDEN,),
         env=container.env and tuple(map(_hide_variable, container.env)),
+        labels=container.labels and hide_labels(container.labels),
         healthcheck=check,
         mounts=container.mounts and tuple(map(_hide_in_mount, container.mounts)),
     )
@@ -210,9 +209,3 @@ def _hide_in_driver(driver: DriverSpec | None, keep: str = "") -> DriverSpec | N
     if driver is None or not driver.options:
         return driver
     return replace(driver, options={k: v if k == keep else HIDDEN for k, v in driver.options.items()})
-
-
-def _hide_in_labels(labels: Labels) -> Labels:
-    if SECRET_LABELS.isdisjoint(labels):
-        return labels
-    return {key: hide_label(key, value) if key in SECRET_LABELS else value for key, value in labels.items()}

@@ -12,8 +12,9 @@ import pytest
 from swarm_agent.access.api.route_classes import is_allowed
 from swarm_agent.authorization.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.core.api.routing import RouteClass, Where, route
-from swarm_agent.core.objects.spec.specs import ContainerSpec, TaskTemplate
+from swarm_agent.core.objects.spec.specs import STACK_LABEL, ContainerSpec, TaskTemplate
 from swarm_agent.core.objects.stored.identity_records import Identity
+from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.wiring.api import ROUTES
 from tests.unit.access.identity_bed import (
     ADMIN,
@@ -26,7 +27,7 @@ from tests.unit.access.identity_bed import (
     encode,
     plant_markers,
 )
-from tests.unit.core.api.backend_double import NODE_ID, play
+from tests.unit.core.api.backend_double import NODE_ID, play, replace
 
 CLASSES = {(one.method, one.path): one.access for one in (*ROUTES, *RESTRICTED_ROUTES)}
 ALL_ROUTES = sorted(CLASSES)
@@ -217,5 +218,34 @@ def test_own_stack_is_readable(tmp_path):
         assert "shop_web" in (await clients.call("viewer", "GET", "/events?since=1&until=1700000001"))[1]
         assert len(await clients.get("auditor", "/services")) == 2
         assert (await clients.call("viewer", "GET", f"/services/{FOREIGN}_web"))[0] == 404
+
+    play(tmp_path, story)
+
+
+def test_viewer_sees_no_credentials_in_labels(tmp_path):
+    users, plain = "traefik.http.middlewares.staff.basicauth.users", {"tier": "front"}
+    given = {users: f"ann:{HIDDEN}", "source": f"https://ci:{HIDDEN}@example.com/shop"} | plain
+    shown = {users: "***", "source": "https://***@example.com/shop"} | plain
+
+    async def story(home):
+        await plant_markers(home, tmp_path)
+        clients, store = Clients(home.backend), home.backend.store
+        policy = store.tables[StackPolicy].get("shop")
+        home.backend.put(replace(policy, spec=replace(policy.spec, labels={"*": "*"})))
+        spec = {
+            "Name": "shop_more",
+            "Labels": given | {STACK_LABEL: "shop"},
+            "TaskTemplate": {
+                "ContainerSpec": {"Image": "shop/web:1", "Labels": given},
+                "Networks": [{"Target": "shop_net"}],
+            },
+        }
+        assert (await home.ask("POST", "/services/create", spec))[0] == 201
+        home.backend.settle()
+        for name, expected in (("viewer", shown), ("deployer", given)):
+            found = (await clients.get(name, "/services/shop_more"))["Spec"]
+            assert found["Labels"].items() >= expected.items()
+            assert found["TaskTemplate"]["ContainerSpec"]["Labels"] == expected
+        assert HIDDEN not in (await clients.call("viewer", "GET", "/tasks"))[1]
 
     play(tmp_path, story)

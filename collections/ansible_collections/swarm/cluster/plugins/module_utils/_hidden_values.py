@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 HIDDEN = "***"
@@ -74,9 +74,14 @@ def hide_fields(fields: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
     return hidden
 
 
-def hide_label(name: str, value: str) -> str:
-    """Return what replaces the value of one of ``SECRET_LABELS``. It is still valid for that label."""
-    return _hide_label(name, value, value, HIDDEN)
+def hide_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return a copy of an object's labels. Ours stay valid, so only ``SECRET_LABELS`` change among them."""
+    return {
+        name: value
+        if name.startswith("swarm-agent") and name not in SECRET_LABELS
+        else _hide(f"Labels.{name}", value, value, HIDDEN)
+        for name, value in labels.items()
+    }
 
 
 def is_environment(path: str) -> bool:

@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.access.identities import redaction
-from swarm_agent.access.policy.references import find_uploading_stack
+from swarm_agent.access.policy.references import find_uploading_stack, list_certificates
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.labels.http_routes import list_claims
 from swarm_agent.core.objects.labels.options import ENCRYPTED, RECOMMENDED_DEFAULTS
@@ -159,7 +159,7 @@ def _select_referenced(store: Store, scope: ReadScope, revisions: list[Revision]
     policies = [row.spec for row in store.tables[StackPolicy].all() if scope.covers(row.id)]
     listed: dict[type[Any], set[str]] = {
         Network: {name for policy in policies for name in policy.networks},
-        Secret: {name for policy in policies for name in policy.secrets},
+        Secret: {name for policy in policies for name in (*policy.secrets, *list_certificates(policy))},
         Config: {name for policy in policies for name in policy.configs},
     }
     for kind, names in listed.items():

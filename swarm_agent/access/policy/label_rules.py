@@ -57,10 +57,13 @@ def explain_unlistable(key: str, value: str) -> str:
         return "is not valid: only the end of a key can be *"
     if key == SOCKET_LABEL and value != "discovery":
         return "can only be discovery, because the other sockets give root access"
-    if key.startswith(_OURS) and not any(_matches(key, label) for label in _LISTABLE):
+    if key == http_routes.CERTIFICATE_LABEL:
         return (
-            f"cannot be listed in a policy. The {_OURS} labels that can be listed are {', '.join(_LISTABLE)}"
+            "" if value.startswith("secret:") and ANY not in value else "must name one secret, as secret:NAME"
         )
+    if key.startswith(_OURS) and not any(_matches(key, label) for label in _LISTABLE):
+        listable = ", ".join((*_LISTABLE, http_routes.CERTIFICATE_LABEL))
+        return f"cannot be listed in a policy. The {_OURS} labels that can be listed are {listable}"
     return ""
 
 
@@ -115,7 +118,10 @@ def _apply_rule(scope: Scope, label: ServiceLabel, value: str, labels: Mapping[s
         case LabelRule.SECRET:
             source, _, name = value.partition(":")
             secret = _resolve(scope, scope.view.secrets, name) if source == "secret" else None
-            if secret is not None and not references.is_usable(scope, secret, scope.allowed.secrets):
+            listed = list(scope.allowed.secrets)
+            if label.field == "http.certificate":
+                listed += references.list_certificates(scope.allowed)
+            if secret is not None and not references.is_usable(scope, secret, listed):
                 yield f"secret {name} neither belongs to the stack nor is in the policy's secrets"
         case _:
             assert_never(label.rule)

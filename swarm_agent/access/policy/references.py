@@ -7,8 +7,10 @@ from collections.abc import Iterable, Iterator
 
 from swarm_agent.access.policy.walk import Scope
 from swarm_agent.core.objects.images import UPLOAD_DOMAIN, parse_image
+from swarm_agent.core.objects.labels.http_routes import CERTIFICATE_LABEL
 from swarm_agent.core.objects.registries import repository, scopes
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
+from swarm_agent.core.objects.stored.policy_records import PolicySpec
 from swarm_agent.core.objects.stored.records import Config, Network, Secret
 
 # Engines look such a name up among the ids of their images.
@@ -17,6 +19,12 @@ _LIKE_AN_ID = re.compile(r"sha256|[0-9a-f]+")
 
 def is_usable(scope: Scope, row: Network | Secret | Config, listed: Iterable[str]) -> bool:
     return (row.spec.labels or {}).get(STACK_LABEL) == scope.stack or (row.spec.name or "") in listed
+
+
+def list_certificates(policy: PolicySpec) -> list[str]:
+    """Return the shared secrets that routes may use as certificates, although tasks cannot read them."""
+    source, _, name = policy.labels.get(CERTIFICATE_LABEL, "").partition(":")
+    return [name] if source == "secret" else []
 
 
 def check_image(scope: Scope, image: str) -> Iterator[str]:

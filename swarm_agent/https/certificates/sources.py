@@ -82,7 +82,7 @@ def _read_label(store: Store, service: Service, label: str) -> CertificateSource
         return _select_directory(store)
     if kind == PRIVATE:
         return CertificateSource(PRIVATE)
-    if secret := find_secret(store, service, name):
+    if secret := find_secret(store, service, name, is_certificate=True):
         return CertificateSource(SECRET, f"{secret.id}.{secret.number}", secret.spec.name or name)
     return CertificateSource(SECRET, name=name, error=f"there is no secret {name}")
 

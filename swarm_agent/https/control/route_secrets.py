@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarm_agent.access.policy.references import is_usable
+from swarm_agent.access.policy.references import is_usable, list_certificates
 from swarm_agent.access.policy.walk import Scope
 from swarm_agent.core.control.names import meant
 from swarm_agent.core.objects.errors import InvalidSpec
@@ -15,11 +15,14 @@ from swarm_agent.core.store import View
 from swarm_agent.core.store.policies import find_policy
 
 
-def find_secret(view: View, service: Service, name: str) -> Secret | None:
+def find_secret(view: View, service: Service, name: str, *, is_certificate: bool = False) -> Secret | None:
     policy = find_policy(view, service.spec.labels)  # the name may have meant another secret at admission
     for full_name in meant(service, name):
         for secret in view.secrets.by("name", full_name.lower()):
-            if policy is None or is_usable(Scope(view, policy.id, policy.spec), secret, policy.spec.secrets):
+            if policy is None:
+                return secret
+            listed = (*policy.spec.secrets, *(list_certificates(policy.spec) if is_certificate else ()))
+            if is_usable(Scope(view, policy.id, policy.spec), secret, listed):
                 return secret
     return None
 

@@ -5,11 +5,12 @@ import pytest
 from swarm_agent.core.control.names import named_service
 from swarm_agent.core.control.orchestrator.drain import move
 from swarm_agent.core.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.data.operations.controllers import _move_slot
 from swarm_agent.data.operations.ownership import _replace_tasks
 from swarm_agent.https.certificates.sources import select_source
-from tests.unit.access.policy.swarm import build_service, build_store, put
+from tests.unit.access.policy.swarm import build_service, build_store, check, put
 from tests.unit.access.policy.test_writes import POLICIES, ROOT, run
 from tests.unit.access.policy.test_writes import build_service as build_web
 
@@ -23,6 +24,27 @@ def test_certificate_never_comes_from_a_foreign_secret(name, content):
     put(store, build_service(labels={f"swarm-agent.http.{key}": value for key, value in labels.items()}))
     source = select_source(store, "shop.example.com", 0)
     assert (source.detail, bool(source.error)) == (content, not content)
+
+
+def test_listed_certificate_serves_routes_but_no_task_or_password_check():
+    http = "swarm-agent.http"
+    store = build_store(secrets=(), labels={f"{http}.certificate": "secret:wildcard"})
+    route = {f"{http}.hosts": "shop.example.com", f"{http}.port": "80"}
+    labels = route | {f"{http}.certificate": "secret:wildcard"}
+    assert check(store, labels=labels) == []
+    assert check(store, labels=route | {f"{http}.certificate": "secret:blog_key"})
+    assert check(store, labels=route | {f"{http}.auth": "secret:wildcard"})
+    mounted = {"SecretID": "wildcard-secret", "SecretName": "wildcard", "File": {"Name": "key"}}
+    assert check(store, labels=labels, container={"Secrets": [mounted]})
+    assert check(container={"Secrets": [mounted]}) == []  # with the policy's secrets
+    put(store, build_service(labels=labels))
+    assert select_source(store, "shop.example.com", 0).detail == "wildcard-secret.1"
+
+
+@pytest.mark.parametrize("value", ["*", "secret:*", "acme"])
+def test_listed_certificate_must_be_one_secret(value):
+    with pytest.raises(InvalidSpec, match="must name one secret"):
+        build_store(labels={"swarm-agent.http.certificate": value})
 
 
 def test_label_never_names_a_foreign_service():

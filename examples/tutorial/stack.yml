@@ -60,7 +60,9 @@ services:
     ports: ["9090:9090"]
     networks: [web]
     deploy:
-      labels: [swarm-agent-socket=discovery]
+      labels:
+        - swarm-agent-socket=discovery
+        - swarm-agent.publish.addresses=127.0.0.1 # Prometheus has no login
 
 networks:
   web: {driver: overlay, attachable: true}

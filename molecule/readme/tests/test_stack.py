@@ -63,8 +63,8 @@ def test_prometheus_discovers_tasks_nodes_and_services(hosts, swarm):
     assert len(tasks) == 3
 
     def discover(state, job, label):
-        status, body = fetch(hosts.address(1), 9090, "/api/v1/targets")
-        targets = json.loads(body)["data"][f"{state}Targets"] if status == 200 else []
+        body = hosts.ssh(1, "curl --silent --fail http://127.0.0.1:9090/api/v1/targets", check=False)
+        targets = json.loads(body)["data"][f"{state}Targets"] if body else []
         found = (target["discoveredLabels"] for target in targets)
         return {labels[label] for labels in found if labels["job"] == job and label in labels}
 
@@ -77,6 +77,7 @@ def test_prometheus_discovers_tasks_nodes_and_services(hosts, swarm):
         )
 
     expect("active", "tasks", "__meta_dockerswarm_task_id", tasks)
+    assert fetch(hosts.address(1), 9090)[0] is None
     expect("active", "dns", "__address__", discover("active", "tasks", "__address__"))
     expect("dropped", "discovered-only", "__meta_dockerswarm_node_hostname", {hosts.name(n) for n in HOSTS})
     services = {"shop_traefik", "shop_app", "shop_db", "shop_prometheus"}

@@ -187,10 +187,11 @@ def check_update(before: ServiceSpec, spec: ServiceSpec) -> None:
 def list_warnings(before: ServiceSpec, spec: ServiceSpec) -> list[str]:
     if not _admits_everyone(before, spec):
         return []
-    return [
+    warning = (
         f"this change removes the label {ALLOW_LABEL}, which opens the ports of service {spec.name} "
         "to every client"
-    ]
+    )
+    return [warning]
 
 
 def _admits_everyone(before: ServiceSpec, after: ServiceSpec) -> bool:

@@ -153,7 +153,8 @@ class Acceptance:
             raise Failure(f"the second run of site.yml replaced the containers {before} by {after}")
 
     def reset(self) -> None:
-        self.play("playbooks/reset.yml", cluster_assume_yes=True, cluster_backup_dir=str(self.logs))
+        backup = {"cluster_backup_dir": str(self.logs), "cluster_backup_key": str(self.logs / "swarm.key")}
+        self.play("playbooks/reset.yml", cluster_assume_yes=True, **backup)
         leftovers = (
             f"ls -d {_OUR_FILES} 2>/dev/null; {_ENGINE} ps --all --quiet --filter name={SERVICE};"
             " ip netns; nft list tables | grep swarm; true"

@@ -242,6 +242,7 @@ class HostSet:
             ),
             "swarm_engine_registries": registries,
             "cluster_backup_dir": str(self.directory / "backups"),
+            "cluster_backup_key": str(self.directory / "backups/swarm.key"),
         }
         if not self.isolated:  # the others reach no index, and may run a release that refuses this variable
             variables["swarm_agent_index"] = "none"

@@ -51,7 +51,7 @@ def reset_on_terminal(inventory, directory, answer):
         "-i",
         inventory,
         "-e",
-        f"cluster_backup_dir={directory}",
+        f"cluster_backup_dir={directory} cluster_backup_key={directory}/swarm.key",
     ]
     env = {key: value for key, value in os.environ.items() if key != "CI" and not key.startswith("ANSIBLE_")}
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), secondary)

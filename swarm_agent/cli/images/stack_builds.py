@@ -15,6 +15,7 @@ from typing import IO, Any
 
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.images.transport import TerminalProgress, find_engine, open_store
+from swarm_agent.cli.projects.project_file import find_own_files
 from swarm_agent.cli.terminal import draw, escape_controls, plain
 from swarm_agent.images.builds.errors import BuildFailed, ImageRequestFailed
 from swarm_agent.images.builds.project import ProjectBuilder, check_deployable
@@ -62,7 +63,9 @@ def build_images(
             is_folded = progress.redraws and not arguments.verbose
             with fold_builds() if is_folded else contextlib.nullcontext() as display:
                 output = display.log if display else _STDERR
-                builder = ProjectBuilder(store, engine, display or progress, variables, output)
+                builder = ProjectBuilder(
+                    store, engine, display or progress, variables, output, own=find_own_files()
+                )
                 compares_inputs = arguments.resolve_image != "always"
                 builder.run(project, dry_run=arguments.verb != "deploy", compares_inputs=compares_inputs)
 

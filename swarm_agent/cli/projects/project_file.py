@@ -5,13 +5,17 @@ It may come from a cloned repository, so it holds only names and addresses, whic
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from swarm_agent.cli.client import SSH, Failed
+
+if TYPE_CHECKING:
+    from swarm_agent.core.system.own_files import OwnFiles
 
 FILE = "swarmctl.toml"
 VARIABLE = "COMPOSE_PROJECT_NAME"
@@ -68,6 +72,16 @@ def read_small_file(name: str, errors: str = "strict") -> str:
 def read_project() -> ProjectFile:
     """Return the current directory's settings, which are empty without a file. Raises Failed."""
     return parse_project(read_small_file(FILE)) if has_project() else ProjectFile()
+
+
+def find_own_files() -> OwnFiles:
+    """Return the recognizer of the swarm's files, with the inventories that this directory names."""
+    from swarm_agent.core.system.own_files import OwnFiles  # noqa: PLC0415 - most commands send no files
+
+    named = os.environ.get("ANSIBLE_INVENTORY", "").split(",")
+    with contextlib.suppress(Failed):  # it is reported where it selects the swarm
+        named.append(read_project().inventory)
+    return OwnFiles(filter(None, named))
 
 
 def parse_project(text: str) -> ProjectFile:

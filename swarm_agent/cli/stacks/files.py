@@ -16,6 +16,7 @@ from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import build_images
 from swarm_agent.cli.input_files import read_standard_input
 from swarm_agent.cli.projects import project_file
+from swarm_agent.cli.projects.project_file import find_own_files
 from swarm_agent.cli.projects.short_names import find_stack, may_set_variable
 from swarm_agent.cli.projects.stack_name import find_declared_name, find_project_name
 from swarm_agent.cli.stacks import file_choice, older_agents
@@ -131,7 +132,7 @@ def _read_files(path: str, target: str, body: Json) -> Json:
         if answer.get("Needed"):
             body["Contents"].update({name: _content(Path(name)) for name in answer["Needed"]})
         elif answer.get("NeededMounts"):
-            body["Mounts"] = read_mounts(answer["NeededMounts"])
+            body["Mounts"] = read_mounts(answer["NeededMounts"], find_own_files().classify)
         else:
             return answer
 

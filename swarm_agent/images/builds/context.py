@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import math
 import os
 import posixpath
 import re
@@ -38,11 +39,8 @@ class _Rule(NamedTuple):
 
 
 def compute_context_digest(context: Path, dockerfile: Path | None) -> str:
-    """Return "" if the context is too large. Raises OSError and UnicodeError."""
-    found = dict(_walk(context, _read_rules(context / ".dockerignore")))
-    own = dockerfile and dockerfile.with_name(f"{dockerfile.name}.dockerignore")
-    if own and own.exists():  # only BuildKit prefers it
-        found |= _walk(context, _read_rules(own))
+    """Return "" if the context is too large. Raises OSError."""
+    found = _list_entries(context, dockerfile, MAX_ENTRIES)
     size = sum(one.st_size for one in found.values() if stat.S_ISREG(one.st_mode))
     if len(found) > MAX_ENTRIES or size > MAX_BYTES:
         return ""
@@ -50,6 +48,19 @@ def compute_context_digest(context: Path, dockerfile: Path | None) -> str:
     for path, status in sorted(found.items()):
         hashed.update(f"{path!a} {status.st_mode} {_read(context / path, status.st_mode)!a}\n".encode())
     return hashed.hexdigest()
+
+
+def list_context(context: Path, dockerfile: Path | None) -> dict[str, os.stat_result]:
+    """Return every path that Docker may send, however many. Raises OSError."""
+    return _list_entries(context, dockerfile, math.inf)
+
+
+def _list_entries(context: Path, dockerfile: Path | None, limit: float) -> dict[str, os.stat_result]:
+    found = dict(_walk(context, _read_rules(context / ".dockerignore"), limit))
+    own = dockerfile and dockerfile.with_name(f"{dockerfile.name}.dockerignore")
+    if own and own.exists():  # only BuildKit prefers it
+        found |= _walk(context, _read_rules(own), limit)
+    return found
 
 
 def _read(path: Path, mode: int) -> bytes:
@@ -66,7 +77,7 @@ def _read(path: Path, mode: int) -> bytes:
 
 def _read_rules(file: Path) -> list[_Rule]:
     rules = []
-    for line in file.read_text("utf-8-sig").split("\n") if file.exists() else ():
+    for line in file.read_text("utf-8-sig", "surrogateescape").split("\n") if file.exists() else ():
         text, is_exception = line.strip().removeprefix("!").strip(), line.strip().startswith("!")
         if line.startswith("#") or not text:
             continue
@@ -85,15 +96,17 @@ def _compile(segments: list[str], *, is_exception: bool) -> _Rule:
     return _Rule(re.compile(pattern), leading, "**" in segments, is_exception)
 
 
-def _walk(context: Path, rules: Sequence[_Rule]) -> Iterator[tuple[str, os.stat_result]]:
-    """Yield what is not excluded, and stop beyond ``MAX_ENTRIES``.
+def _walk(context: Path, rules: Sequence[_Rule], limit: float) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield what is not excluded, and stop beyond ``limit`` entries.
 
     The last rule that matches a path decides, and otherwise its folder. An exception for a folder also
     overrules the earlier rules for its contents.
     """
     pending, count = [("", rules, False)], 0
-    while pending and count <= MAX_ENTRIES:
+    while pending and count <= limit:
         folder, rules, is_folder_excluded = pending.pop()
+        if limit == math.inf and not os.access(context / folder, os.R_OK | os.X_OK):
+            continue  # the listing goes on, because BuildKit reads only what a Dockerfile uses
         for entry in list(os.scandir(context / folder)):
             path, inner, is_excluded = posixpath.join(folder, entry.name), rules, is_folder_excluded
             for index, rule in enumerate(rules):

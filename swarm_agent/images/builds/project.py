@@ -22,6 +22,7 @@ from typing import IO, NamedTuple
 from urllib.parse import quote
 
 from swarm_agent.core.objects.json_types import Json
+from swarm_agent.core.system.own_files import OwnFiles
 from swarm_agent.images.builds import new_layers
 from swarm_agent.images.builds.archive import SavedImage, read_archive
 from swarm_agent.images.builds.bases import find_base
@@ -32,6 +33,7 @@ from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageR
 from swarm_agent.images.builds.inputs import BuildSources, InputReader, combine_sources
 from swarm_agent.images.builds.manifests import summarise_config, summarise_inspected
 from swarm_agent.images.builds.names import format_platform, is_compatible
+from swarm_agent.images.builds.staging import stage_contexts
 from swarm_agent.images.builds.store_client import ImageStoreClient, NamedImage
 from swarm_agent.images.builds.upload import Uploader, UploadProgress
 
@@ -105,7 +107,10 @@ class ProjectBuilder:
         progress: UploadProgress,
         variables: Mapping[str, str],
         output: IO[bytes] | int,
+        *,
+        own: OwnFiles | None = None,
     ) -> None:
+        self._own = own or OwnFiles()
         self._store = store
         self._engine = engine
         self._progress = progress
@@ -150,11 +155,16 @@ class ProjectBuilder:
         key = json.dumps([build["Options"], platform], sort_keys=True)
         if key not in self._built:
             service, repository = build["Service"], build["Image"].rpartition(":")[0]
+
+            def report(names: str) -> None:
+                self._progress.note(f"warning: {service} is built without {names}")
+
             self._progress.note(f"building {service} for {platform}")
             tag = f"{repository}:build-{secrets.token_hex(8)}"
             lasting = f"{repository}:{platform.replace('/', '-')}"  # keeps the layers for the next build
-            sources = self._reader.read_sources(build["Options"], platform)
-            self._builder.build(service, build["Options"], platform, (tag, lasting))
+            with stage_contexts(build["Options"], self._own, report) as options:
+                sources = self._reader.read_sources(options, platform)
+                self._builder.build(service, options, platform, (tag, lasting))
             self._tags.append(tag)
             image = self._engine.inspect(tag)
             actual = format_platform(image["Os"], image["Architecture"])
@@ -199,11 +209,14 @@ class ProjectBuilder:
             sources = [
                 each.sources
                 for each in built
-                if each.sources
-                and each.sources == self._reader.read_sources(each.options, each.sources.platform)
+                if each.sources and each.sources == self._read_again(each.options, each.sources.platform)
             ]
             self._inputs[key] = self._reader.identify(sources) if len(sources) == len(built) else ""
         return self._inputs[key]
+
+    def _read_again(self, options: Json, platform: str) -> BuildSources | None:
+        with stage_contexts(options, self._own, lambda _names: None) as staged:
+            return self._reader.read_sources(staged, platform)
 
     def _upload(self, images: Mapping[str, tuple[str, list[_Built]]], *, dry_run: bool) -> dict[str, str]:
         builds = {each.tag: each for _, built in images.values() for each in built}

@@ -604,7 +604,7 @@ def _list_targets(service: ServiceSpec) -> dict[str, str]:
 
 def _describe_omitted(omitted: Mapping[str, str], volume: str) -> str:
     """``volume``: the one that receives the files, if any. A local database must not hide the one in it."""
-    names = join_names([f"{name} ({reason})" for name, reason in omitted.items()])
+    names = join_names([f"{name} ({reason})" for name, reason in omitted.items()], len(omitted))
     advice = "to send such a file, mount it by its own name"
     if volume and not {"database", "unreadable"}.isdisjoint(omitted.values()):
         advice = f"the service keeps its own data in volume {volume}, so do not mount a local copy over it"

@@ -24,9 +24,8 @@ upgrade:
     description: For a migration from state format 1, the backup to write first, as in C(backup.yml).
     type: path
   cluster_backup_key:
-    description: The file with that backup's key. It is created if it does not exist.
+    description: That backup's key, as in C(backup.yml).
     type: path
-    default: backups/swarm.key
   cluster_switch:
     description: >-
       Whether data switches to its standby before an agent restarts. Otherwise its tasks keep running, but are
@@ -66,16 +65,18 @@ reboot:
     default: 600
 backup:
   cluster_backup_dir:
-    description: Directory on the controller for the backup and its key.
+    description: Directory on the controller for the backup.
     type: path
     default: backups
   cluster_backup:
     description: On the controller, the file to write. Without it, C(backups/swarm-DATE.backup).
     type: path
   cluster_backup_key:
-    description: On the controller, the file with the backups' key. It is created if it does not exist.
+    description: >-
+      On the controller, the file with the backups' key, which is created if it does not exist. Without it, an existing
+      C(swarm.key) in C(cluster_backup_dir), or else C(~/.local/share/swarm-agent/backup-keys/SWARM_ID.key), which only a
+      run on a terminal creates.
     type: path
-    default: backups/swarm.key
   cluster_images:
     description: Also back up the uploaded images.
     type: bool
@@ -96,7 +97,7 @@ restore:
     description: On the controller, the backup. Required without C(cluster_backup_target).
     type: path
   cluster_backup_key:
-    description: On the controller, its key.
+    description: On the controller, its key. Without it, a C(swarm.key) beside the backup, or the default of C(backup.yml).
     type: path
   cluster_backup_target:
     description: The name in C(swarm_backup_targets) of the target that has the swarm's state.
@@ -164,11 +165,11 @@ prune: {}
 doctor: {}
 reset:
   cluster_backup_dir:
-    description: Directory on the controller for the backup and its key.
+    description: Directory on the controller for the backup.
     type: path
     default: backups
   cluster_backup_key:
-    description: Key file on the controller, created if missing. Defaults to C(swarm.key) in the backup directory.
+    description: The backup's key, as in C(backup.yml).
     type: path
   cluster_images:
     description: Also back up the uploaded images.

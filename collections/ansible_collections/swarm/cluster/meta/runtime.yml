@@ -33,6 +33,7 @@ action_groups:
     - swarm_smoke_test
     - swarm_stack
     - swarm_stack_info
+    - swarm_state
     - swarm_upgrade_info
     - swarm_volume_backup
     - swarm_volume_info

@@ -1,6 +1,6 @@
 ---
-# Fetches an encrypted backup of the swarm to the controller, as cluster_backup (default: backups/swarm-DATE.backup), and its key as
-# cluster_backup_key (default: backups/swarm.key). Keep the two apart. The same key is used again as long as its file is there.
+# Fetches an encrypted backup of the swarm to the controller, as cluster_backup (default: backups/swarm-DATE.backup).
+# Its key is cluster_backup_key; plugins/plugin_utils/backup_keys.py has the default.
 # Then backs up the volumes, and stores the state in the backup target that has a state_secret.
 - name: Check the run
   ansible.builtin.import_playbook: internal/check.yml
@@ -19,6 +19,12 @@
     - name: Back up from one manager
       ansible.builtin.import_tasks: tasks/save_state.yml
       run_once: true
+
+    - name: Remove the key that an interrupted run of an earlier release may have left
+      ansible.builtin.file:
+        path: /var/lib/swarm-agent/backup/{{ item }}
+        state: absent
+      loop: [key, backup]
 
     # Last, so that a failing repository does not cost the backup on the controller.
     - name: Back up to the repositories

@@ -15,26 +15,28 @@
   any_errors_fatal: true
   vars: &scratch
     cluster_scratch: /var/lib/swarm-agent/backup
-    cluster_target_options:
-      - --repository={{ swarm_backup_targets[cluster_backup_target].repository }}
-      - --password-file={{ cluster_scratch }}/password
-      - --env-file={{ (cluster_scratch ~ '/env') if cluster_backup_env_file | default('') else '' }}
   roles: [pipelining]
   tasks:
     - name: Check groups and variables
       ansible.builtin.import_tasks: tasks/check_inventory.yml
 
-    - name: Fail if the backup or its key is missing
+    - name: Fail if the backup is missing
       ansible.builtin.fail:
         msg: >-
-          set cluster_backup and cluster_backup_key to the files on the controller that swarm.cluster.backup has fetched,
-          or set cluster_backup_target
+          set cluster_backup to the file on the controller that swarm.cluster.backup has fetched, or set cluster_backup_target
       run_once: true
       when:
         - cluster_backup_target is not defined
-        - >-
-          (cluster_backup | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
-          or (cluster_backup_key | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
+        - (cluster_backup | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
+
+    - name: Find the backup's key
+      swarm.cluster.swarm_state:
+        step: find_key
+        path: "{{ cluster_backup }}"
+        key_file: "{{ cluster_backup_key | default(omit, true) }}"
+      register: cluster_key_found
+      run_once: true
+      when: cluster_backup_target is not defined
 
     - name: Fail if a file with credentials does not exist
       ansible.builtin.fail:
@@ -153,7 +155,9 @@
         - name: Recover the swarm from the backup
           swarm.cluster.swarm_recover:
             path: "{{ cluster_scratch }}/swarm.backup"
-            key_file: "{{ cluster_scratch }}/swarm.key"
+            key: >-
+              {{ cluster_fetched.key | default('') if cluster_backup_target is defined
+                 else lookup('ansible.builtin.file', cluster_key_found.key_file) }}
             advertise_addr: "{{ swarm_advertise_addr | default(ansible_facts.cluster_host.address) }}"
             data_path_addr: "{{ swarm_data_path_addr | default(omit) }}"
             rehearsal: "{{ cluster_rehearsal | default(false) | bool }}"
@@ -171,13 +175,12 @@
         # Before the other hosts join, so that their tasks can start.
         # An image that stays missing fails the playbook at its end, after everything else has been restored.
         - name: Restore the uploaded images from the target
-          ansible.builtin.command:
-            argv: >-
-              {{ ['/opt/swarm-agent/current/bin/swarmctl', '--socket=/run/swarm-agent/docker.sock', 'image', 'restore']
-                 + cluster_target_options }}
-          timeout: 86400  # a stalled storage ends the command much earlier
+          swarm.cluster.swarm_state:
+            step: images
+            repository: "{{ swarm_backup_targets[cluster_backup_target].repository }}"
+            password_file: "{{ cluster_backup_password_file }}"
+            env_file: "{{ cluster_backup_env_file | default(omit, true) }}"
           register: cluster_images_fetched
-          changed_when: cluster_images_fetched.stdout != ''
           ignore_errors: true
           when:
             - cluster_backup_target is defined

@@ -19,27 +19,28 @@
 
     - name: Record the backup's location
       ansible.builtin.set_fact:
-        cluster_backup_note: "Backup: {{ cluster_backup_here }}, key: {{ cluster_key_here }}."
+        cluster_backup_note: "Backup: {{ cluster_backup_here }}, key: {{ cluster_backup_written.key_file }}."
   rescue:
     # This must not prevent the reset of a broken swarm.
     - name: Record that the manager cannot provide a backup
       ansible.builtin.set_fact:
         cluster_backup_note: "No backup was saved: {{ cluster_backup_written.msg }}"
-      when: cluster_backup_written | default({}) is failed
+      when: cluster_backup_written.is_unavailable | default(false)
 
     # Without a quorum the images cannot be listed.
     - name: Record that the backup lacks the images
       ansible.builtin.set_fact:
         cluster_backup_note: >-
-          Backup: {{ cluster_backup_here }}, key: {{ cluster_key_here }}. It lacks the uploaded images, if there
-          are any: {{ cluster_images_saved.msg }}
+          Backup: {{ cluster_backup_here }}, key: {{ cluster_backup_written.key_file }}. It lacks the uploaded
+          images, if there are any: {{ cluster_images_saved.msg }}
       when: cluster_images_saved | default({}) is failed
 
 - name: Fail if the backup could not be saved
   ansible.builtin.fail:
     msg: >-
-      Nothing was removed, because the backup failed. Set cluster_backup_dir to a writable directory, or
-      cluster_force=true to reset without a backup
+      Nothing was removed, because the backup failed:
+      {{ hostvars[cluster_source].cluster_backup_written.msg | default('see above') }}.
+      With cluster_force=true, the hosts are reset without a backup
   when:
     - cluster_source != ''
     - not cluster_force | default(false) | bool

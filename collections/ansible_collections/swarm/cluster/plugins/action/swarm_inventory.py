@@ -18,6 +18,7 @@ from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.swarm.cluster.plugins.module_utils import _units
 from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, node_states, own_variables, run_facts, shared_variables, workload_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils.terminal import is_automated
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_check import VariableCheck
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variable_references import load_playbook_options, load_role_options
 
@@ -403,8 +404,7 @@ class ActionModule(ActionBase):
 
     def _confirm(self, warning):
         """Prompt on a terminal. The pause module cannot distinguish an empty answer from an unattended run."""
-        # Some CI systems and ansible-runner (AWX) provide a terminal without a user.
-        if os.environ.get("CI", "").lower() in ("true", "1") or "AWX_ISOLATED_DATA_DIR" in os.environ:
+        if is_automated():
             return True
         try:
             # Ansible prints warnings only after the task, so the prompt repeats it.

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """PRIVATE to this collection and swarmctl: read the relative paths that a Compose project mounts.
 
-Databases, files with variables and version control never leave the machine as part of a folder.
+Databases, files with variables, a swarm's keys and version control are never sent as part of a folder.
 
 swarmctl uses this file too: ``swarm_agent/cli/stacks/project_files.py`` is a link to it. So it must run on
 Python 3.9 and import only the standard library.
@@ -14,10 +14,12 @@ import os
 import re
 import stat
 from collections import deque
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 Json = dict[str, Any]
+Recognizer = Callable[[Path, int], str]
 
 _MARGIN = 5000  # entries that are listed past the limit, in search of a database
 _MAX_NAMES = 10
@@ -42,13 +44,16 @@ _LOG = re.compile(r".*\.log([.-][0-9-]+)?(\.gz)?")
 _PROGRAM = re.compile(r"Dockerfile|Gemfile|package\.json|.*compose.*\.ya?ml|.*\.(py|php|rb|js|ts|go|sh|html)")
 
 
-def read_mounts(needed: Json) -> Json:
-    """Return the ``Mounts`` of a request to /swarm-agent/compose, for the ``NeededMounts`` of a response."""
+def read_mounts(needed: Json, recognize: Recognizer = lambda _path, _mode: "") -> Json:
+    """Return the ``Mounts`` of a request to /swarm-agent/compose, for the ``NeededMounts`` of a response.
+
+    ``recognize``: ``OwnFiles.classify``, which gives the reason to omit a path.
+    """
     found: Json = {}
     data: set[Path] = set()
     room = needed["MaxBytes"], needed["MaxEntries"]
     for path, query in sorted(needed["Paths"].items(), reverse=True):  # a folder comes after those in it
-        scan = _Scan(Path(path), query, data, *room)
+        scan = _Scan(Path(path), query, data, recognize, *room)
         try:
             kind = scan.classify()
             entries = scan.read() if kind == "files" else []
@@ -70,9 +75,18 @@ def read_mounts(needed: Json) -> Json:
 class _Scan:
     """Lists one mounted path, and reads contents only once it is clear that they are to be sent."""
 
-    def __init__(self, root: Path, query: Json, data: set[Path], max_bytes: int, max_entries: int) -> None:
+    def __init__(
+        self,
+        root: Path,
+        query: Json,
+        data: set[Path],
+        recognize: Recognizer,
+        max_bytes: int,
+        max_entries: int,
+    ) -> None:
         self._root = root
         self._query = query
+        self._recognize = recognize
         self._hidden = data | set(map(Path, query["Hidden"]))
         self._private = set(map(Path, query["Private"]))
         self._max_bytes = max_bytes
@@ -133,6 +147,9 @@ class _Scan:
             return False
         status = path.lstat()
         is_file, is_folder = stat.S_ISREG(status.st_mode), stat.S_ISDIR(status.st_mode)
+        if kind := self._recognize(path, status.st_mode):
+            self._omit(path, kind)
+            return False
         if is_file and (path in self._private or _VARIABLES.fullmatch(path.name)):
             self._omit(path, "may hold secrets")
         elif is_file and _is_database(path):

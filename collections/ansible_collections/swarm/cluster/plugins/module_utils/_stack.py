@@ -15,6 +15,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
 from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
 from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
+from ansible_collections.swarm.cluster.plugins.module_utils._own_files import OwnFiles
 from ansible_collections.swarm.cluster.plugins.module_utils._project_files import read_mounts
 from ansible_collections.swarm.cluster.plugins.module_utils._service import image_name
 from ansible_collections.swarm.cluster.plugins.module_utils._typed_values import warn_about_ports, warn_about_user
@@ -27,10 +28,10 @@ _IMAGE_LABEL = "com.docker.stack.image"
 _RESOLVED = (("TaskTemplate", "ContainerSpec", "Image"), ("TaskTemplate", "Placement", "Platforms"))
 
 
-def read(client, compose, environment, with_logins=False, folder="", build="", env_files=None, resolve=None, **more):
+def read(client, compose, environment, with_logins=False, folder="", build="", env_files=None, resolve=None, own=None, **more):
     """The stack's specs, as the swarm reads them from ``compose``: paths of files on this host, their texts, and mappings. It asks for further files until it
     has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build.
-    ``resolve`` is the option ``resolve_image``."""
+    ``resolve`` is the option ``resolve_image``. ``own`` is an ``OwnFiles`` that knows the inventory."""
     target = "/swarm-agent/compose?mounts=1" + (build and "&build=" + build)
     target += "&env_file=" + ("missing" if env_files is None else "read")
     if resolve is None:  # the stack's defaults decide
@@ -63,10 +64,10 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
     unread = _env_files.describe_unread(files, contents, environment) if env_files is None else []
     with _notice_missing_files(body, on_host=not folder), _env_files.explain_errors(unread), _explain_only():
         if with_logins:  # a credential store cannot list its registries, so the images come first
-            services = _send(client, target, dict(body, Digests=False))["Spec"].get("Services", ())
+            services = _send(client, target, dict(body, Digests=False), own)["Spec"].get("Services", ())
             images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
             body["Registries"] = find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
-        answer = _send(client, target, body)
+        answer = _send(client, target, body, own)
     _older_agents.check_standbys(answer, map(contents.get, files))
     found = [path for path, content in contents.items() if content is not None and path not in inline]
     return dict(answer, Warnings=warnings + answer["Warnings"], Notes=unread + answer.get("Notes", []), Files=found)
@@ -139,13 +140,13 @@ def _warn_about_numbers(definition, path):
             _warn_about_numbers(value, inner)
 
 
-def _send(client, target, body):
+def _send(client, target, body, own):
     while True:
         answer = client.call("POST", target, body=body)
         if answer.get("Needed"):
             body["Contents"].update((path, _content(path)) for path in answer["Needed"])
         elif answer.get("NeededMounts"):
-            body["Mounts"] = read_mounts(answer["NeededMounts"])
+            body["Mounts"] = read_mounts(answer["NeededMounts"], (own or OwnFiles()).classify)
         else:
             return answer
 

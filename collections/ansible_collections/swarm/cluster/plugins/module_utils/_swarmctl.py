@@ -8,6 +8,7 @@ import os
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
+STDIN = "/dev/stdin"  # in place of a file that must not exist on the host
 TIMEOUT_S = 3600
 STOP_TIMEOUT_S = 10  # for swarmctl to remove a one-off task
 
@@ -29,7 +30,7 @@ def run(module, words, data="", timeout_s=None, expand=True):
     return done.returncode, done.stdout, done.stderr
 
 
-def must_run(module, words, timeout_s=None):
-    code, out, err = run(module, words, timeout_s=timeout_s)
+def must_run(module, words, timeout_s=None, data=""):
+    code, out, err = run(module, words, data, timeout_s)
     if code:
         raise ApiError((err.strip() or out.strip()).replace("swarmctl: ", "", 1))

@@ -33,9 +33,13 @@ options:
     required: true
   key_file:
     description:
-      - The file with its key, on the host.
+      - The file with its key, on the host. Either this or O(key) is required.
     type: path
-    required: true
+  key:
+    description:
+      - The key itself, which then is not left on the host.
+    type: str
+    version_added: 0.13.0
   advertise_addr:
     description:
       - Address advertised to other nodes.
@@ -68,7 +72,7 @@ EXAMPLES = r"""
 - name: Restore the swarm
   swarm.cluster.swarm_recover:
     path: /root/swarm.backup
-    key_file: /root/swarm.key
+    key: "{{ lookup('ansible.builtin.file', '~/keys/swarm.key') }}"
     advertise_addr: 10.0.0.21
 """
 
@@ -79,22 +83,15 @@ node_id:
   type: str
 """
 
-import re
-
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _own_files, _swarmctl
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
-
-
-# The head of a backup is msgpack in plain text: the name of the field, then a string of 25 characters.
-CLUSTER = re.compile(rb"cluster_id\xb9([0-9a-z]{25})")
 
 
 def must_be_of_the_backup(module, swarm):
     """A host that is in a swarm already is left as it is, if that is the swarm of the backup."""
     try:
-        with open(module.params["path"], "rb") as file:
-            found = CLUSTER.search(file.read(1000))
+        found = _own_files.read_cluster_id(module.params["path"])
     except OSError as error:
         if not module.check_mode:  # in check mode, it has not been copied
             module.warn("the host stays in its swarm, which may not be that of the backup: %s" % error)
@@ -102,7 +99,7 @@ def must_be_of_the_backup(module, swarm):
     if not found:
         raise ApiError("%s is not a backup of a swarm, so nothing was restored" % module.params["path"])
     ours = (swarm.get("Cluster") or {}).get("ID")
-    if found[1].decode() != ours:
+    if found != ours:
         raise ApiError(
             "nothing was restored, because the host is in a different swarm than the backup. First run the playbook "
             "swarm.cluster.reset with --limit for this host. That ends its tasks and, on the last manager, destroys that "
@@ -129,12 +126,12 @@ def run(module):
         raise ApiError("the host is in a swarm and cannot take part in it (its state is %s); let it leave first" % state)
     if module.check_mode:
         return {"changed": True, "node_id": ""}
-    words = ["recover", "--key-file", module.params["key_file"]]
+    words = ["recover", "--key-file", module.params["key_file"] or _swarmctl.STDIN]
     for option in ("advertise_addr", "listen_addr", "data_path_addr"):
         if module.params[option]:
             words += ["--" + option.replace("_", "-"), module.params[option]]
     words += ["--" + option.replace("_", "-") for option in ("rehearsal", "allow_calls") if module.params[option]]
-    _swarmctl.must_run(module, [*words, module.params["path"]])
+    _swarmctl.must_run(module, [*words, module.params["path"]], data=module.params["key"] or "")
     return {"changed": True, "node_id": client.get("/info")["Swarm"]["NodeID"]}
 
 
@@ -142,14 +139,16 @@ def main():
     spec = dict(
         _client.ARGUMENTS,
         path={"type": "path", "required": True},
-        key_file={"type": "path", "required": True, "no_log": False},
+        key_file={"type": "path", "no_log": False},
+        key={"type": "str", "no_log": True},
         advertise_addr={"type": "str"},
         listen_addr={"type": "str"},
         data_path_addr={"type": "str"},
         rehearsal={"type": "bool", "default": False},
         allow_calls={"type": "bool", "default": False},
     )
-    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
+    keys = [("key", "key_file")]
+    module = PrivateOptionsModule(argument_spec=spec, required_one_of=keys, mutually_exclusive=keys, supports_check_mode=True)
     _outcome.finish(module, "swarm_recover", lambda: run(module))
 
 

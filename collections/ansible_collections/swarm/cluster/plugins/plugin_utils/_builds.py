@@ -25,6 +25,7 @@ from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source, find_source
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _stack, _stack_module
+from ansible_collections.swarm.cluster.plugins.module_utils._own_files import OwnFiles
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 
@@ -141,6 +142,7 @@ def prepare_project(action: Any, params: Json, task_vars: Json, *, is_listed: bo
         **environment,
         **text_map(params["secret_variables"] or {}, "secret_variables"),
     }
+    own = OwnFiles(task_vars.get("ansible_inventory_sources") or (), task_vars.get("playbook_dir", ""))
     try:
         project = _stack.read(
             store,
@@ -154,6 +156,7 @@ def prepare_project(action: Any, params: Json, task_vars: Json, *, is_listed: bo
             Profiles=params["profiles"],
             Digests=params["resolve_image"] in (None, "always"),
             resolve=params["resolve_image"],
+            own=own,
             **_stack_module.build_consent(params),
         )
         variables |= project.pop("BuildVariables", {})
@@ -165,7 +168,7 @@ def prepare_project(action: Any, params: Json, task_vars: Json, *, is_listed: bo
             only_policy = is_listed or action._task.check_mode
             check_deployable(store, project, prune=params["prune"], only_policy=only_policy)
             progress = _DisplayProgress("" if action._task.no_log else task_vars["inventory_hostname"])
-            _build(store, progress, project, params, variables, dry_run=action._task.check_mode)
+            _build(store, progress, project, params, variables, own=own, dry_run=action._task.check_mode)
     except ImageError as error:
         raise Invalid("compose", str(error)) from error
     project.pop("Builds", None)
@@ -179,6 +182,7 @@ def _build(
     params: Json,
     variables: Mapping[str, str],
     *,
+    own: Any,
     dry_run: bool,
 ) -> None:
     engine, remark = choose_engine(params["engine"], os.environ)  # the task's environment is for the host
@@ -186,7 +190,7 @@ def _build(
         progress.note(f"{remark}; the option engine selects one")
     with tempfile.TemporaryFile() as output:
         try:
-            builder = ProjectBuilder(store, engine, progress, variables, output)
+            builder = ProjectBuilder(store, engine, progress, variables, output, own=own)
             builder.run(project, dry_run=dry_run, compares_inputs=params["resolve_image"] != "always")
         except BuildFailed as error:
             start = max(0, output.seek(0, os.SEEK_END) - _OUTPUT_BYTES)

@@ -1,0 +1,116 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection and swarmctl: recognize the files that give access to a swarm.
+
+1. Backups, keys, join tokens and identity archives are recognized by their content, under any name.
+2. A directory of blobs beside a backup holds that backup's images.
+3. An inventory is one that the caller knows, or a file with the group of managers and Ansible's variables.
+4. ``group_vars`` and ``host_vars`` count beside an inventory or the playbook, or with a ``swarm_`` variable.
+
+swarmctl uses this file too: ``swarm_agent/core/system/own_files.py`` is a link to it. So it must run on
+Python 3.9 and import only the standard library.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+
+_HEAD_BYTES = 1024
+_MAX_TEXT_BYTES = 1 << 20
+# The head of a backup is msgpack in plain text: the name of the field, then a string of 25 characters.
+_CLUSTER = re.compile(rb"cluster_id\xb9([0-9a-z]{25})")
+_SIGNATURES = (
+    (re.compile(rb"SWARMBAK\0\0.*cluster_id|swarm\.backup\0{88}.{412}SWARMBAK", re.DOTALL), "swarm backup"),
+    (re.compile(rb"(\xef\xbb\xbf)?\s*SWMBAK-1-[A-Za-z0-9+/]{43}\s*\Z"), "backup key"),
+    (re.compile(rb"\s*SWMKEY-1-[A-Za-z0-9+/]{43}\s*\Z"), "unlock key"),
+    (re.compile(rb"\s*SWMTKN-[12]-[0-9a-z-]{50,}\s*\Z"), "join token"),
+    (re.compile(rb'PK\x03\x04.{26}meta\.json\{.*"swarm-agent identity ', re.DOTALL), "identity archive"),
+)
+_VARIABLE_FOLDERS = ("group_vars", "host_vars")
+_INVENTORY_SUFFIXES = ("", ".ini", ".yml", ".yaml")
+_MANAGERS = re.compile(
+    rb"^\[(swarm_)?managers(:children)?\]|^ *(swarm_)?managers:[ \r]*\n +(hosts|children):", re.MULTILINE
+)
+_HOST_VARIABLE = re.compile(rb"\b(ansible|swarm)_\w+ *[=:]")
+_SWARM_VARIABLE = re.compile(rb"^(vault_)?swarm_\w+:", re.MULTILINE)
+
+
+def read_cluster_id(backup: str | Path) -> str:
+    """Return the ID of a backup's swarm; "" if the file is no backup. Raises OSError."""
+    with Path(backup).open("rb") as file:
+        found = _CLUSTER.search(file.read(_HEAD_BYTES))
+    return found[1].decode() if found else ""
+
+
+class OwnFiles:
+    """``inventories``: the files and directories that are known to be such. ``playbooks``: a directory."""
+
+    def __init__(self, inventories: Iterable[str] = (), playbooks: str = "") -> None:
+        sources = [Path(one).expanduser().absolute() for one in inventories if os.path.lexists(one)]
+        self._inventories = {os.path.realpath(one) for one in sources}
+        bases = [one if one.is_dir() else one.parent for one in sources]
+        self._variables = {
+            os.path.realpath(Path(base, name))
+            for base in filter(None, (*bases, playbooks))
+            for name in _VARIABLE_FOLDERS
+        }
+
+    def classify(self, path: Path, mode: int) -> str:
+        """Return what a file or directory is, or "" if it is the user's. ``mode`` is that of ``lstat``."""
+        if stat.S_ISDIR(mode):
+            if os.path.lexists(path / "sha256") and _has_backup_images(path):
+                return "backup of images"
+            if self._has_variables(path):
+                return "inventory variables"
+            return "inventory" if self._is_known(path) else ""
+        if not stat.S_ISREG(mode):
+            return ""
+        return _recognize(path) or ("inventory" if self._is_inventory(path) else "")
+
+    def _is_known(self, path: Path) -> bool:
+        names = (os.path.basename(one) for one in self._inventories)  # noqa: PTH119 - runs for every file
+        return path.name in names and os.path.realpath(path) in self._inventories
+
+    def _is_inventory(self, path: Path) -> bool:
+        if self._is_known(path):
+            return True
+        text = _read(path, _MAX_TEXT_BYTES) if path.suffix in _INVENTORY_SUFFIXES else b""
+        if b"managers" not in text or not _MANAGERS.search(text):
+            return False
+        return bool(_HOST_VARIABLE.search(text)) or any(
+            os.path.lexists(path.with_name(name)) for name in _VARIABLE_FOLDERS
+        )
+
+    def _has_variables(self, folder: Path) -> bool:
+        if self._variables and os.path.realpath(folder) in self._variables:
+            return True
+        if folder.name not in _VARIABLE_FOLDERS:
+            return False
+        files = (file for name in _VARIABLE_FOLDERS for file in folder.with_name(name).rglob("*"))
+        return any(map(self._is_inventory, folder.parent.glob("*"))) or any(
+            _SWARM_VARIABLE.search(_read(file, _MAX_TEXT_BYTES)) for file in files
+        )
+
+
+def _recognize(path: Path) -> str:
+    head = _read(path, _HEAD_BYTES)
+    return next((kind for pattern, kind in _SIGNATURES if pattern.match(head)), "")
+
+
+def _has_backup_images(folder: Path) -> bool:
+    has_only_blobs = all(one.name == "sha256" or one.name.startswith(".") for one in folder.glob("*"))
+    return has_only_blobs and "swarm backup" in map(_recognize, folder.parent.glob("*"))
+
+
+def _read(path: Path, max_bytes: int) -> bytes:
+    """Return b"" for anything but a readable file. Whoever sends an unreadable one reports it."""
+    try:
+        if not path.is_file():
+            return b""
+        with path.open("rb") as file:
+            return file.read(max_bytes)
+    except OSError:
+        return b""

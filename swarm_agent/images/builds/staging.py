@@ -1,0 +1,117 @@
+"""Keeps the files that give access to a swarm out of a build.
+
+Only BuildKit takes exclusions from outside a context, and the user's ``.dockerignore`` is not ours to change.
+A context with such files is therefore built from a temporary copy without them. Any other is built in place.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import stat
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from swarm_agent.core.objects.json_types import Json
+from swarm_agent.core.system.own_files import OwnFiles
+from swarm_agent.images.builds.context import list_context
+from swarm_agent.images.builds.errors import ImageError
+
+
+@contextlib.contextmanager
+def stage_contexts(options: Json, own: OwnFiles, report: Callable[[str], None]) -> Iterator[Json]:
+    """Yield the options for the build, and report each omitted path. Raises ImageError."""
+    with tempfile.TemporaryDirectory(
+        prefix="swarm-build-", dir=_choose_scratch(options["Context"])
+    ) as scratch:
+        try:
+            yield _stage_options(options, Path(scratch), own, report)
+        finally:
+            # Otherwise the removal would change the mode of files, which are links to the user's.
+            for folder, _, _ in os.walk(scratch):
+                Path(folder).chmod(0o700)
+
+
+def _choose_scratch(context: str) -> str | None:
+    """Prefer the context's file system, where hard links replace copies."""
+    for folder in (tempfile.gettempdir(), os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")):  # noqa: PTH111 - never raises
+        with contextlib.suppress(OSError):
+            if Path(folder).stat().st_dev == Path(context).stat().st_dev and os.access(folder, os.W_OK):
+                return folder
+    return None
+
+
+def _stage_options(options: Json, scratch: Path, own: OwnFiles, report: Callable[[str], None]) -> Json:
+    staged, context = dict(options), Path(options["Context"])
+    file = None if options.get("DockerfileInline") else context / (options.get("Dockerfile") or "Dockerfile")
+    try:
+        if copy := _stage(context, file, scratch / "main", own, report):
+            staged["Context"] = str(copy)
+            if file and file.exists():
+                staged["Dockerfile"] = str(_copy_dockerfile(context, copy, file))
+        for number, (name, source) in enumerate((options.get("AdditionalContexts") or {}).items()):
+            if copy := _stage(Path(source), None, scratch / str(number), own, report):
+                staged["AdditionalContexts"] = {**staged["AdditionalContexts"], name: str(copy)}
+    except OSError as err:
+        raise ImageError(f"cannot prepare the build of {context}: {err}") from err
+    return staged
+
+
+def _copy_dockerfile(context: Path, copy: Path, file: Path) -> Path:
+    """Return the Dockerfile to use. The context's rules may have excluded it, and its own rules."""
+    if not file.is_relative_to(context) or file.resolve() != context.resolve() / file.relative_to(context):
+        return file
+    for source in (file, file.with_name(f"{file.name}.dockerignore")):
+        target = copy / source.relative_to(context)
+        if source.exists() and not os.path.lexists(target):
+            target.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(source, target)
+    return copy / file.relative_to(context)
+
+
+def _stage(
+    context: Path, dockerfile: Path | None, scratch: Path, own: OwnFiles, report: Callable[[str], None]
+) -> Path | None:
+    """Return the copy, or None if the context needs none or is not a local directory."""
+    if not context.is_dir():
+        return None
+    kept: dict[Path, int] = {}
+    omitted: dict[Path, str] = {}
+    for name, status in sorted(list_context(context, dockerfile).items()):
+        if omitted.keys().isdisjoint(Path(name).parents):
+            if kind := own.classify(context / name, status.st_mode):
+                omitted[Path(name)] = kind
+            else:
+                kept[Path(name)] = status.st_mode
+    if not omitted:
+        return None
+    for path, mode in list(kept.items()):
+        if not stat.S_ISLNK(mode) and not os.access(context / path, os.R_OK):
+            omitted[path] = "unreadable"
+            del kept[path]
+    report(", ".join(f"{context / name} ({kind})" for name, kind in omitted.items()))
+    copy = scratch / context.name  # BuildKit finds the files of an earlier build by this name
+    copy.mkdir(parents=True)
+    _copy_entries(context, copy, kept)
+    if (context / ".dockerignore").exists():  # it may exclude itself, or be a link
+        (copy / ".dockerignore").unlink(missing_ok=True)
+        shutil.copy2(context / ".dockerignore", copy)
+    return copy
+
+
+def _copy_entries(context: Path, copy: Path, modes: dict[Path, int]) -> None:
+    for name, mode in modes.items():
+        if stat.S_ISDIR(mode):
+            (copy / name).mkdir()
+        elif stat.S_ISLNK(mode):
+            shutil.copy2(context / name, copy / name, follow_symlinks=False)
+        elif stat.S_ISREG(mode):
+            try:
+                os.link(context / name, copy / name)
+            except OSError:  # another file system or owner
+                shutil.copy2(context / name, copy / name)
+    for name in (*reversed(modes), Path()):  # last, because a directory may be read-only
+        if (copy / name).is_dir() and not (copy / name).is_symlink():
+            shutil.copystat(context / name, copy / name)

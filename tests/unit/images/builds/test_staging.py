@@ -1,0 +1,100 @@
+"""A build omits the files that give access to a swarm, and nothing else."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from swarm_agent.cli.identities.context_file import _pack
+from swarm_agent.cli.stacks.project_files import read_mounts
+from swarm_agent.core.manager import backup
+from swarm_agent.core.objects.backup_key import shown
+from swarm_agent.core.system.own_files import OwnFiles
+from swarm_agent.images.builds.context import compute_context_digest
+from swarm_agent.images.builds.staging import stage_contexts
+
+HEAD = backup.BackupHeader(
+    version=1, cluster_id="a" * 25, created=0, index=1, feature_level=1, release="", salt=b"s" * 16
+)
+OURS = {
+    "old/state": next(backup.seal(HEAD, bytes(32), None, ())),
+    "old/images/sha256/00": b"layer",
+    "renamed.txt": f"{shown(bytes(32))}\n".encode(),
+    "ci.zip": _pack({"meta.json": '{"Name": "ci", "Metadata": {"Description": "swarm-agent identity ci"}}'}),
+    "hosts.ini": b"[managers]\nm1 ansible_host=192.0.2.1\n",
+    "group_vars/all.yml": b"password: x\n",
+    "prod/hosts.yml": b"all:\n  children:\n    managers:\n      hosts:\n        m1:\n",
+    "prod/host_vars/m1.yml": b"password: x\n",
+    "stated": b"[bosses]\nm1\n",
+    "deploy/group_vars/all/main.yml": b"swarm_secrets: []\n",
+}
+OMITTED = {
+    *("old/state", "old/images", "renamed.txt", "ci.zip", "hosts.ini", "group_vars"),
+    *("prod/hosts.yml", "prod/host_vars", "stated", "deploy/group_vars"),
+}
+THEIRS = {
+    "Dockerfile": b"FROM scratch\nCOPY . .\n",
+    "backups/swarm.key": b"/key/swarm/psk/1.0.0/\n",
+    "backups/swarm.backup": b"of bees",
+    "app/roles.ini": b"[managers]\nalice\n",
+    "app/README.md": b"[managers]\nm1 ansible_host=192.0.2.1\n",
+    "app/site.zip": _pack({"meta.json": "{}"}),
+    "oci/blobs/sha256/00": b"layer",
+    "other/group_vars/all.yml": b"port: 80\n",
+}
+
+
+def write(folder, files):
+    for name, data in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(data)
+    return OwnFiles([str(folder / "stated")])
+
+
+def list_files(folder):
+    return {str(path.relative_to(folder)) for path in Path(folder).rglob("*") if path.is_file()}
+
+
+def test_context_without_such_files_is_built_in_place(tmp_path):
+    options = {"Context": str(tmp_path)}
+    own = write(tmp_path, THEIRS | {"key": OURS["renamed.txt"], ".dockerignore": b"key"})
+    with stage_contexts(options, own, pytest.fail) as staged:
+        assert staged == options
+
+
+@pytest.mark.parametrize("can_link", [True, False])
+def test_build_omits_and_names_each(tmp_path, monkeypatch, can_link):
+    own, notes, digests = write(tmp_path, OURS | THEIRS), [], set()
+    (tmp_path / "link").symlink_to("renamed.txt")
+    if not can_link:
+        monkeypatch.setattr(os, "link", lambda *_: os.stat("/missing"))  # noqa: PTH116
+    options = {"Context": str(tmp_path), "AdditionalContexts": {"a": str(tmp_path), "b": "docker-image://b"}}
+    for password in ("one", "two"):
+        (tmp_path / "group_vars/all.yml").write_text(password)
+        with stage_contexts(options, own, notes.append) as staged:
+            copy = Path(staged["Context"])
+            assert list_files(copy) == list_files(staged["AdditionalContexts"]["a"]) == set(THEIRS)
+            assert (copy / "link").readlink() == Path("renamed.txt")
+            assert staged["Dockerfile"] == str(copy / "Dockerfile")
+            digests.add(compute_context_digest(copy, None))
+    assert (len(digests), copy.exists(), list_files(tmp_path)) == (1, False, {*OURS, *THEIRS, "link"})
+    assert {one.partition(" (")[0] for one in notes[0].split(", ")} == {f"{tmp_path}/{n}" for n in OMITTED}
+
+
+def test_ignored_dockerfile_and_rules_reach_the_copy(tmp_path):
+    files = {".dockerignore": b".dockerignore\nci", "ci/Dockerfile": b"", "ci/Dockerfile.dockerignore": b"ci"}
+    own = write(tmp_path, files | {"key": OURS["renamed.txt"]})
+    options = {"Context": str(tmp_path), "Dockerfile": str(tmp_path / "ci/Dockerfile")}
+    with stage_contexts(options, own, lambda _names: None) as staged:
+        assert list_files(staged["Context"]) == set(files)
+
+
+def test_mount_omits_them_unless_it_names_one(tmp_path):
+    own = write(tmp_path, OURS | THEIRS)
+    query = {"Hidden": [], "Private": [], "Writable": False, "IsData": False}
+    paths = dict.fromkeys((str(tmp_path), str(tmp_path / "ci.zip")), query)
+    found = read_mounts({"Paths": paths, "MaxBytes": 1 << 20, "MaxEntries": 100}, own.classify)
+    folder, file = (found[path] for path in paths)
+    assert set(folder["Omitted"]) == OMITTED
+    assert {one["Path"] for one in folder["Entries"] if one["Kind"] == "file"} == set(THEIRS)
+    assert (len(file["Entries"]), file["Omitted"]) == (1, {})

@@ -16,13 +16,13 @@ from ansible.errors import AnsibleActionFail
 from ansible_collections.swarm.cluster.plugins.plugin_utils import backup_keys
 
 from swarm_agent.core.manager.backup import parse_backup_key
-from swarm_agent.data.backups.repository.restic import DUMP
+from swarm_agent.data.backups.repository.restic import DUMP, TAG
 from tests.lib.ansible_modules import COLLECTIONS
 
 TASKS = Path(COLLECTIONS, "ansible_collections/swarm/cluster/playbooks/tasks")
 SWARM = "a" * 25
 BACKUP = b"SWARMBAK\0\0\0\x24cluster_id\xb9" + SWARM.encode() + b"sealed-state"
-ON_HOSTS = pytest.mark.part("cluster-volumes")
+SLOW = pytest.mark.part("cluster-volumes")
 
 
 def test_restore_finds_the_key_of_its_swarm(tmp_path, monkeypatch):
@@ -43,7 +43,11 @@ def test_restore_finds_the_key_of_its_swarm(tmp_path, monkeypatch):
 
 class Agent(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        swarm = {"LocalNodeState": self.server.state, "ControlAvailable": True, "NodeID": "n"}
+        swarm = {
+            "LocalNodeState": self.server.state,
+            "ControlAvailable": self.server.state == "active",
+            "NodeID": "n",
+        }
         self.respond(json.dumps({"Swarm": {**swarm, "Cluster": self.server.cluster}}).encode())
 
     def do_POST(self):
@@ -74,11 +78,14 @@ def agent(tmp_path):
 def run(folder, tasks, *, on_terminal=False, pipelining=True, **variables):
     """Return the exit code and the output of a verbose run in ``folder/project``."""
     (folder / "project").mkdir(exist_ok=True)
+    program, root = folder / "swarmctl", Path(COLLECTIONS).parent
+    program.write_text(f'#!/bin/sh\nPYTHONPATH="{root}" exec "{sys.executable}" -m swarm_agent.cli "$@"\n')
+    program.chmod(0o755)
     variables |= {"ansible_python_interpreter": sys.executable, "cluster_images": False}
     play = {"hosts": "all", "gather_facts": False, "vars": variables, "tasks": tasks}
     (folder / "book.yml").write_text(json.dumps([play]))
     environment = {
-        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "PATH": f"{folder}:{Path(sys.executable).parent}:{os.environ['PATH']}",
         "LC_ALL": "C.UTF-8",
         "HOME": str(folder / "home"),
         "SWARM_AGENT_SOCKET": str(folder / "socket"),
@@ -112,7 +119,7 @@ def assert_private(folder, output, key):
 SAVE = [{"ansible.builtin.import_tasks": str(TASKS / "save_state.yml")}]
 
 
-@ON_HOSTS
+@SLOW
 def test_new_key_needs_a_terminal_and_stays_in_use(tmp_path, agent):
     code, output = run(tmp_path, SAVE)
     assert (code, agent.keys, list((tmp_path / "project").iterdir())) == (2, [], [])
@@ -127,7 +134,7 @@ def test_new_key_needs_a_terminal_and_stays_in_use(tmp_path, agent):
     assert {(path.read_bytes(), path.stat().st_mode & 0o777) for path in saved} == {(BACKUP, 0o600)}
 
 
-@ON_HOSTS
+@SLOW
 def test_existing_key_is_used_without_a_leader(tmp_path, agent):
     key, agent.cluster = tmp_path / "project/backups/swarm.key", None
     backup_keys.create_key(key)
@@ -135,7 +142,7 @@ def test_existing_key_is_used_without_a_leader(tmp_path, agent):
     assert (code, agent.keys[-1]) == (0, key.read_text().strip()), output
 
 
-@ON_HOSTS
+@SLOW
 def test_reset_stops_without_a_place_for_the_key(tmp_path, agent):
     tasks = [{"ansible.builtin.import_tasks": str(TASKS / "confirm_reset.yml")}]
     code, output = run(tmp_path, tasks, cluster_manager="m1")
@@ -147,7 +154,7 @@ def test_reset_stops_without_a_place_for_the_key(tmp_path, agent):
     assert (code, "No backup was saved: swarm_state" in output) == (0, True), output
 
 
-@ON_HOSTS
+@SLOW
 def test_recovery_takes_the_key_as_an_option(tmp_path, agent):
     agent.state = "inactive"
     (tmp_path / "backup").write_bytes(BACKUP)
@@ -158,7 +165,7 @@ def test_recovery_takes_the_key_as_an_option(tmp_path, agent):
     assert_private(tmp_path, output, agent.keys[0])
 
 
-@ON_HOSTS
+@SLOW
 def test_fetch_from_a_target_leaves_only_the_backup(tmp_path):
     key, content = backup_keys.generate_key(), tmp_path / "content"
     content.mkdir()
@@ -175,7 +182,9 @@ def test_fetch_from_a_target_leaves_only_the_backup(tmp_path):
     ]
     subprocess.run([*restic, "init"], check=True)
     with (tmp_path / "tar").open("rb") as tar:
-        subprocess.run([*restic, "backup", "--stdin", f"--stdin-filename={DUMP}"], stdin=tar, check=True)
+        subprocess.run(
+            [*restic, "backup", f"--tag={TAG}", "--stdin", f"--stdin-filename={DUMP}"], stdin=tar, check=True
+        )
     check = {"that": f"cluster_fetched.key == lookup('file', '{content}/swarm.key')"}
     tasks = [
         {"ansible.builtin.import_tasks": str(TASKS / "fetch_state.yml")},

@@ -25,6 +25,7 @@ from swarm_agent.cli.client import (
     call,
     describe_refusal,
 )
+from swarm_agent.cli.identities import print_unconfirmed
 from swarm_agent.cli.images.restore import add_target_options, open_repository
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import EXIT_INTERRUPTED, ProgressDisplay, Sight, watch
@@ -221,6 +222,8 @@ def recover(path: str, arguments: argparse.Namespace) -> None:
         raise Failed(f"cannot recover {arguments.file}: {err}") from err
     finally:
         connection.close()
+    with contextlib.suppress(Failed):  # the restore has succeeded, and its report names the listing's command
+        print_unconfirmed(path)
 
 
 def _sent(data: bytes) -> Iterator[bytes]:
@@ -252,7 +255,7 @@ def _restoring(connection: ApiConnection, elapsed: float) -> Sight:
         ended=f"recovered: this is node {said}, the only manager.\n"
         'Former nodes are shown as down. "docker swarm join-token" shows how to join hosts, and "swarmctl stack restore --lost" restores lost volumes.\n'
         'Only then remove the former nodes with "docker node rm": tasks with the volume affinity prefer then start without their data.\n'
-        'Keys of identities that were revoked after the backup are valid again: see "swarmctl identity ls --keys".',
+        'The join tokens are new, and the keys of identities are refused until you confirm them: see "swarmctl identity ls --keys".',
     )
 
 

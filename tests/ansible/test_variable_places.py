@@ -257,7 +257,7 @@ def test_unused_variables_stop_a_new_swarm_also_with_a_limit(repository):
 def run_without_variables(repository, *words, **unread):
     """Run on a member whose agent logs at the level debug, and return the run and each module's arguments."""
     installed = {"host": INSTALLED["host"] | {"config": 'log_level = "debug"\nedited = 1'}}
-    recorded = {"record arguments": ["swarm_drift_info", "swarm_workloads"]}
+    recorded = {"record arguments": ["swarm_drift_info", "swarm_workloads", "swarm_identity"]}
     write_members(
         repository.folder, [build_node("m1", "manager")], swarm_installed_info=installed, **recorded
     )
@@ -297,6 +297,16 @@ def test_nothing_is_pruned_if_a_variable_about_workloads_is_unread(repository, u
         prunes,
         not prunes,
     )
+
+
+@LONG
+@pytest.mark.parametrize(
+    ("unread", "owner"), [({"other": 1}, "shop"), ({"swarm_workloads_owner": "b"}, None)]
+)
+def test_identities_are_suspended_only_if_their_variables_are_read(repository, unread, owner):
+    repository.define("group_vars/all.yml", {"swarm_identities": None, "swarm_workloads_owner": "shop"})
+    sent = run_without_variables(repository, "--tags=membership", **unread)[1]["swarm_identity"]
+    assert (sent["identities"], sent.get("owner")) == ({}, owner)
 
 
 @LONG

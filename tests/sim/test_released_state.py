@@ -66,7 +66,9 @@ def test_backup_restores(release):
         options = RecoverOptions(advertise_addr=host.addr)
         await host.process.run(host.daemon.host.recover(options, fixture["backup"], fixture["backup_key"]))
         await asyncio.sleep(20)
-        await assert_unchanged(c, fixture, fixture["api"].keys() - {"/nodes", "/tasks"})
+        swarm = {key: value for key, value in fixture["api"]["/swarm"].items() if key != "JoinTokens"}
+        kept = {"api": fixture["api"] | {"/swarm": swarm}}  # a restore replaces the tokens
+        await assert_unchanged(c, kept, fixture["api"].keys() - {"/nodes", "/tasks"})
         assert [task.node_id for task in c.running("web")] == [host.node_id] * 2
         assert (await c.api("GET", "/networks/ingress"))["Ingress"]
         if fixture["api"]["/secrets"]:

@@ -76,6 +76,18 @@ def confirm(path: str, arguments: argparse.Namespace) -> None:
     _print_result(answer, "that key needs no confirmation")
 
 
+def print_unconfirmed(path: str) -> None:
+    """Print the command that confirms each unconfirmed key."""
+    for one in call(path, "GET", _TARGET):
+        for key in one["Keys"]:
+            if key.get("State") == "unconfirmed" and not one["Expired"]:
+                kind = "SSH key" if key["Type"] == "ssh" else "certificate"
+                print(
+                    f"If the {kind} of {key['AddedAt'][:10]} is still trusted, run: "
+                    f"swarmctl identity confirm {one['Name']} --key {key['Fingerprint']}"
+                )
+
+
 def remove(path: str, arguments: argparse.Namespace) -> None:
     _print_result(call(path, "DELETE", _locate(arguments)), "")
 

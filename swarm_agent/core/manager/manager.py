@@ -31,6 +31,7 @@ from swarm_agent.core.manager.node_tunnels import NodeTunnels
 from swarm_agent.core.manager.recovery import (
     choose_log_start,
     extend_lineage,
+    replace_join_tokens,
     unconfirm_keys,
 )
 from swarm_agent.core.manager.replica import Replica
@@ -211,6 +212,7 @@ class Manager:
         if recovery is not None:
             await self._wait_to_lead("of the recovered cluster")
             await unconfirm_keys(self.store, replica.propose)
+            await replace_join_tokens(self.store, replica.propose, self.environment.certificates.bits)
             await extend_lineage(self.store, replica.propose, recovery, replica.now())
             for step in self.extensions.after_restore:  # before any node can take a task
                 await step(self.store, replica.propose)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.core.ca.tokens import new_tokens
 from swarm_agent.core.control.loop import Propose
 from swarm_agent.core.manager.backup import Recovery
 from swarm_agent.core.objects import backup_choice, features
@@ -62,6 +63,14 @@ async def unconfirm_keys(store: Store, propose: Propose) -> None:
     for name in sorted(row.id for row in store.tables[Identity].all()):
         while (row := store.tables[Identity].get(name)) and row.keys:
             await propose((Group("identities", (Put(row.unconfirm_keys(), row.version),)),))
+
+
+async def replace_join_tokens(store: Store, propose: Propose, bits: Callable[[int], int]) -> None:
+    """Make new join tokens, because those of a backup may have been rotated after a leak."""
+    while cluster := store.cluster:
+        write = Put(replace(cluster, join_tokens=new_tokens(cluster.root_ca.digest, bits)), cluster.version)
+        if (await propose((Group("cluster", (write,)),))).accepted[0]:
+            return
 
 
 async def extend_lineage(store: Store, propose: Propose, recovery: Recovery, now: int) -> None:

@@ -78,11 +78,13 @@ async def restore_backup(cluster, **options):
     source, key = cluster.leader(), bytes(32)
     archive = b"".join(await source.process.run(source.daemon.host.backup(key)))
     await source.api("POST", f"{PATH}/revoke", {})
+    tokens = (await source.api("GET", "/swarm"))["JoinTokens"]
     for host in cluster.hosts.values():
         await host.power_cut()
     new = cluster.add_host("new")
     given = RecoverOptions(advertise_addr=new.addr, **options)
     await new.process.run(new.daemon.host.recover(given, archive, key))
+    assert not {*tokens.values()} & {*(await new.api("GET", "/swarm"))["JoinTokens"].values()}
     return new
 
 

@@ -87,7 +87,8 @@ def test_a_backup_from_any_manager_begins_the_swarm_anew_elsewhere(seed: int) ->
             recover(RecoverOptions(advertise_addr=fresh.addr), archive, key)
         )
         assert c.leader().name == "fresh"
-        assert unwrap(c.store.cluster).join_tokens == tokens
+        renewed = unwrap(c.store.cluster).join_tokens
+        assert {renewed.worker, renewed.manager}.isdisjoint((tokens.worker, tokens.manager))
         assert c.store.index > index - 100
         assert counter_of(c) >= written, "what was acknowledged before the call is in the backup"
         managers = [n.id for n in c.store.nodes.all() if n.role == "manager"]

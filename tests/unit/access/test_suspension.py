@@ -7,6 +7,7 @@ import pytest
 from swarm_agent.access.identities import changes
 from swarm_agent.access.identities.authentication import AccessRefused, authenticate
 from swarm_agent.access.identities.keys import parse_ssh_key
+from swarm_agent.cli.identities import print_unconfirmed
 from swarm_agent.core.ca.ca import make_request
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.stored.identity_records import ClientCredential, Identity, IdentityKey
@@ -172,7 +173,7 @@ def test_identities_from_before_level_15_are_adopted(run):
 
 
 @pytest.mark.parametrize("by_module", [False, True])
-def test_each_key_is_confirmed_separately(run, by_module):
+def test_each_key_is_confirmed_separately(run, by_module, capsys):
     async def story(swarm):
         listed, manual = make_ssh_key(), make_ssh_key()
         await swarm.home.ask("POST", f"{PATH}/ann", {**VIEWER, "SSHKeys": [manual]})
@@ -189,6 +190,8 @@ def test_each_key_is_confirmed_separately(run, by_module):
             assert "has no key SHA256:gone" in results[0]["warnings"][0]
         else:
             advice = swarm.find_refusal("ann", CERTIFICATE).partition("swarmctl identity ")[2]
+            await asyncio.to_thread(print_unconfirmed, swarm.home.path)
+            assert [advice in line for line in capsys.readouterr().out.splitlines()].count(True) == 1
             await swarmctl(swarm.home, *advice.split())
         assert swarm.accepts("ann", listed, manual, CERTIFICATE) == [True, False, True]
         assert (await swarm.home.refusal("POST", f"{PATH}/ann/confirm", {"Key": ""}))[0] == 404

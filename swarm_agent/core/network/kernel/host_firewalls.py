@@ -119,6 +119,20 @@ def unwatched() -> bool:
 # --- iptables
 
 
+def has_legacy_chain(chain: str) -> bool:
+    """Whether the legacy table ``filter`` has this chain. Raises OSError."""
+    program = _programs(_PROGRAMS).get("legacy") if _legacy_in_use("ip_tables_names") else None
+    if program is None:
+        return False
+    try:
+        done = _iptables(program, "-S", chain)
+    except subprocess.TimeoutExpired as error:
+        raise TimeoutError(f"{program} did not end within {error.timeout:g} s") from error
+    if done.returncode not in {0, 1}:
+        raise OSError(f"{program} cannot list chain {chain}: {done.stderr.strip()}")
+    return done.returncode == 0
+
+
 def _programs(names: tuple[str, ...]) -> dict[str, str]:
     """A program for each kind of tables in use, "nft" and "legacy". Which kind ``iptables`` itself stands for is the host's choice."""
     found: dict[str, str] = {}

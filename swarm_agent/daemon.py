@@ -97,6 +97,7 @@ def make_host_network(config: AgentConfig, engine: EngineClient) -> NodeNetwork:
         forward_ipv6=config.forward_ipv6,
         wireguard_port=config.wireguard_port,
         source_guard=config.source_guard,
+        obey_firewall=config.obey_firewall,
     )
 
 

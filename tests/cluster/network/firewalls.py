@@ -46,14 +46,17 @@ class Firewall:
 
 
 class Ufw(Firewall):
-    def begin(self, host: Host) -> None:
+    def install(self, host: Host) -> None:
         _install(host, "ufw")
         # as the package's script does
         host.space.run("sh", "-ec", "cp /usr/share/ufw/ufw.conf /usr/share/ufw/iptables/*.rules /etc/ufw")
+
+    def begin(self, host: Host) -> None:
+        self.install(host)
         host.space.run("ufw", "--force", "enable")
 
     def open_ports(self, host: Host) -> None:
-        host.space.run("ufw", "allow", "2377,2378,7946/tcp")
+        host.space.run("ufw", "allow", "2377,2378,7946,8080/tcp")
         host.space.run("ufw", "allow", "4789/udp")
 
     def reload(self, host: Host) -> None:
@@ -73,7 +76,7 @@ class Firewalld(Firewall):
         until(lambda: "running" in host.space.run("firewall-cmd", "--state", check=False), "firewalld", 90)
 
     def open_ports(self, host: Host) -> None:
-        ports = ("2377/tcp", "2378/tcp", "7946/tcp", "4789/udp")
+        ports = ("2377/tcp", "2378/tcp", "7946/tcp", "8080/tcp", "4789/udp")
         host.space.run("firewall-cmd", "--permanent", *(f"--add-port={port}" for port in ports))
         host.space.run("firewall-cmd", "--reload")
 

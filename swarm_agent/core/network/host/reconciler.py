@@ -29,6 +29,7 @@ from swarm_agent.core.network.host.engine_networks import (
     EngineNetworks,
     container_network,
 )
+from swarm_agent.core.network.host.firewall_gate import FirewallGate
 from swarm_agent.core.network.host.host_links import HostLinks
 from swarm_agent.core.network.host.left_ports import LeftPorts
 from swarm_agent.core.network.host.logged_files import LoggedFiles
@@ -84,6 +85,7 @@ from swarm_agent.core.network.model.contract import (
     netns_of,
 )
 from swarm_agent.core.network.model.plan import (
+    Guards,
     HostIPv6,
     Kernel,
     LocalTask,
@@ -136,7 +138,9 @@ class HostNetwork:
         forward_ipv6: bool = True,
         wireguard_port: int = WIREGUARD_PORT,
         source_guard: bool = False,
+        obey_firewall: bool = True,
     ) -> None:
+        self._gate = FirewallGate(obey=obey_firewall)
         self._guard = SourceGuard(wanted=source_guard)
         self._control_ports = control_ports
         self._links = HostLinks(forward_ipv6=forward_ipv6)
@@ -159,7 +163,7 @@ class HostNetwork:
         self._new_failures: list[str] = []  # of the running one, which a hanging program makes long
         self._kernel = Kernel()
         self._encryption = Encryption(wireguard_port)
-        self._repair = NetworkRepair(self._journal, self._encryption)
+        self._repair = NetworkRepair(self._journal, self._encryption, self._gate)
         self._repair_loop = RepairLoop(
             self._lock, lambda thorough: self._run(lambda: self._look(thorough=thorough))
         )
@@ -328,6 +332,7 @@ class HostNetwork:
         encryption = self._current.encryption
         if encryption is not None:
             found += await self._run(lambda: self._encryption.troubles(self._s, encryption))
+        found += self._gate.list_errors()
         return (*found, *self._guard.list_errors(), *self._repair.closed, *self._repair.repaired())
 
     # --- beyond the contract
@@ -434,13 +439,18 @@ class HostNetwork:
         late = cuts(self._current, wanted) if known else []
         for change in changes(before, wanted) + late:
             try:
-                self._make(change)
+                self._make(change, wanted)
             except FAILURES as error:
                 log.error(f"{type(change).__name__} failed: {error}")
                 failures.append(f"{type(change).__name__}: {error}")
                 believed = without(believed, change)
                 if isinstance(change, DropOverlay):
                     self._looked = False
+        if believed.node is not None and before.guards != wanted.guards:
+            try:
+                self._gate.update(self._s.host().nft, believed.node, believed.ports, wanted.guards)
+            except FAILURES as error:  # the repair loop retries
+                failures.append(f"exemptions from the firewall: {error}")
         conntrack.adopt(self._current, believed)
         self._current = believed
         return wanted, failures
@@ -464,10 +474,10 @@ class HostNetwork:
         entries.forget(self._journal, wanted, self._attached)
         return failures
 
-    def _make(self, change: Change) -> None:
+    def _make(self, change: Change, wanted: Plan) -> None:
         match change:
             case MakeNode(node, published):
-                self._make_node(node, published)
+                self._make_node(node, published, wanted.guards)
             case MakeEncryption(encryption):
                 self._encryption.make(self._s, encryption)
             case DropEncryption():
@@ -511,13 +521,13 @@ class HostNetwork:
             case _:
                 raise AssertionError(f"no way to make {change}")
 
-    def _make_node(self, node: NodePlan, published: dict[PortKey, PortPlan]) -> None:
+    def _make_node(self, node: NodePlan, published: dict[PortKey, PortPlan], guards: Guards | None) -> None:
         self._make_node_links(node)
         sysctl_conntrack.open_host_link()
         outside = node.ipv6 is not None and node.ipv6.outside
         if not outside:
             host_ipv6.forward(wanted=False)
-        self._s.host().nft.run(rules.host_table(node, published))
+        self._gate.load(self._s.host().nft, node, published, guards)
         if node.ipv6 is None and self._kernel.ipv6:
             for netns in (self._s.host(), self._s.get(NODE_NETNS)):
                 netns.nft.run(rules.NO_IPV6)
@@ -594,7 +604,7 @@ class HostNetwork:
         self._s.host().nft.run(guarding.NO_TABLE)
         host_ipv6.forward(wanted=False)
         host_firewalls.close_forwarding(self._s.host().nft)
-        self._repair.closed = ()
+        self._repair.closed, self._gate.loaded = (), None
         self._journal.put_resolver(ResolverEntry())
         self._logged = LoggedFiles(self._journal)
         self._journal.put_ports(PortsEntry())

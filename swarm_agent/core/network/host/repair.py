@@ -14,6 +14,7 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from functools import partial
 
 from swarm_agent.core.network.host import entries, source_guard
+from swarm_agent.core.network.host.firewall_gate import FirewallGate
 from swarm_agent.core.network.host.repair_loop import POLL_S, NetworkTrouble
 from swarm_agent.core.network.kernel import (
     container_links,
@@ -62,8 +63,9 @@ def _is_looked_at(space: NamespaceHandles) -> None:
 class NetworkRepair:
     """All methods but ``repaired`` run in the network's worker thread."""
 
-    def __init__(self, journal: StateFiles, encryption: Encryption) -> None:
+    def __init__(self, journal: StateFiles, encryption: Encryption, gate: FirewallGate) -> None:
         self._journal = journal
+        self._gate = gate
         self._encryption = encryption
         self.closed: tuple[Trouble, ...] = ()  # firewalls that drop the swarm's packets
         self._ways: frozenset[str] = frozenset()  # chains of others that have our rules
@@ -199,6 +201,8 @@ class NetworkRepair:
         host = spaces.host()
         if not (sure or self._poll or host.watch.firewall or _touched(space) or _touched(host)):
             return
+        self._gate.detect()
+        self._gate.update(host.nft, node, current.ports, current.guards)
         with self._noting(space, host) as found:
             changed = links.keep_node_sysctls(space, ipv6=node.ipv6 is not None)
             found.extend(of_settings(changed or (), space.place))
@@ -212,7 +216,7 @@ class NetworkRepair:
             _is_looked_at(host)
             links.make_node(spaces, node, rewrite=rewrite)
             sysctl_conntrack.open_host_link()
-            tables = [rules.host_table(node, current.ports)]
+            tables = [rules.host_table(node, current.ports, self._gate.loaded)]
             tables += [guarding.table(current.guards)] if current.guards is not None else []
             write_rules(host, *tables, rewrite=rewrite)
 

@@ -1,8 +1,9 @@
 """The nftables rules that let the host's firewall decide who reaches a published port. Pure.
 
-They are part of the host's tables ``swarm``, so that no port is ever translated without them. The first packet of an
-outside connection is left untranslated, and passes the input hook like one for a program of the host. If the firewall
-accepts it, a copy enters the host again through ``lo``, and is tracked and translated. Later packets follow that entry.
+They are part of the host's tables ``swarm``, so that no port is ever translated without them. The first
+packet of an outside connection is left untranslated, and passes the input hook like one for a program of the
+host. If the firewall accepts it, a copy enters the host again through ``lo``, and is tracked and translated.
+Later packets follow that conntrack entry.
 """
 
 from __future__ import annotations
@@ -10,13 +11,16 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 CHAIN: Final = "gate_input"
-# Packet marks of a copy, until it has arrived on lo. They avoid the bits of kube-proxy, Calico and Tailscale.
-_COPY, _FRAGMENTABLE_COPY = 0x1352, 0x1353
+# The mark of a copy, until it has arrived on lo. It avoids the bits of kube-proxy, Calico and Tailscale.
+_COPY: Final = 0x1352
 _LOOPBACK: Final = {"ip": "127.0.0.1", "ip6": "::1"}
 
 
 class Gate(NamedTuple):
-    """``links`` and ``members`` (IPv4 addresses) bypass the firewall. Unless the kernel ``can_copy``, no other client gets in."""
+    """``links`` and ``members`` (IPv4 addresses) bypass the firewall.
+
+    If the kernel cannot copy packets, no other client gets in.
+    """
 
     links: tuple[str, ...]
     members: tuple[str, ...]
@@ -31,8 +35,8 @@ def build_chains(ip: str, gate: Gate) -> str:
         outside += " ip6 saddr != fe80::/10"
     elif gate.members:
         outside += f" ip saddr != {{ {', '.join(gate.members)} }}"
-    # Translating to the same address ends the hook's NAT, also the engine's. It does not set the status `dnat`,
-    # which firewalld would accept. Only accepted packets reach the last priority before conntrack's confirmation.
+    # Translating to the same address ends the hook's NAT, also the engine's. It does not set the status
+    # `dnat`, which firewalld would accept. Only accepted packets reach the end of the input hook.
     return f"""chain gate_prerouting {{ type nat hook prerouting priority -106; policy accept;
     {outside} dnat to {ip} daddr
   }}
@@ -43,20 +47,13 @@ def build_chains(ip: str, gate: Gate) -> str:
 
 
 def _build_copying(ip: str) -> str:
-    """``dup`` sets IPv4's flag "don't fragment" and disables tracking. Both are undone before defragmentation."""
-    note_flag = clear_flag = ""
-    if ip == "ip":
-        note_flag = f"ip frag-off & 0x4000 == 0 meta mark set {_FRAGMENTABLE_COPY:#x}"
-        clear_flag = f'iif "lo" meta mark {_FRAGMENTABLE_COPY:#x} ip frag-off 0x4000 ip frag-off set 0'
+    """``dup`` disables tracking of the copy. Setting a zone undoes that, and must precede defragmentation."""
     return f"""chain gate_copy {{
-    meta mark set {_COPY:#x}
-    {note_flag}
-    dup to {_LOOPBACK[ip]} device "lo"
+    meta mark set {_COPY:#x} dup to {_LOOPBACK[ip]} device "lo"
     drop
   }}
   chain gate_return {{ type filter hook prerouting priority -450; policy accept;
-    {clear_flag}
-    iif "lo" meta mark {{ {_COPY:#x}, {_FRAGMENTABLE_COPY:#x} }} ct zone set 0 meta mark set 0
+    iif "lo" meta mark {_COPY:#x} ct zone set 0 meta mark set 0
   }}"""
 
 

@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from swarm_agent.core.network.kernel import source_rules, unanswered
+from swarm_agent.core.network.kernel import gate_rules, source_rules, unanswered
 from swarm_agent.core.network.kernel.netlink_format import mac_of
 from swarm_agent.core.network.kernel.nft_batch import (
     SEED,
@@ -437,6 +437,7 @@ def _list_port_elements(
     """The elements of the host's sets and maps of ports, by name."""
     return {
         "ports": [((g.protocol, n), chain) for chain, g in groups.items() for n in g.targets],
+        "served": [((g.protocol, n), "") for g in groups.values() for n in g.targets],
         "closed": [(key, "") for key, port in ports.items() if not (port.backends or port.handover)],
         "spared": [(key, "") for key, port in ports.items() if port.spared],
     }
@@ -447,16 +448,18 @@ def _served(family: _Family, ports: Mapping[PortKey, PortPlan]) -> dict[PortKey,
     return {key: port for key, port in ports.items() if port.ipv6 or not family.subnets6}
 
 
-def host_table(node: NodePlan, ports: dict[PortKey, PortPlan]) -> str:
+def host_table(node: NodePlan, ports: dict[PortKey, PortPlan], gate: gate_rules.Gate | None = None) -> str:
     """Rules in the host's own namespace: published ports, egress, and two filters.
 
     ``forward``: only connections through a published port may enter the node network from outside.
     ``input``: only current peers may send VXLAN packets; published ports without a backend refuse connections before the host's firewall sees them.
     """
-    return "".join(_host_table(family, node, _served(family, ports)) for family in _of_node(node))
+    return "".join(_host_table(family, node, _served(family, ports), gate) for family in _of_node(node))
 
 
-def _host_table(family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan]) -> str:
+def _host_table(
+    family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan], gate: gate_rules.Gate | None
+) -> str:
     groups = group_ports(ports)
     listed = _list_port_elements(ports, groups)
     elements = {name: [render_element(*element) for element in listed[name]] for name in listed}
@@ -485,10 +488,12 @@ def _host_table(family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan])
         others = ""
     return f"""{family.clear}table {ip} swarm {{
   map ports {{ type inet_proto . inet_service : verdict; {_elements(elements["ports"])}}}
+  set served {{ type inet_proto . inet_service; {_elements(elements["served"])}}}
   set closed {{ type inet_proto . inet_service; {_elements(elements["closed"])}}}
   set spared {{ type inet_proto . inet_service; {_elements(elements["spared"])}}}
   {peers}
 {chains}
+  {gate_rules.build_chains(ip, gate) if gate is not None else ""}
   chain prerouting {{ type nat hook prerouting priority -105; policy accept;
     {ip} daddr {local} accept comment "from a neighbour; untranslated, the kernel drops it"
     {published if reached else ""}

@@ -1,0 +1,126 @@
+"""When the host's tables have the gate, and whom it exempts. Real packets are in tests/cluster/network."""
+
+import pytest
+
+from swarm_agent.core.network.host import firewall_gate
+from swarm_agent.core.network.host.firewall_gate import HOLD_S, FirewallGate
+from swarm_agent.core.network.kernel import active_firewall, gate_rules, nft_batch, rules
+from swarm_agent.core.network.kernel.gate_rules import Gate
+from swarm_agent.core.network.kernel.nft import NftError
+from swarm_agent.core.network.model.plan import Guards, HostIPv6, NodePlan, PortPlan
+
+NODE = NodePlan(1, "192.0.2.1", 1450, {}, ipv6=HostIPv6(outside=True))
+PORTS = {("tcp", 80): PortPlan(8080, ("10.240.4.2",), ipv6=True), ("udp", 53): PortPlan(53, ())}
+GUARDS = Guards(("docker0", "swarm0"), ("192.0.2.1", "192.0.2.2"), ())
+
+
+class Host:
+    """A kernel with a clock, and an agent that can restart."""
+
+    def __init__(self, monkeypatch):
+        self.firewall, self.can_copy, self.refuses = "", True, False
+        self.now, self.loads = 0.0, []
+        monkeypatch.setattr(active_firewall, "detect", self.detect)
+        monkeypatch.setattr(active_firewall, "has_chain", lambda *_: bool(self.loads) and self.has_gate)
+        monkeypatch.setattr(firewall_gate, "_test_copying", lambda **_: self.can_copy)
+        monkeypatch.setattr(firewall_gate, "_accept_copies", lambda: None)
+
+    def detect(self):
+        if isinstance(self.firewall, OSError):
+            raise self.firewall
+        return self.firewall
+
+    def run(self, text):
+        if self.refuses:
+            raise NftError("refused")
+        self.loads.append(text)
+
+    @property
+    def has_gate(self):
+        return gate_rules.CHAIN in self.loads[-1]
+
+    def start_agent(self, *, obey=True):
+        self.gate = FirewallGate(obey=obey, clock=lambda: self.now)
+        self.gate.load(self, NODE, PORTS, GUARDS)
+
+    def check(self, *, after=0.0, guards=GUARDS):
+        self.now += after
+        self.gate.detect()
+        self.gate.update(self, NODE, PORTS, guards)
+
+
+@pytest.fixture
+def host(monkeypatch):
+    return Host(monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("firewall", "obey", "gated"),
+    [("ufw", True, True), (TimeoutError(), True, True), ("", True, False), ("firewalld", False, False)],
+)
+def test_the_first_tables_already_have_the_gate(host, firewall, obey, gated):
+    host.firewall = firewall
+    host.start_agent(obey=obey)
+    host.check(after=HOLD_S)
+    assert [gate_rules.CHAIN in text for text in host.loads] == [gated]
+
+
+def test_the_gate_follows_the_firewall(host):
+    host.start_agent()
+    host.firewall = "ufw"
+    host.check()
+    assert host.has_gate
+    host.firewall = ""
+    host.check(after=10 * HOLD_S)
+    host.check(after=HOLD_S - 1)
+    assert host.has_gate
+    host.check(after=1)
+    assert not host.has_gate
+
+
+def test_an_agent_that_restarts_during_a_reload_keeps_the_gate(host):
+    host.firewall = "ufw"
+    host.start_agent()
+    host.firewall = ""
+    host.start_agent()
+    assert host.has_gate
+    host.start_agent(obey=False)
+    assert not host.has_gate
+
+
+def test_a_failed_load_is_retried(host):
+    host.start_agent()
+    host.firewall, host.refuses = "ufw", True
+    with pytest.raises(NftError):
+        host.check()
+    host.refuses = False
+    host.check()
+    assert host.has_gate
+
+
+def test_a_removed_member_loses_its_exemption(host):
+    host.firewall = "ufw"
+    host.start_agent()
+    assert host.loads[-1].count("ip saddr != { 192.0.2.1, 192.0.2.2 }") == 2
+    host.check(guards=Guards(GUARDS.inner, ("192.0.2.1",), ()))
+    assert "192.0.2.2" not in host.loads[-1]
+
+
+def test_ports_stay_closed_if_the_kernel_cannot_copy(host):
+    host.firewall, host.can_copy = "ufw", False
+    host.start_agent()
+    assert host.has_gate
+    assert "dup to" not in host.loads[-1]
+    assert ["nft_dup_ipv4" in error.what for error in host.gate.list_errors()] == [True]
+
+
+def test_both_families_gate_the_ports_that_have_a_backend():
+    text = rules.host_table(NODE, PORTS, Gate(("swarm0",), ()))
+    assert text.count("set served { type inet_proto . inet_service; elements = { tcp . 80 }; }") == 2
+    assert text.count('@served iifname != { "lo", "swarm0" }') == 4
+
+
+def test_a_port_is_gated_in_the_transaction_that_publishes_it():
+    text = nft_batch.render(rules.update_ports({}, PORTS, (), ipv6=True))
+    for family in ("ip", "ip6"):
+        assert f"add element {family} swarm served {{ tcp . 80 }}" in text

@@ -375,8 +375,7 @@ def test_restart_policies_apply_after_a_reboot(lab, host):
     host.start_engine(live_restore=False)  # so that its containers end with it
     host.stop_engine()
     host.kill_netd()
-    for netns in host.netns():
-        host.space.run("ip", "netns", "del", netns)
+    host.lose_namespaces()
     host.start_netd()
     host.start_engine()
     host.start_agent()

@@ -79,25 +79,12 @@ def test_what_cannot_be_mended_is_said_while_it_lasts(lab: Lab) -> None:
     netns = f"ov-{network(lab).removeprefix('swarm-')[:12]}"
     shown: Any = host.space.run("ip", "-n", netns, "-d", "link", "show", "vx0")
     vni = shown.split("vxlan id ")[1].split()[0]
-    foreign = (
-        "ip",
-        "link",
-        "add",
-        "foreign",
-        "type",
-        "vxlan",
-        "id",
-        vni,
-        "dstport",
-        "4789",
-        "local",
-        host.address,
-    )
+    foreign = f"ip -n ov-wg link add foreign type vxlan id {vni} dstport 4789 local {host.address}".split()
 
     def taken() -> bool:
         host.space.run("ip", "-n", netns, "link", "del", "vx0", check=False)
         host.space.run(*foreign, check=False)
-        return "foreign" in host.space.run("ip", "link")
+        return "foreign" in host.space.run("ip", "-n", "ov-wg", "link")
 
     until(taken, "the tunnel's id in foreign hands")
     words = f"vxlan id {vni} is in use on this host by something else"
@@ -105,7 +92,7 @@ def test_what_cannot_be_mended_is_said_while_it_lasts(lab: Lab) -> None:
         until(lambda: words in ready(lab), "word of it at /readyz")
         until(lambda: words in host.ctl("why", "web"), "word of it in why")
     finally:
-        host.space.run("ip", "link", "del", "foreign")
+        host.space.run("ip", "-n", "ov-wg", "link", "del", "foreign")
     until(lambda: ready(lab) == "ok\n", "that it is well again")
     until(lambda: words not in host.ctl("why", "web"), "that nothing is said any more")
 

@@ -57,7 +57,7 @@ def test_nothing_is_wrong(lab: Lab) -> None:
 def test_a_firewall_between_two_hosts(lab: Lab, match: str, code: str, cell: str) -> None:
     """It drops all packets of containers from host 3 to host 2, or only full ones."""
     names = {number: lab[number].get("/info")["Name"] for number in (2, 3)}
-    drop = f"ip saddr {lab[3].address} udp dport 4789 {match} drop"
+    drop = f"ip saddr {lab[3].address} udp dport 7947 {match} drop"
     lab[2].space.run(
         "nft",
         f"add table ip provider; add chain ip provider in {{ type filter hook prerouting priority -300; }}; add rule ip provider in {drop}",

@@ -1,4 +1,4 @@
-"""Encrypted networks as their users ask for them: one by Docker's option, and all by a label of the swarm."""
+"""Encrypted networks as their users ask for them: all by default, or one by Docker's option."""
 
 from __future__ import annotations
 
@@ -15,12 +15,16 @@ pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 PORT = 8091
 BRIEF = ("-d", "--no-resolve-image", "--stop-grace-period=0s")
 ENCRYPTED = {"swarm-agent.encrypted": "true"}
+OPT_OUT = {"swarm-agent.encrypted": "false"}
 
 
 @pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    with swarm_lab(tmp_path_factory.mktemp("sealed"), (1, 2)) as found:
-        found[1].swarm("swarm", "init", "--advertise-addr", found[1].address)
+    with swarm_lab(tmp_path_factory.mktemp("sealed"), (1, 2), wireguard=False) as found:
+        request = {"AdvertiseAddr": found[1].address}
+        status, refusal = found[1].call_api("POST", "/swarm/init", request)
+        assert (status, "swarm_encrypt_networks: false" in refusal["message"]) == (400, True)
+        assert found[1].call_api("POST", "/swarm/init", request | {"Spec": {"Labels": OPT_OUT}})[0] == 200
         token = found[1].swarm("swarm", "join-token", "-q", "worker").strip()
         found[2].swarm("swarm", "join", "--token", token, f"{found[1].address}:2377")
         yield found
@@ -94,12 +98,22 @@ def test_tasks_start_once_it_runs_and_speak_in_secret(lab: Lab) -> None:
     assert shown["Options"]["com.docker.network.driver.mtu"] == "1390"
 
 
-@pytest.mark.usefixtures("wireguard")
-def test_a_label_of_the_swarm_encrypts_all(lab: Lab) -> None:
+def test_swarm_encrypts_all_once_its_port_is_open(lab: Lab) -> None:
+    for host in lab.hosts.values():
+        host.start_wireguard()
+    serve(lab, "open", f"-p{PORT}:7000")
+    lab.running(1, "open", 2)
     both = {f"open-on-{lab.node_id(n)}" for n in (1, 2)}
-    status, answer = label_all(lab, ENCRYPTED)
+    before = lab.containers("open")
+    chain = "chain input { type filter hook input priority -10; udp dport 7947 drop; }"
+    lab[2].space.run("nft", f"table ip provider {{ {chain}; }}")
+    status, answer = label_all(lab, {})
     assert status == 200, answer
-    until(lambda: not any(map(_clear, lab.hosts.values())), "no tunnel in clear")
+    until(lambda: "Allow UDP 7947" in lab[1].ctl("doctor", check=False), "the finding")
+    assert greetings(lab.client.enter, lab[1].address, PORT) == both
+    lab[2].space.run("nft", "delete table ip provider")
+    until(lambda: not any(map(_clear, lab.hosts.values())), "no tunnel in clear", 60)
+    assert lab.containers("open") == before
     wire = Listener(lab[2].space.enter, "wire", "eth0", *both, "the end")
     try:
         until(lambda: greetings(lab.client.enter, lab[1].address, PORT) == both, "answers of both hosts")
@@ -107,7 +121,7 @@ def test_a_label_of_the_swarm_encrypts_all(lab: Lab) -> None:
         assert wire.next() == "the end"
     finally:
         wire.close()
-    assert label_all(lab, {})[0] == 200
+    assert label_all(lab, OPT_OUT)[0] == 200
     until(lambda: greetings(lab.client.enter, lab[1].address, PORT) == both, "answers without encryption")
 
 

@@ -22,8 +22,6 @@ def lab(tmp_path_factory):
 
 def start_services(lab):
     """Make host 2 a worker that serves a published port, and share an encrypted network with it."""
-    for host in lab.hosts.values():
-        host.start_wireguard()
     lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address)
     token = lab[1].swarm("swarm", "join-token", "-q", "worker").strip()
     lab[2].swarm(

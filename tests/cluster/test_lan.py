@@ -89,8 +89,9 @@ def test_the_node_network_and_the_tunnels_port_are_the_chosen_ones(lab: Lab) -> 
     assert ingress["Options"]["swarm-agent.routed"] == NODES
     assert lab[1].get("/info")["Swarm"]["Cluster"]["DataPathPort"] == VXLAN_PORT
     assert NODES in lab[2].space.run("ip", "route")
-    assert f":{VXLAN_PORT}" in lab[2].space.run("ss", "-lun")
-    assert ":4789" not in lab[2].space.run("ss", "-lun")
+    sockets = lab[2].space.run("ip", "netns", "exec", "ov-wg", "ss", "-lun")
+    assert f":{VXLAN_PORT}" in sockets
+    assert ":4789" not in sockets
     status, said = lab[1].call_api("POST", "/services/create", _publishing(VXLAN_PORT))
     assert (status, "overlay networks between hosts" in said["message"]) == (400, True)
 
@@ -114,12 +115,12 @@ def test_networks_follow_the_smallest_link_between_hosts(lab: Lab) -> None:
         links = lab[number].space.run("nsenter", "-t", pid, "-n", "ip", "-o", "link", "show", "type", "veth")
         return set(re.findall(r" mtu (\d+) ", links))
 
-    assert mtus(1) == mtus(2) == {"1350"}
-    assert lab[1].get("/networks/first")["Options"]["com.docker.network.driver.mtu"] == "1350"
+    assert mtus(1) == mtus(2) == {"1290"}
+    assert lab[1].get("/networks/first")["Options"]["com.docker.network.driver.mtu"] == "1290"
     before = lab[1].docker("ps", "-q", "--no-trunc"), lab[2].docker("ps", "-q", "--no-trunc")
     lab[2].space.run("ip", "link", "set", "eth0", "mtu", "1500")
     lab[2].docker("volume", "create", "describes-the-host-anew")
-    until(lambda: mtus(1) == mtus(2) == {"1450"}, "running containers to have the new MTU")
+    until(lambda: mtus(1) == mtus(2) == {"1390"}, "running containers to have the new MTU")
     assert before == (lab[1].docker("ps", "-q", "--no-trunc"), lab[2].docker("ps", "-q", "--no-trunc"))
 
 

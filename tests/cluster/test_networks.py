@@ -353,8 +353,7 @@ def test_they_start_again_with_their_host(lab: Lab, attachable: str) -> None:
     host.kill_agent()
     host.stop_engine()
     host.kill_netd()
-    for netns in host.netns():
-        host.space.run("ip", "netns", "del", netns)
+    host.lose_namespaces()
     host.start_netd()
     host.start_engine()
     states = "{{.State.Status}}"

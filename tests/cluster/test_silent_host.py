@@ -25,16 +25,14 @@ def lab(tmp_path_factory):
         yield found
 
 
-@pytest.mark.parametrize("options", [(), ("--opt", "encrypted")], ids=["plain", "encrypted"])
-def test_virtual_ip_avoids_a_silent_host_but_keeps_its_last_backend(lab, options):
+@pytest.mark.parametrize("labels", [{"swarm-agent.encrypted": "false"}, {}], ids=["plain", "encrypted"])
+def test_virtual_ip_avoids_a_silent_host_but_keeps_its_last_backend(lab, labels):
     manager, worker = lab[1], lab[2]
-    if options:
-        manager.start_wireguard()
-        worker.start_wireguard()
-    manager.swarm("swarm", "init", "--advertise-addr", manager.address)
+    request = {"AdvertiseAddr": manager.address, "Spec": {"Labels": labels}}
+    assert manager.call_api("POST", "/swarm/init", request)[0] == 200
     token = manager.swarm("swarm", "join-token", "-q", "worker").strip()
     worker.swarm("swarm", "join", "--token", token, f"{manager.address}:2377")
-    manager.swarm("network", "create", "-d", "overlay", *options, "app")
+    manager.swarm("network", "create", "-d", "overlay", "app")
     vips = {}
     for name, placement in (("web", "--mode global"), ("sole", "--constraint node.role==manager")):
         words = f"-d --no-resolve-image --network app --name {name} {placement} {IMAGE}:1"

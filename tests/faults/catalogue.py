@@ -463,15 +463,15 @@ ALERT_ONLY = (
     Fault(
         "overlay_port_blocked",
         ENGINE_26,
-        drop("udp dport 4789"),
+        drop("udp dport 7947"),
         UNBLOCK,
-        alert=Alert("PATH_BLOCKED", "4789"),
+        alert=Alert("PATH_BLOCKED", "7947"),
         alone=True,
     ),
     Fault(
         "large_packets_dropped",
         WORKER,
-        drop("udp dport 4789 meta length gt 1000"),
+        drop("udp dport 7947 meta length gt 1000"),
         UNBLOCK,
         alert=Alert("PATH_NARROW", "large|bytes"),
         alone=True,

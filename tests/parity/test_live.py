@@ -44,7 +44,7 @@ def test_planted_faults_are_caught(ours, monkeypatch):
     monkeypatch.setattr(ours[1], "request", drop_settings)
     monkeypatch.setattr(session, "CONVERGE_S", 0)
     expected = suite.load("tasks")
-    chain = "chain input { type filter hook input priority -10; udp dport 4789 drop; }"
+    chain = "chain input { type filter hook input priority -10; udp dport 7947 drop; }"
     ours[2].space.run("nft", f"table ip planted {{ {chain}; }}")
     try:
         results = suite.run(ours, "tasks", expected)

@@ -75,7 +75,7 @@ def tunnel_mtu(link_mtus: Iterable[int]) -> int:
 def encrypted_mtu(mtu: int) -> int:
     """The MTU of an encrypted network, from that of a plain one.
 
-    Encryption never takes IPv6 away from a network. Its largest packets are then fragmented inside the tunnel.
+    Encryption never takes IPv6 away from a network. Its largest packets are then fragmented.
     """
     return max(mtu - WIREGUARD_OVERHEAD, SMALLEST_LINK_MTU if mtu >= SMALLEST_LINK_MTU else 0)
 

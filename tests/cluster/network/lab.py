@@ -333,6 +333,15 @@ class Host:
             self.space.run("rm", "-f", "/run/wireguard/swarm-wg.sock")
             self.wireguard = None
 
+    def lose_namespaces(self) -> None:
+        """As in a reboot, which also restarts wireguard-go."""
+        had_wireguard = self.wireguard is not None
+        self.kill_wireguard()
+        for netns in self.netns():
+            self.space.run("ip", "netns", "del", netns)
+        if had_wireguard:
+            self.start_wireguard()
+
     # --- the daemon
 
     def start_daemon(self, cut: int = 0) -> None:

@@ -37,7 +37,6 @@ from swarm_agent.core.objects.stored.records import NetworkSubnet, ipv6_subnets
 from swarm_agent.core.objects.underlay import (
     VXLAN_OVERHEAD,
     VXLAN_PORT,
-    WIREGUARD_OVERHEAD,
     Underlay,
     encrypted_mtu,
 )
@@ -388,6 +387,13 @@ def _mtu(view: NetworkView, *, encrypted: bool) -> int:
     return encrypted_mtu(view.mtu) if encrypted else view.mtu
 
 
+def _choose_mtu(view: NetworkView, overlay: Overlay) -> int:
+    """A stated MTU leaves room for encryption too, because a virtual IP passes on no path MTU errors."""
+    if overlay.mtu and overlay.encrypted:
+        return min(overlay.mtu, encrypted_mtu(max(overlay.mtu, view.mtu)))
+    return overlay.mtu or _mtu(view, encrypted=overlay.encrypted)
+
+
 def plan_encryption(view: NetworkView, sharing: set[str]) -> EncryptionPlan | None:
     """``sharing``: ids of the nodes with endpoints on encrypted overlays.
 
@@ -400,10 +406,11 @@ def plan_encryption(view: NetworkView, sharing: set[str]) -> EncryptionPlan | No
     able = [peer for peer in view.peers if peer.tunnel_key and peer.number != view.number]
     used = {peer.tunnel_key for peer in able if view.encrypted or peer.node_id in sharing}
     on_trial = {peer.tunnel_key: peer.number for peer in able if is_on_trial}
+    mtus = [_choose_mtu(view, overlay) for overlay in view.overlays if overlay.encrypted]
     return EncryptionPlan(
         key=view.tunnel_key,
         address=view.underlay.host_address(view.number),
-        mtu=view.mtu + VXLAN_OVERHEAD - WIREGUARD_OVERHEAD,
+        mtu=max((encrypted_mtu(view.mtu), *mtus)) + VXLAN_OVERHEAD,
         peers={
             peer.tunnel_key: WireGuardPeer(
                 peer.data_addr, peer.tunnel_port, view.underlay.host_address(peer.number)
@@ -486,7 +493,7 @@ def _overlay_plan(
             group = backends if endpoint.ready else starting
             group.setdefault(endpoint.service_id, []).append(endpoint.address)
     backends = starting | backends
-    mtu, subnets = overlay.mtu or _mtu(view, encrypted=overlay.encrypted), overlay.subnets
+    mtu, subnets = _choose_mtu(view, overlay), overlay.subnets
     lacks = ""
     if ipv6_subnets(subnets) and not kernel.ipv6:
         lacks = (

@@ -136,8 +136,14 @@ def test_pending_encryption_tries_all_peers_and_changes_no_tunnel() -> None:
 def test_encryption_over_a_vpn_keeps_ipv6_where_plain_tunnels_have_it(link: int, mtu: int) -> None:
     clear = view(peers=ABLE, tunnel_key=b"own", mtu=link - 50)
     found = plan(msgspec.structs.replace(clear, encrypted=True))
-    assert (found.node.mtu, found.encryption.mtu) == (mtu, link - 60)
+    assert (found.node.mtu, found.encryption.mtu) == (mtu, mtu + 50)
     assert found.node.ipv6 == plan(clear).node.ipv6
+
+
+@pytest.mark.parametrize(("stated", "mtu"), [(1300, 1300), (1400, 1390), (1450, 1390), (8950, 8890)])
+def test_stated_mtu_leaves_room_for_encryption(stated: int, mtu: int) -> None:
+    found = plan(view(overlays=(msgspec.structs.replace(SECRET, mtu=stated),), tunnel_key=b"own"))
+    assert (found.overlays["app"].mtu, found.encryption.mtu) == (mtu, max(mtu, 1390) + 50)
 
 
 def test_encryption_comes_first_and_goes_last() -> None:

@@ -215,7 +215,7 @@ def test_labels_of_the_swarm_do_not_take_encryption_away(
             assert done["changed"] is is_first
             assert done["settings"]["Labels"] == {"team": "a", "swarm-agent.encrypted": "true"}
         done = await modules.run("swarm_settings", encrypt_networks=False)
-        assert done["settings"]["Labels"] == {"team": "a"}
+        assert done["settings"]["Labels"] == {"team": "a", "swarm-agent.encrypted": "false"}
         assert not (await modules.run("swarm_settings", encrypt_networks=False))["changed"]
 
     play(tmp_path, story)

@@ -104,7 +104,13 @@ def test_running_swarms_vxlan_port_overrides_the_inventory():
 def judge(collected, manager=None, **probe):
     observed = {"m1": observe("10.0.0.1", **manager or {}), "w1": observe("10.0.0.2")}
     usual = {"target": "m1", "address": "10.0.0.1", "protocol": "tcp", "port": 2377, "point": "accepted"}
-    usual |= {"optional": "", "source": "10.0.0.2", "source_port": 40000, "response": "refused"}
+    usual |= {
+        "optional": "",
+        "encrypted": False,
+        "source": "10.0.0.2",
+        "source_port": 40000,
+        "response": "refused",
+    }
     sent = {"w1": {"sender": 1, "probes": [usual | probe]}}
     return port_verdict.judge(plan(["w1"]), observed, sent, {"m1": collected}, pending=set())
 

@@ -11,6 +11,40 @@
         playbook: migrate
       run_once: true
 
+# Before the first step that needs the tunnels, and before the one that cannot be undone.
+- name: Check that the swarm can encrypt
+  hosts: >-
+    {{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') if cluster_step | default('') in ['import', 'finish'] else '!all' }}
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  vars:
+    cluster_playbook: migrate
+  roles: [pipelining]
+  tasks:
+    - name: Check groups and variables
+      ansible.builtin.import_tasks: tasks/check_inventory.yml
+      vars:
+        cluster_sets_labels: true
+
+    - name: Keep the host's settings
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: keep_settings.yml
+      when: swarm_keep_settings | default(false) | bool and swarm_agent_installed is not defined
+
+    - name: Gather facts about the host
+      swarm.cluster.swarm_host_info:
+        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+        max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+
+    - name: Compare the swarm's encryption with the inventory
+      ansible.builtin.import_tasks: tasks/plan_encryption.yml
+
+    - name: Check all nodes, or store the opt-out
+      ansible.builtin.import_tasks: tasks/check_encryption.yml
+      vars:
+        cluster_checks_all_nodes: "{{ cluster_step == 'import' }}"
+
 - name: Migrate from Docker Swarm
   # The first check has no inventory yet: --inventory root@MANAGER,
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') if q('swarm.cluster.swarm_hosts', 'managers') else 'all' }}"
@@ -90,4 +124,5 @@
     {{ 'site.yml' if cluster_step | default('') in (['install'] if ansible_check_mode else ['install', 'finish'])
        else 'internal/skip.yml' }}
   vars:
+    cluster_checked: "{{ cluster_step | default('') == 'finish' }}"
     cluster_playbook: migrate

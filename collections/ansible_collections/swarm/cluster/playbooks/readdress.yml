@@ -62,6 +62,15 @@
       vars:
         swarm_agent_probe_moved_to: "{{ cluster_chosen if cluster_moved else '' }}"
 
+    # The role may complete an upgrade.
+    - name: Compare the swarm's encryption with the inventory
+      ansible.builtin.import_tasks: tasks/plan_encryption.yml
+      vars:
+        cluster_playbook: readdress
+
+    - name: Store the swarm's opt-out of encryption
+      ansible.builtin.import_tasks: tasks/check_encryption.yml
+
     # A rolling restart needs a quorum at the old addresses.
     - name: Reconnect managers that moved together
       vars:

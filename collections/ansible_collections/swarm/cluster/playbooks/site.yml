@@ -117,6 +117,20 @@
 - name: Update the hosts that have waited for that removal
   ansible.builtin.import_playbook: internal/postponed.yml
 
+- name: Finish the change to encryption
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  roles: [pipelining]
+  tasks:
+    - name: Verify the encrypted tunnels
+      tags: [always]
+      ansible.builtin.include_tasks:
+        file: tasks/verify_encryption.yml
+        apply:
+          tags: [always]
+      when: cluster_encryption.verifies | default(false)
+
 - name: Find a manager for a run that selects only the workloads
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false

@@ -3,6 +3,7 @@
 # (docs/upgrading.md). A host is drained only for a new engine; -e cluster_engine=false upgrades no engine.
 # The run stops at the first host that fails. An agent that does not work is rolled back.
 # A swarm of state format 1 is first backed up (cluster_backup, cluster_backup_key) and migrated as a whole.
+# Unless the inventory opts out, the swarm encrypts afterwards, for which all nodes are checked before any change.
 - name: Check the run
   ansible.builtin.import_playbook: internal/check.yml
   vars:
@@ -39,6 +40,14 @@
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: preview_waiting.yml
+
+    - name: Compare the swarm's encryption with the inventory
+      ansible.builtin.import_tasks: tasks/plan_encryption.yml
+      vars:
+        cluster_playbook: upgrade
+
+    - name: Check that the swarm can encrypt, or store its opt-out
+      ansible.builtin.import_tasks: tasks/check_encryption.yml
 
     - name: Migrate an earlier state format
       ansible.builtin.import_tasks: tasks/check_format.yml
@@ -168,3 +177,13 @@
           ansible.builtin.fail:
             msg: "{{ inventory_hostname }} was not upgraded. The reason is above"
           when: cluster_upgrade_failed is defined
+
+- name: Finish the change to encryption
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  roles: [pipelining]
+  tasks:
+    - name: Verify the encrypted tunnels
+      ansible.builtin.include_tasks: tasks/verify_encryption.yml
+      when: cluster_encryption.verifies

@@ -31,10 +31,14 @@
   run_once: true
   register: cluster_comparison
 
+- name: Compare the swarm's encryption with the inventory
+  tags: [always]
+  ansible.builtin.import_tasks: plan_encryption.yml
+
 - name: End the play if no host has drift, an optional feature or a firewall to manage
   tags: [always]
   ansible.builtin.meta: end_play
-  when: not cluster_comparison.has_work
+  when: not (cluster_comparison.has_work or cluster_encryption.checks_nodes or cluster_encryption.opts_out)
 
 - name: Check that a new swarm gets all its settings
   tags: [always]
@@ -47,6 +51,10 @@
   ansible.builtin.import_role:
     name: swarm.cluster.swarm_agent
     tasks_from: inputs.yml
+
+- name: Check that the swarm can encrypt, or store its opt-out
+  tags: [always]
+  ansible.builtin.import_tasks: check_encryption.yml
 
 - name: Open the ports between the hosts, and probe those of new hosts
   tags: [membership]

@@ -44,12 +44,22 @@ def plan(
             host for host, own in hosts.items() if boolean(own.get(name, fallback), strict=False)
         ]
     new = [host for host in playing if port_plan.is_new(hosts[host]["ansible_facts"]["cluster_host"])]
-    planned = port_plan.plan(groups, playing, new, enabled, job["ports"], moved=bool(job.get("moved")))
+    tunnels = bool(job.get("tunnels"))
+    ports = job["ports"] if job.get("encrypts", True) else port_plan.relax_wireguard(job["ports"])
+    planned = port_plan.plan(
+        groups, playing, [] if tunnels else new, enabled, ports, moved=bool(job.get("moved")), tunnels=tunnels
+    )
     shared = {
         "token": FIRST_TOKEN + secrets.randbelow(FIRST_TOKEN),
         "tcp_ports": [port["number"] for port in planned["ports"] if port["protocol"] == "tcp"],
         "lifetime": LIFETIME_S + LIFETIME_PER_HOST_S * sum(map(len, planned["delegates"].values())),
     }
+    if tunnels:
+        shared["tunnel_port"] = next(
+            one["number"] for one in planned["ports"] if one["variable"] == port_plan.WIREGUARD
+        )
+        # site.yml removes the nodes of lost and rebuilt hosts, so these must not stop it.
+        planned |= {"failed": sorted(failed), "removes_nodes": "cluster_run" in variables}
     return {**planned, "complete": not failed, "job": shared}
 
 

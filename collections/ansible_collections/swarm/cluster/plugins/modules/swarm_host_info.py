@@ -137,7 +137,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _programs, _python
-from ansible_collections.swarm.cluster.plugins.module_utils import _engine_flags, _forwarding, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _encryption, _engine_flags, _forwarding, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
@@ -150,7 +150,7 @@ KERNEL_PARTS = {
     "br_netfilter": ("modprobe", "test -e /proc/sys/net/bridge/bridge-nf-call-iptables || modprobe --dry-run br_netfilter"),
     "nftables": ("nft", "nft add table inet probe"),
     "nftables nat": ("nft", "nft 'add table ip probe; add chain ip probe c { type nat hook prerouting priority -100; }'"),
-    "wireguard": ("ip", "ip link add probe0 type wireguard"),
+    "wireguard": ("ip", _encryption.KERNEL_TEST),
 }
 
 
@@ -401,7 +401,18 @@ def membership(client, patience=0.0):
         "address": swarm.get("NodeAddr") or "",
         "cluster_id": (swarm.get("Cluster") or {}).get("ID") or "",
         "managers": [m["Addr"] for m in swarm.get("RemoteManagers") or ()],
+        **inspect_encryption(client, swarm),
     }
+
+
+def inspect_encryption(client, swarm):
+    """The key ``encryption``, which only a manager with a leader has."""
+    if not swarm.get("ControlAvailable") or swarm.get("Error"):
+        return {}
+    try:
+        return {"encryption": _encryption.read_state(_client.Client(client.path, timeout=10, patience=0), swarm)}
+    except ApiError:
+        return {}
 
 
 def is_agent_starting(client: _client.Client) -> bool:

@@ -70,9 +70,8 @@ options:
     type: int
   encrypt_networks:
     description:
-      - Whether all networks of a new swarm are encrypted between hosts.
+      - Whether a new swarm encrypts all traffic between its nodes. It does if this is omitted.
     type: bool
-    default: false
   signing_ca_cert:
     description:
       - The certificate of your own root CA, PEM, for a new swarm. If omitted, a root CA is generated.
@@ -139,7 +138,7 @@ manager:
 import os
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _encryption
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
@@ -226,7 +225,8 @@ class MemberModule:
 
     def init(self):
         ca = {"SigningCACert": self.params["signing_ca_cert"] or "", "SigningCAKey": self.params["signing_ca_key"] or ""}
-        labels = {"swarm-agent.encrypted": "true"} if self.params["encrypt_networks"] else {}
+        encrypts = self.params["encrypt_networks"]
+        labels = {} if encrypts is None else {_encryption.LABEL: str(encrypts).lower()}
         body = dict(self.common(), ForceNewCluster=False, Spec={"CAConfig": ca, "Labels": labels}, AutoLockManagers=False)
         body["DefaultAddrPool"] = self.params["default_addr_pool"] or []
         body["SubnetSize"] = self.params["subnet_size"] or 0
@@ -286,7 +286,7 @@ def main():
         subnet_size={"type": "int"},
         node_network={"type": "str"},
         data_path_port={"type": "int"},
-        encrypt_networks={"type": "bool", "default": False},
+        encrypt_networks={"type": "bool"},
         signing_ca_cert={"type": "str"},
         signing_ca_key={"type": "str", "no_log": True},
         unlock_key={"type": "str", "no_log": True},

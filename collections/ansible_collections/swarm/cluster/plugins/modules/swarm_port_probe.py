@@ -10,8 +10,8 @@ module: swarm_port_probe
 short_description: (Internal) Run one step of the probe of the ports between hosts
 version_added: 0.5.0
 description:
-  - Finds out whether the swarm's ports are open between new hosts and their peers. It binds no port and
-    writes no file, so it also runs in check mode.
+  - Finds out whether the swarm's ports are open between new hosts and their peers, or whether all members
+    can encrypt. It binds no port and writes no file, so it also runs in check mode.
   - Internal to this collection's roles and playbooks.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -60,7 +60,7 @@ from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _routes
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _encryption, _routes
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 MEMBERSHIP = Path("/var/lib/swarm-agent/membership.json")
@@ -87,9 +87,14 @@ def query_swarm(module: AnsibleModule) -> dict[str, Any]:
     """Return what only a manager knows."""
     client = _client.Client(_client.Client.of(module).path, timeout=10, patience=0)
     try:
+        nodes = client.get("/nodes")
         return {
             "vxlan_port": client.get("/swarm").get("DataPathPort"),
-            "nodes": {node["ID"]: node["Status"].get("Addr") or "" for node in client.get("/nodes")},
+            "nodes": {node["ID"]: node["Status"].get("Addr") or "" for node in nodes},
+            "node_states": {
+                node["ID"]: [node["Description"].get("Hostname") or node["ID"], node["Status"]["State"]]
+                for node in nodes
+            },
         }
     except _client.ApiError:
         return {}
@@ -154,6 +159,8 @@ def take_step(module: AnsibleModule, result: dict[str, Any]) -> None:
     step, job = module.params["step"], module.params["job"]
     if step == "observe":
         result["host"] = inspect_host(module, job)
+        if job.get("tunnel_port") and result["host"]["node_id"]:
+            result["obstacle"] = _encryption.find_obstacle(job["tunnel_port"])
         if not job["observe"] or not (job.get("new") or result["host"]["node_id"]):
             return
     # A Python without ctypes cannot probe, which must not stop the installation.

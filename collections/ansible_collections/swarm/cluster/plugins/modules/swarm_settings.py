@@ -87,7 +87,7 @@ options:
     type: str
   encrypt_networks:
     description:
-      - Whether all networks are encrypted between hosts, and not only those that were created with the option C(encrypted).
+      - Whether all traffic between the nodes is encrypted, as it is by default. If false, only networks with the option C(encrypted) are.
       - Connections may pause for about a second when this changes.
     type: bool
   keep_images:
@@ -269,14 +269,14 @@ settings:
 import re
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _encryption, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds, text_map
 
 ROTATE = {"rotate_worker_token": "rotateWorkerToken", "rotate_manager_token": "rotateManagerToken", "rotate_unlock_key": "rotateManagerUnlockKey"}
 
 
-SWITCHES = {"encrypt_networks": "swarm-agent.encrypted", "keep_images": "swarm-agent.keep-images"}
+SWITCHES = {"encrypt_networks": _encryption.LABEL, "keep_images": "swarm-agent.keep-images"}
 RECOMMENDED = "swarm-agent.recommended-defaults"
 TARGET = "swarm-agent.backup-target."
 NOTIFICATIONS_LEVEL = 7
@@ -329,6 +329,8 @@ def wanted(params, labels=None):
         stated.update({label: str(on).lower() for label, on in switches.items()})
         found.append(_compare.Assignment(("Labels",), stated))
     else:
+        if _encryption.LABEL in switches:  # on by default, so false is stored too
+            found.append(_compare.Assignment(("Labels", _encryption.LABEL), str(switches.pop(_encryption.LABEL)).lower()))
         found += [_compare.Assignment(("Labels", label), "true" if on else None, as_switch) for label, on in switches.items()]
     if params["task_history_retention_limit"] is not None:
         if params["task_history_retention_limit"] < 0:

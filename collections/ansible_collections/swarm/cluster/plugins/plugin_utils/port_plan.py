@@ -8,17 +8,20 @@
 4. Firewalls are opened to every host of the inventory and every node of the swarm. Outside the play they
    change only if a host is new or has moved. Rules are removed only if the address of every host and node
    is known.
+5. Before a swarm begins to encrypt, its members probe only WireGuard's port, but each with every other.
 """
 
 from __future__ import annotations
 
 import bisect
+import itertools
 from typing import Any
 
 Json = dict[str, Any]
 PROBE = "swarm_agent_probe_ports"
 OPEN = "swarm_agent_open_ports"
 VXLAN = "swarm_data_path_port"
+WIREGUARD = "swarm_agent_wireguard_port"
 WORKERS_PER_HOST = 3
 
 
@@ -39,7 +42,14 @@ def choose_pairs(new: list[str], managers: list[str], workers: list[str]) -> lis
 
 
 def plan(
-    groups: Json, playing: list[str], new: list[str], enabled: Json, ports: list[Json], *, moved: bool = False
+    groups: Json,
+    playing: list[str],
+    new: list[str],
+    enabled: Json,
+    ports: list[Json],
+    *,
+    moved: bool = False,
+    tunnels: bool = False,
 ) -> Json:
     """Select the hosts to visit. ``groups`` lack failed hosts; ``enabled`` lists hosts by variable."""
     probing = set(enabled[PROBE])
@@ -47,9 +57,11 @@ def plan(
         [host for host in groups[name] if host in probing] for name in ("managers", "workers")
     )
     pairs = choose_pairs([host for host in new if host in probing], managers, workers)
+    if tunnels:
+        pairs = list(itertools.combinations(sorted({*managers, *workers}), 2))
     paired = {host for pair in pairs for host in pair}
-    opening = set(enabled[OPEN]) if new or moved else set(enabled[OPEN]).intersection(playing)
-    visited = {*groups["managers"], *groups["workers"]} if opening else paired
+    opening = set(enabled[OPEN]) if new or moved or tunnels else set(enabled[OPEN]).intersection(playing)
+    visited = {*groups["managers"], *groups["workers"]} if opening or tunnels else paired
     delegates = {host: [host] for host in playing if host in visited}
     runners = list(delegates)
     for number, host in enumerate(sorted(visited.difference(playing))):
@@ -57,6 +69,7 @@ def plan(
     return {
         "delegates": delegates,
         "new": new,
+        "tunnels": tunnels,
         "managers": managers,
         "pairs": [list(pair) for pair in pairs],
         "paired": dict.fromkeys(paired, True),
@@ -81,13 +94,14 @@ def assign(planned: Json, observed: Json, *, complete: bool) -> Json:
         if observed[name].get("observing") and host["address"] and not host["address_lost"]
     }
     names = sorted(usable)
+    probed = [port for port in ports if not planned["tunnels"] or port["variable"] == WIREGUARD]
     sends: Json = {}
     for pair in planned["pairs"]:
         for source, target in (pair, pair[::-1]) if usable.issuperset(pair) else ():
             job = {"sender": bisect.bisect_left(names, source), "source": hosts[source]["data_address"]}
             sends.setdefault(source, {**job, "probes": []})["probes"] += [
                 _build_probe(port, hosts[source], target, hosts[target])
-                for port in ports
+                for port in probed
                 if _applies(port, source, target, planned["managers"], enabled)
             ]
     opening = hosts.keys() & set(planned["opening"])
@@ -101,6 +115,12 @@ def assign(planned: Json, observed: Json, *, complete: bool) -> Json:
         },
         **_list_sources(hosts, complete=complete and len(hosts) == len(observed)),
     }
+
+
+def relax_wireguard(ports: list[Json]) -> list[Json]:
+    """Return the ports of a swarm that has opted out of encryption."""
+    optional = {"optional_for": "encrypted networks"}
+    return [{**port, **optional} if port["variable"] == WIREGUARD else port for port in ports]
 
 
 def _is_used(port: Json, host: str, enabled: dict[str, set[str]]) -> bool:
@@ -120,6 +140,7 @@ def _build_probe(port: Json, source: Json, name: str, target: Json) -> Json:
         "protocol": port["protocol"],
         "port": port["number"],
         "optional": port.get("optional_for", ""),
+        "encrypted": port["variable"] == WIREGUARD,
         # A member's own rules let only the kernel send to this port, and drop packets of non-members.
         "tunnel": vxlan and source["guarded"],
         "point": "arrived" if vxlan and target["guarded"] else "accepted",

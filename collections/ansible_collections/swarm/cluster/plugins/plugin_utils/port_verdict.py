@@ -5,6 +5,7 @@
 2. A probe passes if it was connected or observed behind the target's firewall.
 3. In check mode, it also passes if it arrived at a firewall that the run would open.
 4. Otherwise the new hosts of the pair are refused, or only warned about if the port is optional.
+5. The check before a swarm begins to encrypt needs evidence for every node, and otherwise refuses the run.
 
 If the packets do not arrive at an address that the target lacks, the message names that address first. It is
 no reason to refuse a host, because 1:1 NAT may lead it there.
@@ -19,6 +20,7 @@ import ipaddress
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
+from ansible_collections.swarm.cluster.plugins.module_utils._encryption import OPT_OUT
 from ansible_collections.swarm.cluster.plugins.module_utils._routes import find_route
 
 Json = dict[str, Any]
@@ -45,6 +47,7 @@ class BlockedProbe(NamedTuple):
     arrived: bool
     optional: str
     unverified_port: int  # the VXLAN port if the target is a member, else 0
+    encrypted: bool = False
 
 
 def judge(planned: Json, observed: Json, sent: Json, collected: Json, *, pending: set[str]) -> Json:
@@ -72,8 +75,12 @@ def judge(planned: Json, observed: Json, sent: Json, collected: Json, *, pending
                 )
                 ends = (source, address, target, probe["address"], probe["protocol"], probe["port"])
                 blocked.append(
-                    BlockedProbe(*ends, bool(arrived), probe["optional"], unverified.get(target, 0))
+                    BlockedProbe(
+                        *ends, bool(arrived), probe["optional"], unverified.get(target, 0), probe["encrypted"]
+                    )
                 )
+    if planned["tunnels"]:
+        return _judge_tunnels(planned, observed, hosts, untested, blocked)
     warnings = [f"the ports of {name} were not fully probed: {why}" for name, why in sorted(untested.items())]
     if missed := [name for name in planned["opening"] if name not in hosts]:
         warnings.append(
@@ -92,9 +99,58 @@ def judge(planned: Json, observed: Json, sent: Json, collected: Json, *, pending
         for name in () if one.optional else involved.keys() & {one.source, one.target}:
             involved[name].append(one)
     return {
-        "problems": {name: _describe(probes, hosts) for name, probes in involved.items() if probes},
+        "problems": {name: _describe_problem(probes, hosts) for name, probes in involved.items() if probes},
         "warnings": warnings + warn_of_public_addresses(planned, hosts),
     }
+
+
+def _describe_problem(probes: list[BlockedProbe], hosts: Json) -> str:
+    text = _describe(probes, hosts)
+    return f"{text} {OPT_OUT}." if any(probe.encrypted for probe in probes) else text
+
+
+def _judge_tunnels(
+    planned: Json, observed: Json, hosts: Json, untested: dict[str, str], blocked: list[BlockedProbe]
+) -> Json:
+    """Return a ``refusal`` unless every node can run WireGuard and reach the others."""
+    found = [
+        f"{name} cannot run WireGuard: {result['obstacle']}."
+        for name, result in sorted(observed.items())
+        if result.get("obstacle")
+    ]
+    errors = {name: result["error"] for name, result in observed.items() if "error" in result}
+    found += [
+        f"{name} could not be checked ({why}). Correct that, or set swarm_agent_probe_ports to false for it."
+        for name, why in sorted({**untested, **errors}.items())
+        if name in hosts and hosts[name]["node_id"]
+    ]
+    missed = sorted({*planned["failed"], *errors}.difference(hosts))
+    if unchecked := _describe_unchecked(hosts, missed, removes_nodes=planned["removes_nodes"]):
+        found.append(unchecked)
+    if blocked:
+        found.append(_describe(blocked, hosts))
+    if not found:
+        return {"problems": {}}
+    heading = "The swarm cannot encrypt the traffic between its nodes, so no host was upgraded or restarted."
+    return {"problems": {}, "refusal": " ".join([heading, *found, OPT_OUT])}
+
+
+def _describe_unchecked(hosts: Json, missed: list[str], *, removes_nodes: bool) -> str:
+    """Describe the nodes without a checked host. ``missed``: the failed and unreachable hosts."""
+    nodes = {node: one for host in hosts.values() for node, one in host.get("node_states", {}).items()}
+    checked = {host["node_id"] for host in hosts.values()}
+    unchecked = [one for node, one in nodes.items() if node not in checked]
+    if missed and (unchecked or not nodes):
+        return (
+            f"{_shorten(missed)} could not be checked. Make it reachable and correct any error above, or set "
+            "its swarm_node_state to lost and run swarm.cluster.site."
+        )
+    if names := sorted(name for name, state in unchecked if state != "down" or not removes_nodes):
+        return (
+            f"The node {_shorten(names)} has no present host in the inventory. Add its host, or remove the "
+            "node with swarm.cluster.site or swarm.cluster.scale."
+        )
+    return ""
 
 
 def _find_untested(planned: Json, observed: Json, sent: Json, collected: Json) -> dict[str, str]:

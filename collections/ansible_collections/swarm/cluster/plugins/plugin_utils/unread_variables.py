@@ -31,7 +31,6 @@ _INDIRECT = frozenset(("lookup", "query", "q", "vars"))
 # Their specifications have no default, but false has the same effect as no value.
 _OFF_IF_UNSET = (
     "swarm_begin_without_all",
-    "swarm_encrypt_networks",
     "swarm_force_init",
     "swarm_keep_settings",
     "swarm_prune_workloads",

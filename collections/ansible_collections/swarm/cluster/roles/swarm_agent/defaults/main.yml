@@ -44,7 +44,7 @@ swarm_agent_join_port: "{{ swarm_agent_front_door_port | default(2377) }}"
 swarm_agent_rpc_port: 2378
 swarm_agent_raft_port: 7946
 
-# UDP port for encrypted overlay networks (WireGuard).
+# UDP port of the encrypted tunnels between the nodes (WireGuard).
 swarm_agent_wireguard_port: 7947
 
 # Whether site.yml probes the ports between a new host and its peers, and refuses the host if one is blocked.

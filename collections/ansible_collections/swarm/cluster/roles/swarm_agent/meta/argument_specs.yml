@@ -89,7 +89,7 @@ argument_specs:
         elements: str
         default: []
       swarm_agent_wireguard_port:
-        description: UDP port for encrypted overlay networks (WireGuard).
+        description: UDP port of the encrypted tunnels between the nodes (WireGuard).
         type: int
         default: 7947
       swarm_agent_probe_ports:

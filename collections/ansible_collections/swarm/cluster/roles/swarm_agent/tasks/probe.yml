@@ -78,6 +78,13 @@
   run_once: true
   register: swarm_agent_probe_verdict
 
+- name: Stop unless all nodes can encrypt
+  ansible.builtin.fail:
+    msg: "{{ swarm_agent_probe_verdict.refusal }}"
+  run_once: true
+  any_errors_fatal: true
+  when: swarm_agent_probe_verdict.refusal is defined
+
 - name: Refuse a new host whose ports are blocked
   ansible.builtin.fail:
     msg: >-

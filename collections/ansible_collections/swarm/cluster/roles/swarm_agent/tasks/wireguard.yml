@@ -7,6 +7,15 @@
         folder: "{{ swarm_engine_packages_dir | default('', true) or omit }}"
       register: swarm_agent_wireguard_package
   rescue:
+    - name: Refuse a host that cannot encrypt
+      ansible.builtin.fail:
+        msg: >-
+          {{ inventory_hostname }} cannot encrypt the traffic between the nodes: its kernel has no WireGuard, and
+          wireguard-go cannot be installed ({{ ansible_failed_result.msg }}). Install the kernel module wireguard or
+          the package wireguard-go there. To leave the traffic between the nodes unencrypted instead, set
+          swarm_encrypt_networks: false
+      when: swarm_agent_needs_wireguard
+
     - name: Warn that encrypted networks are unavailable
       ansible.builtin.debug:
         msg: >-

@@ -162,7 +162,7 @@ swarm_agent_ports:
     from: nodes
     to: nodes
     data_path: true
-    purpose: Overlay networks and the routing mesh (VXLAN)
+    purpose: Unencrypted overlay networks and routing mesh (VXLAN)
   - variable: swarm_agent_wireguard_port
     default: 7947
     number: "{{ swarm_agent_wireguard_port }}"
@@ -170,8 +170,7 @@ swarm_agent_ports:
     from: nodes
     to: nodes
     data_path: true
-    optional_for: encrypted networks
-    purpose: Encrypted networks (WireGuard)
+    purpose: The encrypted tunnels that carry overlay networks and the routing mesh (WireGuard)
   - variable: swarm_agent_volume_port
     default: 7948
     number: "{{ swarm_agent_volume_port }}"
@@ -210,6 +209,8 @@ swarm_agent_stated_addresses:
   - "{{ swarm_data_path_addr | default('') }}"
   # hostvars lack the one that readdress.yml passes.
   - "{{ hostvars[inventory_hostname].swarm_agent_advertise_addr | default('') }}"
+# The collection's playbooks have compared the variable with the swarm's stored choice.
+swarm_agent_needs_wireguard: "{{ cluster_encryption.is_required | default(swarm_encrypt_networks | default(true)) | bool }}"
 # Whether wireguard-go does what the kernel cannot.
 swarm_agent_wireguard_go: "{{ ansible_facts.cluster_host.kernel.wireguard is false }}"
 # Without its program the unit stays inactive, and every run would start it again.

@@ -60,8 +60,9 @@ argument_specs:
         type: int
       swarm_encrypt_networks:
         description: >-
-          Encrypt all overlay networks of a new swarm, not only those created with C(--opt encrypted). Change
-          it later with the module C(swarm_settings).
+          Whether all traffic between the nodes is encrypted, which needs WireGuard on each host. If false, only
+          networks created with C(--opt encrypted) are. If this is unset, the swarm encrypts, unless it has opted
+          out earlier.
         type: bool
       swarm_keep_images:
         description: >-

@@ -18,6 +18,7 @@
     trusted_fronts: "{{ swarm_trusted_fronts | default(omit) if item == 'trusted_fronts' else omit }}"
     trusted_fronts_proxy_protocol: "{{ swarm_trusted_fronts_proxy_protocol | default(omit) if item == 'trusted_fronts' else omit }}"
     acme: "{{ swarm_manager_acme if item == 'acme' else omit }}"
+    encrypt_networks: "{{ swarm_encrypt_networks | bool if item == 'encrypt_networks' else omit }}"
     keep_images: "{{ swarm_keep_images | bool if item == 'keep_images' else omit }}"
     defaults: "{{ swarm_defaults if item == 'defaults' else omit }}"
     backup_targets: "{{ swarm_backup_targets if item == 'backup_targets' else omit }}"
@@ -33,6 +34,8 @@
       # Before the ACME account, because the CA's requests may come through a front.
       trusted_fronts: "{{ swarm_trusted_fronts is defined or swarm_trusted_fronts_proxy_protocol is defined }}"
       acme: "{{ swarm_acme_directory is defined }}"
+      # The collection's playbooks declare it themselves, around their check of the nodes.
+      encrypt_networks: "{{ swarm_encrypt_networks is defined and not cluster_encryption.manager | default('') }}"
       keep_images: "{{ swarm_keep_images is defined }}"
       defaults: "{{ swarm_defaults is defined }}"
       backup_targets: "{{ swarm_backup_targets is defined }}"

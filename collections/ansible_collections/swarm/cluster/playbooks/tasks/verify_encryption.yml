@@ -1,0 +1,26 @@
+---
+# After all changes of hosts. The manager that plan_encryption.yml has found may have been removed since.
+- name: Select a manager
+  ansible.builtin.import_tasks: select_manager.yml
+  vars:
+    cluster_candidates: "{{ q('swarm.cluster.swarm_hosts', 'managers') }}"
+
+- name: Encrypt the traffic between the nodes
+  delegate_to: "{{ cluster_manager or inventory_hostname }}"
+  run_once: true
+  any_errors_fatal: true
+  block:
+    - name: Turn encryption on
+      swarm.cluster.swarm_settings:
+        encrypt_networks: true
+      when: cluster_encryption.opts_in
+
+    - name: Wait until the encrypted tunnels work
+      swarm.cluster.swarm_encryption_info:
+        wait_timeout: 120
+      register: cluster_tunnels
+      when: not ansible_check_mode
+
+    - name: Show whether the traffic is encrypted
+      ansible.builtin.debug:
+        msg: "{{ cluster_tunnels.summary | default('The traffic between the nodes would be encrypted.') }}"

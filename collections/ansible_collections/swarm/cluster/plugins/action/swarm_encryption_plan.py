@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Decide what a run does about the encryption between nodes.
+
+1. ``swarm_encrypt_networks`` declares it. Without the variable, a stored choice stays, and otherwise the
+   swarm encrypts, unless ``swarm_agent_feature_level`` holds it below the level of that default.
+2. All nodes are checked first if the run may complete the upgrade to that level, or turns encryption on.
+3. A swarm that has the level but still waits is checked again only by an upgrade or a migration, because
+   ``site.yml`` may be what repairs it. Nor is ``readdress.yml`` held up. The leader itself switches only
+   when all tunnels work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from ansible.errors import AnsibleActionFail
+from ansible.module_utils.parsing.convert_bool import boolean
+from ansible_collections.swarm.cluster.plugins.module_utils._encryption import DEFAULT_LEVEL
+from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts
+from ansible_collections.swarm.cluster.plugins.plugin_utils.site_run import DecidingAction, Json, SiteRun
+from ansible_collections.swarm.cluster.plugins.plugin_utils.unread_variables import format_advice
+
+VARIABLE = "swarm_encrypt_networks"
+PIN = "swarm_agent_feature_level"
+# These go on after site.yml, and remove nodes for which the leader would wait.
+UNFINISHED = ("scale", "restore")
+
+
+def plan(swarm: Json, playbook: str, *, stated: bool | None, is_pinned: bool) -> Json:
+    """``swarm`` has the state and the feature level. It is empty if the swarm is new, or has no leader."""
+    state = swarm.get("state")
+    is_waiting = state in ("pending", "unsupported")
+    is_required = (state == "on" or (state != "off" and not is_pinned)) if stated is None else stated
+    begins = is_required and (is_waiting or state == "off")
+    is_repair = playbook not in ("upgrade", "migrate") and swarm.get("level", 0) >= DEFAULT_LEVEL
+    checks_nodes = begins and playbook != "readdress" and (bool(stated) or not is_repair)
+    return {
+        "is_required": is_required,
+        "checks_nodes": checks_nodes,
+        "opts_out": stated is False and state not in (None, "off"),
+        "opts_in": bool(stated) and begins,
+        "verifies": is_required and playbook not in UNFINISHED and (checks_nodes or playbook == "upgrade"),
+        "warnings": list(_list_warnings(swarm, stated, is_pinned=is_pinned, checks_nodes=checks_nodes)),
+    }
+
+
+def _list_warnings(swarm: Json, stated: bool | None, *, is_pinned: bool, checks_nodes: bool) -> Iterator[str]:
+    state, plain = swarm.get("state"), "the traffic between the nodes is not encrypted"
+    if stated is False and state == "on":
+        yield f"{VARIABLE} is false, so this run turns the encryption between the nodes off"
+    if stated is not None or state == "on":
+        return
+    if state == "off":
+        yield f"{plain}, because the swarm has opted out. Set {VARIABLE} to true, or to false to confirm that"
+    elif is_pinned:
+        yield f"{plain}: encryption waits for feature level {DEFAULT_LEVEL}, so until you remove {PIN}"
+    elif state == "pending" and not checks_nodes:
+        yield f"{plain} yet: {swarm['reason']}"
+
+
+def read_values(run: SiteRun, name: str, hosts: list[str]) -> Iterator[Any]:
+    """Yield a variable's values on this task's host, which has those of the play, and on the others."""
+    if name in run.variables:
+        yield run.get(name)
+    yield from (run.variables["hostvars"][host][name] for host in hosts if name in run.get_own(host))
+
+
+def find_swarm(run: SiteRun) -> tuple[str, Json]:
+    """Return a manager and the state that it has reported, in its facts or from outside the play."""
+    for host in run.list_group("managers"):
+        if found := run_facts.get_facts(run.get_own(host)).get("swarm", {}).get("encryption"):
+            return host, found
+    asked = run.get("cluster_encryption_asked", {}).get("results", ())
+    return next(((one["item"], one["encryption"]) for one in asked if "encryption" in one), ("", {}))
+
+
+class ActionModule(DecidingAction):
+    def decide(self, run: SiteRun) -> Json:
+        manager, swarm = find_swarm(run)
+        value = next(read_values(run, VARIABLE, run.list_group("managers")), None)
+        levels = read_values(run, PIN, run.list_group("managers", "workers"))
+        try:
+            stated = None if value is None else boolean(value)
+            is_pinned = swarm.get("state") != "on" and any(0 < int(one) < DEFAULT_LEVEL for one in levels)
+        except (TypeError, ValueError) as error:
+            raise AnsibleActionFail(
+                f"{VARIABLE} must be true or false, and {PIN} a number: {error}"
+            ) from error
+        planned = plan(swarm, run.playbook, stated=stated, is_pinned=is_pinned)
+        if planned["checks_nodes"] and VARIABLE in run.get("cluster_variable_check", {}).get("unread", ()):
+            raise AnsibleActionFail(
+                f"the swarm would begin to encrypt, but this run cannot read {VARIABLE}. {format_advice()}"
+            )
+        return {**planned, "manager": manager}

@@ -1,0 +1,72 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: whether a swarm encrypts between its nodes, and whether a host can."""
+
+from __future__ import annotations
+
+import os
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+
+LABEL = "swarm-agent.encrypted"
+DEFAULT_LEVEL = 15  # the first feature level that encrypts without the label
+OPT_OUT = "To leave the traffic between the nodes unencrypted instead, set swarm_encrypt_networks: false"
+# For a temporary network namespace.
+KERNEL_TEST = "ip link add probe0 type wireguard"
+KERNEL_TEST_TIMEOUT_S = 60
+PROGRAM = Path("/usr/bin/wireguard-go")
+TUN = Path("/dev/net/tun")
+NAMESPACE = Path("/run/netns/ov-wg")  # exists while the agent has its WireGuard device
+SOCKET_TABLES = (Path("/proc/net/udp"), Path("/proc/net/udp6"))
+
+
+def read_state(client: Client, swarm: dict[str, Any]) -> dict[str, Any]:
+    """Return the swarm's ``state``, the ``reason`` why it is pending, and its feature ``level``.
+
+    ``swarm`` is that section of a manager's ``/info``. The state is on, off, pending, or unsupported if the
+    manager's release has no default. Raises ApiError.
+    """
+    labels = ((swarm.get("Cluster") or {}).get("Spec") or {}).get("Labels") or {}
+    found = {"level": swarm.get("FeatureLevel", 1), "reason": ""}
+    if LABEL in labels:
+        return {**found, "state": "on" if labels[LABEL] == "true" else "off"}
+    try:
+        response = client.get("/swarm-agent/encryption")
+    except ApiError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return {**found, "state": "unsupported"}
+    state = "on" if response["State"] == "on" else "pending"
+    return {**found, "state": state, "reason": response.get("Reason") or ""}
+
+
+def find_obstacle(port: int) -> str:
+    """Return why this host cannot run WireGuard on a UDP port, with the remedy; "" if it can."""
+    if not NAMESPACE.exists() and _is_bound(port):
+        return (
+            f"another program uses its UDP port {port}. Stop that program, or set "
+            "swarm_agent_wireguard_port to a free port"
+        )
+    if not _commands.run(["unshare", "--net", *KERNEL_TEST.split()], KERNEL_TEST_TIMEOUT_S).returncode:
+        return ""
+    if not os.access(PROGRAM, os.X_OK):
+        return (
+            f"its kernel has no WireGuard, and {PROGRAM} is missing. Install the kernel module wireguard or "
+            "the package wireguard-go there"
+        )
+    try:
+        os.close(os.open(TUN, os.O_RDWR))
+    except OSError as error:
+        return (
+            f"its kernel has no WireGuard, and wireguard-go cannot open {TUN} ({error.strerror}). Load the "
+            "kernel module wireguard or tun there"
+        )
+    return ""
+
+
+def _is_bound(port: int) -> bool:
+    lines = [line for table in SOCKET_TABLES if table.exists() for line in table.read_text().splitlines()[1:]]
+    return any(int(line.split()[1].rpartition(":")[2], 16) == port for line in lines)

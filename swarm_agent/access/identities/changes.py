@@ -106,7 +106,7 @@ def declare(view: View, command: SetIdentity, now: int) -> IdentityChange:
     if new == old:
         return IdentityChange(warnings=tuple(warnings))
     # Writing the trust row too keeps a concurrent change from taking or revoking the same key.
-    writes = tuple(Put(row, row.version) for row in (new, *former_holders, trust))
+    writes = (*(Put(row, row.version) for row in (new, *former_holders)), Put(trust, trust.version))
     moves = (f"took over a key of identity {row.id}" for row in former_holders)
     return IdentityChange(writes, (*_describe(old, new), *moves), tuple(warnings))
 

@@ -187,10 +187,8 @@ def test_each_key_is_confirmed_separately(run, by_module, capsys):
             report = await asyncio.to_thread(
                 run_module, capsys, swarm.home.path, "swarm_restore_report", wait_for="nodes", wait_timeout=0
             )
-            assert [line.endswith(f"ann --key {CERTIFICATE}") for line in report["unconfirmed"]] == [
-                False,
-                True,
-            ]
+            named = {line.split()[-1] for line in report["unconfirmed"]}
+            assert named == {CERTIFICATE, parse_ssh_key(manual).fingerprint}
             ann = entry(listed, confirmed_keys=[CERTIFICATE, "SHA256:gone"])
             results = [await swarm.declare(ann=ann, check=check) for check in (True, False, False)]
             assert [one["changed"] for one in results] == [True, True, False]

@@ -49,5 +49,8 @@ def disaster(user):
     user.claim(health.compare_processes(lab) + health.compare_nodes(lab))
     missing = set(stored) - set(user.probes.read_rows(state.hosts))
     user.claim([f"{len(missing)} rows of the backup are missing"] if missing else [])
-    user.type("docker --context ci service ls")
+    listing = "docker --context ci service ls"
+    user.fail(listing, "swarmctl identity confirm ci", codes=(1,))
+    user.type(f"swarmctl identity confirm ci --key $({listing} 2>&1 | grep -o 'SHA256:[^ ]*')")
+    user.type(listing)
     check_revoked_key(user)

@@ -195,6 +195,7 @@ groups:
           or swarm:findings{code=~"ROOT_CA_EXPIRING|ENCRYPTION_PENDING"} > 0
           or swarm:findings{code=~"RESOLVER_UNREACHABLE|CONTAINER_STUCK|CONTAINER_MISSING"} > 0
           or swarm:findings{code=~"SUBNET_IN_USE|PORT_HELD|PORT_NOT_LISTENING|UPDATE_STUCK"} > 0
+          or sum without (severity) (swarm_service_findings{code=~"PORT_CLOSED", severity="warning"}) > 0
           or swarm:findings{code=~"UPDATE_ROLLED_BACK|SERVICE_FAILED|SERVICE_NO_NODE|JOB_FAILED|JOB_OVERDUE"} > 0
           or swarm:findings{code=~"NAME_AMBIGUOUS|DEPLOYMENT_FAILED|FEATURE_FAILED|DEPARTURE_STUCK"} > 0
           or swarm:findings{code=~"STATE_BACKUP_OVERDUE|VOLUME_BACKUP_MISSING|DATA_NOT_BACKED_UP|BACKUP_SECOND_WRITER"} > 0

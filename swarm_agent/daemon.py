@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import gc
 import getpass
 import hashlib
@@ -20,13 +21,21 @@ import msgspec
 import uvloop
 
 from swarm_agent.core.agent.engine.engine_client import EngineClient
-from swarm_agent.core.config import DEFAULT_PATH, AgentConfig, check_devices, parse_config, read_config
+from swarm_agent.core.config import (
+    DEFAULT_PATH,
+    AgentConfig,
+    check_devices,
+    parse_config,
+    read_config,
+    states_obey_firewall,
+)
 from swarm_agent.core.daemon import Daemon
 from swarm_agent.core.extensions import Extensions
 from swarm_agent.core.network.host.reconciler import HostNetwork
 from swarm_agent.core.network.model.contract import NodeNetwork
 from swarm_agent.core.network.state_files import StateFiles
 from swarm_agent.core.node import shutdown
+from swarm_agent.core.node.membership import load_membership
 from swarm_agent.core.objects.errors import (
     InvalidSpec,
     SwarmError,
@@ -136,6 +145,15 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     await daemon.stop(pausing=not host_stops)
 
 
+def keep_firewall_bypass(config: AgentConfig, text: str) -> AgentConfig:
+    """Turn ``obey_firewall`` off by default on a member of an earlier release: an upgrade closes no port."""
+    with contextlib.suppress(InvalidSpec, OSError):  # the daemon's start reports an unreadable membership
+        membership = None if states_obey_firewall(text) else load_membership(Path(config.state_dir))
+        if membership is not None and not membership.obeys_firewall:
+            return msgspec.structs.replace(config, obey_firewall=False)
+    return config
+
+
 def _report_state(config: AgentConfig) -> None:
     from swarm_agent.core.node.state_check import check_state  # noqa: PLC0415
 
@@ -172,6 +190,7 @@ def main() -> None:
             _report_state(config)
             return
         check_devices(config)
+        config = keep_firewall_bypass(config, text)
     except InvalidSpec as err:
         sys.exit(f"swarm-agent: {err}")
     # `systemctl status` shows this digest, so that one can check whether this process has read the current file.

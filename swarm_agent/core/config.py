@@ -24,6 +24,7 @@ log = logging.getLogger(__name__)
 
 _KIND = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _ENTRY = re.compile(r"[0-9]+:[0-9a-f]{16}")
+_OBEY_FIREWALL = "SWARM_AGENT_OBEY_FIREWALL"
 AUDIT_FOLDER = "audit"  # in the state directory
 IMAGE_FOLDER = "images"  # likewise: the blobs of the images that a manager stores
 LEADER_LOSS_FILE = "leader-loss.json"  # likewise: what a manager has reported without a leader
@@ -109,7 +110,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     obey_firewall: bool = True
     """Whether an active ufw or firewalld decides who reaches published ports. If false, they bypass it, as in Docker.
-    Without this key, they also do on a host that has been in its swarm since before 0.13.0."""
+    Without this key, ``SWARM_AGENT_OBEY_FIREWALL`` applies. Without both, it is false on a host that joined before 0.13.0."""
 
     forward_ipv6: bool = True
     """Whether published ports may be reached at this host's IPv6 addresses, and tasks reach others by IPv6. The host then forwards IPv6 packets, for
@@ -296,6 +297,11 @@ def read_config(path: Path, *, must_exist: bool) -> str:
         raise InvalidSpec(f"{path}: {err}") from err
 
 
+def states_obey_firewall(text: str) -> bool:
+    """Whether a valid file with this text, or the environment, sets ``obey_firewall``."""
+    return "obey_firewall" in tomllib.loads(text) or bool(os.environ.get(_OBEY_FIREWALL))
+
+
 def parse_config(path: Path, text: str) -> AgentConfig:
     """Parse the text of the file at ``path``. Raises InvalidSpec."""
     try:
@@ -313,6 +319,10 @@ def parse_config(path: Path, text: str) -> AgentConfig:
         if value not in ("true", "false"):
             raise InvalidSpec(f"SWARM_AGENT_FOLLOW_ADDRESS: {value!r} is neither true nor false")
         raw.setdefault("follow_address", value == "true")
+    if value := os.environ.get(_OBEY_FIREWALL):
+        if value not in ("true", "false"):
+            raise InvalidSpec(f"{_OBEY_FIREWALL}: {value!r} is neither true nor false")
+        raw.setdefault("obey_firewall", value == "true")
     try:
         return msgspec.convert(rename_keys(raw), AgentConfig)
     except (msgspec.ValidationError, ValueError) as err:

@@ -419,6 +419,12 @@ CODES: Final[dict[str, Code]] = {
         "connections to this port reach the other process instead of the service",
         "stop that process, or publish another port",
     ),
+    "PORT_CLOSED": Code(
+        WARNING,
+        "A host's firewall has no rule for a published port",
+        "outside clients cannot reach the service through these nodes",
+        "{advice}",
+    ),
     "PORT_NOT_LISTENING": Code(
         WARNING,
         "A task does not listen on the target of a published port or of a route",

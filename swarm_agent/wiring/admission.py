@@ -20,6 +20,7 @@ from swarm_agent.images.api import image_writes
 from swarm_agent.stacks.api.service_images.image_paths import check_volume_labels
 from swarm_agent.stacks.api.service_images.new_servers import check_new_servers
 from swarm_agent.stacks.planning import standbys, update_forecast
+from swarm_agent.status import closed_ports
 from swarm_agent.takeover import guard as takeover_guard
 
 ADMISSION = Admission(
@@ -50,6 +51,7 @@ ADMISSION = Admission(
     guards=(image_writes.guard_services,),
     warnings=(
         Rule(changes.AcceptedService, http_admission.list_warnings),
+        Rule(changes.AcceptedService, closed_ports.list_change_warnings),
         Rule(changes.AcceptedService, update_forecast.list_warnings),
         Rule(changes.AcceptedService, volumes.list_change_warnings),
         Rule(changes.AcceptedService, server_admission.list_warnings),

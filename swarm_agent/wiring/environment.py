@@ -16,6 +16,7 @@ from swarm_agent.data.node.project_files.mount_folders import MountFolders
 from swarm_agent.data.node.volume_steps import StepExecutor
 from swarm_agent.data.node.volume_support import list_tools
 from swarm_agent.diagnostics.node.disk_usage import DiskSurvey, SurveyDisks
+from swarm_agent.diagnostics.node.firewall_watch import FirewallReader, ReadFirewall
 from swarm_agent.https.node.route_response import SendRequest, send_request
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.relay import Listen, listen_on_loopback
@@ -47,6 +48,9 @@ class FeatureEnvironment:
 
     disk_survey: Callable[[Path], SurveyDisks] = lambda state_dir: DiskSurvey(state_dir).run
     """Finds what fills this host's disks."""
+
+    read_firewall: ReadFirewall = field(default_factory=FirewallReader)
+    """Reads the rules of the host's ufw or firewalld."""
 
     inspect_path: InspectPath = inspect_path
     """Checks a path of this host, and creates the directory on request."""

@@ -12,6 +12,7 @@ from swarm_agent.data.node.project_files.part import NodeProjectFiles
 from swarm_agent.data.node.volume_owners import NodeVolumeOwners
 from swarm_agent.data.node.write_check import NodeWriteCheck
 from swarm_agent.diagnostics.metrics.server import ObserveServer
+from swarm_agent.diagnostics.node.firewall_watch import FirewallWatch
 from swarm_agent.diagnostics.node.self_check import SelfCheck
 from swarm_agent.https.node.part import NodeRoutes
 from swarm_agent.images.image_sources import NodeImages
@@ -40,5 +41,6 @@ def list_node_parts(host: FeatureEnvironment) -> tuple[CreateNodePart, ...]:
         lambda member: NodeWriteCheck(member, host.mount_folders, host.read_mounted),
         lambda member: NodeRoutes(member, host.proxy_directory, host.connect, host.send_request),
         lambda member: SelfCheck(member, host.connect, host.disk_survey(member.node_files.state_dir)),
+        lambda member: FirewallWatch(member, host.read_firewall),
         lambda member: NodeImages(member, host.listen_on_loopback),
     )

@@ -31,6 +31,7 @@ def build_extensions(host):
         transmit=lambda request: host.transmit(request),  # noqa: PLW0108 - replaced while it runs
         run_certificate_job=lambda job: host.run_certificate_job(job),  # noqa: PLW0108
         disk_survey=lambda _: lambda: asyncio.sleep(0, ()),
+        read_firewall=lambda: asyncio.sleep(0, host.firewall),
         inspect_path=host.inspect_path,
         read_mounted=lambda: host.mounted,
         folders=host.folders,

@@ -110,6 +110,7 @@ class SimHost:
         self.files = FakeFiles()
         self.files.read_rows = lambda name: self.engine.volumes.get(name, {}).get("Rows", ())
         self.paths = set()  # that exist
+        self.firewall = None  # its active ufw or firewalld
         self.mounted = {"/": "ext4"}  # the types of its file systems, by mount point
         self.unmounted = set()  # of those: their disk is gone
         self.path_delay_s = 0

@@ -31,6 +31,7 @@ from swarm_agent.core.objects.stored.pool_records import PoolState
 from swarm_agent.core.objects.stored.records import (
     AnonymousVolume,
     ContainerStatus,
+    HostFirewall,
     Node,
     NodeDescription,
     TaskStatus,
@@ -49,6 +50,8 @@ from swarm_agent.core.rpc.messages import (
 
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # a terminal would obey some of them
 _MOST: dict[str, int] = dict.fromkeys(("addresses", "subnets", "held_ports"), ADDRESSES)
+_WORDS = re.compile(r"[\w +=:,./-]{0,128}", re.ASCII)
+_MAX_ZONES = 32
 _MAX_CONDITIONS = 16
 _MAX_PATHS = 64  # of a container's volumes
 _MAX_CODE = 64  # characters of a cause code
@@ -85,6 +88,8 @@ def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> No
         changes["pool"] = _bound_pool(said.pool)
     if said.anonymous_volumes:
         changes["anonymous_volumes"] = tuple(map(_bound_volume, said.anonymous_volumes[:LISTED]))
+    if said.firewall is not None:
+        changes["firewall"] = _bound_firewall(said.firewall)
     key, port = said.tunnel_key, said.tunnel_port
     stolen = key != node.description.tunnel_key and _is_taken(
         key, node.id, others
@@ -97,6 +102,22 @@ def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> No
 def _bound_volume(said: AnonymousVolume) -> AnonymousVolume:
     values = msgspec.structs.asdict(said)
     return AnonymousVolume(**{name: _kept(name, value) for name, value in values.items()})
+
+
+def _bound_firewall(said: HostFirewall) -> HostFirewall:
+    """Users run commands that are built from its words, so those must have no meaning for a shell."""
+    words = {
+        said.name,
+        *said.zones,
+        *(w for r in said.rules for w in (r.action, r.protocol, r.zone, r.origin)),
+    }
+    is_valid = (
+        len(said.rules) <= LISTED and len(said.zones) <= _MAX_ZONES and all(map(_WORDS.fullmatch, words))
+    )
+    if said.name in ("ufw", "firewalld") and is_valid:
+        return msgspec.structs.replace(said, error=line(said.error))
+    name = "ufw" if said.name == "ufw" else "firewalld"
+    return HostFirewall(name=name, error="the node's report is invalid", is_obeyed=said.is_obeyed)
 
 
 def _bound_pool(pool: PoolState) -> PoolState:

@@ -84,6 +84,7 @@ _DETAIL_LEVELS = {  # from which level on these fields of a description are stor
     "standby_needs": features.LEVEL_14,
     "network_mounts": features.LEVEL_15,
     "unwritten_data": features.LEVEL_15,
+    "firewall": features.LEVEL_15,
     "tunnel_peers": features.LEVEL_15,
 }
 

@@ -64,7 +64,7 @@ def with_description(store: Store, description: NodeDescription, node: Node) -> 
         taken = msgspec.structs.replace(taken, standby_needs={})
     if store.feature_level < features.LEVEL_15:
         taken = msgspec.structs.replace(
-            taken, network_mounts={}, unwritten_data={}, anonymous_volumes=(), tunnel_peers=()
+            taken, network_mounts={}, unwritten_data={}, anonymous_volumes=(), firewall=None, tunnel_peers=()
         )
     described = msgspec.structs.replace(node, description=taken)
     reported = [one for one in described.conditions if not conditions.get_effect(one).by_leader]

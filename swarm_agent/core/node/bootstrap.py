@@ -139,6 +139,7 @@ def _stands(
         listen_host=place.listen_host,
         join_port=place.join_port,
         data_addr=place.data_addr,
+        obeys_firewall=True,
         managers=(),
     )
     return node, membership

@@ -189,6 +189,7 @@ class Enrollment:
             listen_host=listen_host,
             join_port=port,
             data_addr=data_addr,
+            obeys_firewall=True,
             managers=issued.managers,
         )
         return EnrollmentPlan(membership, identity, warnings=issued.warnings)

@@ -39,6 +39,8 @@ class MembershipRecord(msgspec.Struct, frozen=True, kw_only=True):
     has_log: bool = False
     """Whether the Raft member of that id has taken part. Its log must be there then: without it, it would forget how it has voted."""
     managers: tuple[ManagerAddress, ...] = ()
+    obeys_firewall: bool = False
+    """The default of ``obey_firewall``. It is false on a host that joined when ports bypassed firewalls."""
     phase: Phase = "member"
     """Written before the first and after the last write of a change. A restarted daemon that finds "joining" undoes the change; one that
     finds "leaving" completes it."""

@@ -103,7 +103,10 @@ MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
         "http-host": lambda s: http_routes.list_index_keys(s.spec.labels),
     },
     Revision: {"data-directory": directories.list_index_keys},
-    Node: {"held-port": lambda n: {(p.protocol, p.number) for p in n.description.held_ports}},
+    Node: {
+        "held-port": lambda n: {(p.protocol, p.number) for p in n.description.held_ports},
+        "has-firewall": lambda n: () if n.description.firewall is None else (True,),
+    },
     StoredImage: {"name": attrgetter("names")},
 }
 """Indexes in which a row can have any number of keys."""

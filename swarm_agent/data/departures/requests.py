@@ -139,6 +139,7 @@ def sketch_nodes(view: View, assumed: Iterable[AssumedNode]) -> Iterator[Node]:
             volume_details={},
             volume_tools=("btrfs", "restic", "rsync"),
             held_ports=(),
+            firewall=None,
             conditions=(),
             trouble="",
             manager_trouble="",

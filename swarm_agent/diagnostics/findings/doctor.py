@@ -43,6 +43,7 @@ from swarm_agent.diagnostics.findings import (
 )
 from swarm_agent.https.certificates.bundles import format_time
 from swarm_agent.https.control import route_findings
+from swarm_agent.status import closed_ports
 from swarm_agent.status import labels
 from swarm_agent.status.findings import Finding, finding
 
@@ -132,6 +133,7 @@ def find_in_service(
     if service.one_off is not None:  # its client reports the result
         return
     yield from _held_ports(view, service)
+    yield from closed_ports.find_problems(view, service)
     if not service.stopped_at:
         find = jobs.find_problems if defaults.is_job(service.spec) else jobs.find_service_problems
         found = list(find(view, service, now))

@@ -77,7 +77,7 @@ def mutes_for(found: Iterable[Finding], chosen: Chosen, until: int, because: str
 def _subject(one: Finding) -> str:
     """Without the entry if there is a service or node: entries name containers and rules, which are others the next time. Ports stay what they are."""
     node = one.node if one.code not in _OF_SWARM else ""
-    entry = f" {one.entry}" if one.code == "PORT_HELD" else ""
+    entry = f" {one.entry}" if one.code in ("PORT_HELD", "PORT_CLOSED") else ""
     return f"{one.code} {f'service {one.service}{entry}' if one.service else node or one.entry}"
 
 

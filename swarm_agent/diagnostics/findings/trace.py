@@ -21,6 +21,7 @@ from swarm_agent.core.objects.wording import join_names
 from swarm_agent.core.store import View
 from swarm_agent.core.store.uniqueness import all_subnets_of
 from swarm_agent.diagnostics.findings.doctor import name
+from swarm_agent.status import closed_ports
 
 MOST_NAMED = 5  # tasks, in a sentence
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
@@ -64,6 +65,9 @@ def trace(
     if client is not None:
         yield from _client(view, found, reports, client)
     for node in nodes:
+        what, is_unintended = closed_ports.describe_port(node, port)
+        if what:
+            yield Hop(name(node), what, ends=is_unintended)
         yield from _arrival(view, found, node, examined.get(node.id))
     yield from _answers(view, found, port, reports)
 

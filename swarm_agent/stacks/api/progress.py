@@ -45,6 +45,7 @@ from swarm_agent.stacks.deployments.service_state import (
 )
 from swarm_agent.stacks.deployments.verdict import judge
 from swarm_agent.stacks.planning import start_warnings
+from swarm_agent.status import closed_ports
 from swarm_agent.status.log_tail import describe_log
 from swarm_agent.status.slots import GRACE, SlotState, StateReason
 from swarm_agent.status.task_facts import task_fact
@@ -254,6 +255,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         "Warnings": [
             *(one.what for one in volume_data.find_problems(store, service) if one.what != failure),
             *route_errors.list_warnings(store, service),
+            *closed_ports.list_warnings(store, service),
             *start_warnings.list_warnings(store, service, now or store.now),
             *certificates.list_warnings(store, service, now or store.now),
         ],

@@ -26,7 +26,11 @@ _CODES_BY_SECTION: Final = {
     "docs/troubleshooting.md#waiting-for-port": ["PORT_NOT_LISTENING"],
     "docs/troubleshooting.md#a-global-service-has-no-task": ["SERVICE_NO_NODE"],
     "docs/troubleshooting.md#update-paused": ["UPDATE_PAUSED"],
-    "docs/troubleshooting.md#a-published-port-does-not-respond": ["PORT_HELD", "FIREWALL_CLOSED"],
+    "docs/troubleshooting.md#a-published-port-does-not-respond": [
+        "PORT_HELD",
+        "PORT_CLOSED",
+        "FIREWALL_CLOSED",
+    ],
     "docs/troubleshooting.md#tasks-on-different-hosts-cannot-connect": [
         "PATH_BLOCKED",
         "PATH_NARROW",

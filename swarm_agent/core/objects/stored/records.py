@@ -126,6 +126,29 @@ class HeldPort(Part, frozen=True, kw_only=True):
     holder: str = ""  # for people: "sshd"
 
 
+class FirewallRule(Part, frozen=True, kw_only=True):
+    """As ``status.firewall_rules.Rule``."""
+
+    action: str
+    protocol: str = ""
+    first: int = 0
+    last: int = 65535
+    family: int = 0
+    zone: str = ""
+    origin: str = ""
+
+
+class HostFirewall(Part, frozen=True, kw_only=True):
+    """A host's active ufw or firewalld, as ``status.firewall_rules.Firewall``."""
+
+    name: str
+    rules: tuple[FirewallRule, ...] = ()
+    zones: tuple[str, ...] = ()
+    has_ipv6: bool = False
+    error: str = ""
+    is_obeyed: bool = True  # by published ports
+
+
 class PortHandover(Part, frozen=True, kw_only=True):
     """Which swarm serves a service's published ports on a node, see ``handover``."""
 
@@ -221,6 +244,7 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     # Feature level 15. The digests of the volumes and host paths that are still as they were before a task.
     unwritten_data: dict[str, str] = {}
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # feature level 15
+    firewall: HostFirewall | None = None  # feature level 15
     # Feature level 15. While encryption is pending, the numbers of the nodes with a recent handshake.
     tunnel_peers: tuple[int, ...] = ()
 

@@ -45,6 +45,26 @@
       vars:
         cluster_checks_all_nodes: "{{ cluster_step == 'import' }}"
 
+# The step install has checked the ports that Docker Swarm had then.
+- name: Check the ports that are about to move
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') if cluster_step | default('') == 'switch' else '!all' }}"
+  gather_facts: false
+  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
+  ignore_unreachable: true
+  vars:
+    cluster_playbook: migrate
+  roles: [pipelining]
+  tasks:
+    - name: Gather facts about the host
+      swarm.cluster.swarm_host_info:
+        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+        max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+
+    - name: Check that no reachable port closes
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: firewall.yml
+
 - name: Migrate from Docker Swarm
   # The first check has no inventory yet: --inventory root@MANAGER,
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') if q('swarm.cluster.swarm_hosts', 'managers') else 'all' }}"

@@ -46,6 +46,11 @@
         msg: "{{ inventory_hostname }} is not in a swarm, or its agent is stopped: run swarm.cluster.site first"
       when: ansible_facts.cluster_host.swarm.node_id == ''
 
+    - name: Check that no reachable port closes
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: firewall.yml
+
     # Once, because the role's variable of the next play is one of those that it comes from.
     - name: Select the advertise address
       ansible.builtin.set_fact:

@@ -36,6 +36,11 @@
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
         max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
+    - name: Check that no reachable port closes
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: firewall.yml
+
     - name: Show what changes for the services
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent

@@ -25,6 +25,12 @@
     name: swarm.cluster.swarm_agent
     tasks_from: drift.yml
 
+- name: Check that no reachable port closes
+  tags: [agent]
+  ansible.builtin.import_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: firewall.yml
+
 - name: List the parts of this playbook that each host can skip
   tags: [always]
   swarm.cluster.swarm_skip_plan:

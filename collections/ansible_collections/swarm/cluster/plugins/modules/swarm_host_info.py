@@ -137,7 +137,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _programs, _python
-from ansible_collections.swarm.cluster.plugins.module_utils import _encryption, _engine_flags, _forwarding, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _encryption, _engine_flags, _firewalls, _forwarding, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
@@ -242,6 +242,18 @@ def inspect_metrics(desired, settings, process):
     return _ports.plan_metrics(desired, of_engine, found)
 
 
+def inspect_firewall(answering):
+    """Whether the agent's published ports bypass firewalls. The active ones are listed only if some ports do."""
+    paths = ("/etc/swarm-agent/agent.toml", "/etc/systemd/system/swarm-agent.service", "/var/lib/swarm-agent/membership.json")
+    is_bypassed = _firewalls.is_bypassed(*map(read_text, paths))
+    node_ids = [one for one in (read_stored_membership()["node_id"], answering.get("node_id")) if one]
+    try:
+        active = _firewalls.list_active() if is_bypassed or answering.get("node_id") else []
+    except OSError:  # swarm_firewall_info reports it
+        active = ["unknown"]
+    return {"is_bypassed": is_bypassed, "active": active, "node_ids": node_ids}
+
+
 def inspect_ufw(module):
     """The agent's ports that ufw keeps closed."""
     if "agent" not in module.params["checks"] or shutil.which("ufw") is None:
@@ -310,6 +322,7 @@ def ask_engine(path):
         "answers": True,
         "version": version["Version"],
         "swarm": (info.get("Swarm") or {}).get("LocalNodeState") or "inactive",
+        "node_id": (info.get("Swarm") or {}).get("NodeID") or "",
         "live_restore": bool(info.get("LiveRestoreEnabled")),
         "root": info.get("DockerRootDir"),
         "driver": info.get("Driver"),
@@ -514,6 +527,7 @@ def main():
         "metrics": inspect_metrics(params["metrics_addr"], planned, units[ENGINE_UNIT]["process"]),
         "proxy": _haproxy.inspect(distribution, listeners(_haproxy.PORTS, [])) if "proxy" in params["checks"] else _haproxy.read_state(),
         "unrouted": _forwarding.list_unrouted(),
+        "firewall": inspect_firewall(answering),
         "ufw_closed": inspect_ufw(module),
         "missing_recommends": find_missing_recommends(distribution),
         "smoke_test": inspect_smoke_test(answering, units),

@@ -31,6 +31,7 @@ VARIABLES = {
     "log_format": "swarm_agent_log_format",
     "log_level": "swarm_agent_log_level",
     "metrics_addr": "swarm_agent_metrics_addr",
+    "obey_firewall": "swarm_agent_obey_firewall",
     "raft_port": "swarm_agent_raft_port",
     "rpc_port": "swarm_agent_rpc_port",
     "skip_entries": "swarm_agent_skip_entries",
@@ -101,6 +102,8 @@ def _derive_agent(host: Json, is_requested: bool) -> Json:
     found = {VARIABLES[key]: value for key, value in config.items() if key in VARIABLES}
     found["swarm_agent_socket"] = _derive_socket(host)
     found["swarm_agent_volumes"] = bool(config.get("volume_port"))
+    if "# The inventory keeps Docker's bypass" in host["unit"]:
+        found.setdefault("swarm_agent_obey_firewall", False)
     if host["selinux"] and host["unit"]:
         found["swarm_agent_selinux_policy"] = "SELinuxContext=" in host["unit"]
     return found | (_derive_pool(host) if "volume_pool" in config else {})

@@ -53,6 +53,12 @@ swarm_agent_probe_ports: true
 # Open the swarm's ports to its members in ufw or firewalld, if that is active. Never enables a firewall.
 swarm_agent_open_ports: false
 
+# Let an active ufw or firewalld decide who reaches published ports. If false, they bypass it, as in Docker.
+swarm_agent_obey_firewall: true
+
+# Published ports that may close when a host begins to obey its firewall, such as 5432, 53/udp or 8000-8010/tcp.
+swarm_agent_closed_ports: []
+
 # Above this percentage of the engine's disk, a node removes unused images that the agent pulled. 0 turns that off.
 swarm_agent_image_cleanup_threshold: 85
 

@@ -104,6 +104,19 @@ argument_specs:
           ports 80 and 443 to everyone on proxy hosts. It never enables a firewall. reset.yml removes the rules.
         type: bool
         default: false
+      swarm_agent_obey_firewall:
+        description: >-
+          Whether an active ufw or firewalld decides who reaches published ports. If false, they bypass it, as
+          in Docker.
+        type: bool
+        default: true
+      swarm_agent_closed_ports:
+        description: >-
+          Published ports that may close when a host begins to obey its firewall, such as 5432, 53/udp or
+          8000-8010/tcp. A playbook stops before it closes any other port.
+        type: list
+        elements: str
+        default: []
       swarm_agent_image_cleanup_threshold:
         description: >-
           Above this percentage of the engine's disk, a node removes unused images that the agent pulled. 0

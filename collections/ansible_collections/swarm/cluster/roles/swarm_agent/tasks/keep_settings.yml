@@ -23,6 +23,7 @@
     swarm_agent_log_format: "{{ swarm_agent_kept.swarm_agent_log_format | default(omit) }}"
     swarm_agent_log_level: "{{ swarm_agent_kept.swarm_agent_log_level | default(omit) }}"
     swarm_agent_metrics_addr: "{{ swarm_agent_kept.swarm_agent_metrics_addr | default(omit) }}"
+    swarm_agent_obey_firewall: "{{ swarm_agent_kept.swarm_agent_obey_firewall | default(omit) }}"
     swarm_agent_raft_port: "{{ swarm_agent_kept.swarm_agent_raft_port | default(omit) }}"
     swarm_agent_rpc_port: "{{ swarm_agent_kept.swarm_agent_rpc_port | default(omit) }}"
     swarm_agent_selinux_policy: "{{ swarm_agent_kept.swarm_agent_selinux_policy | default(omit) }}"

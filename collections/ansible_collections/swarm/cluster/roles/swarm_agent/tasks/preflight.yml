@@ -14,3 +14,6 @@
   when:
     - not ansible_facts.cluster_host.engine.answers
     - not ansible_check_mode
+
+- name: Check that no reachable port closes
+  ansible.builtin.import_tasks: firewall.yml

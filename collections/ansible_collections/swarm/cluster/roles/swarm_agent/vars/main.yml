@@ -223,6 +223,8 @@ swarm_agent_policy: "{{ lookup('ansible.builtin.file', swarm_agent_policy_file |
 swarm_agent_without_live_restore: >-
   {%- set stated = swarm_engine_settings | default({}, true) -%}
   {{ (stated | from_yaml if stated is string else stated)['live-restore'] | default(true) is false }}
+# Whether the host is about to serve the ports of a Docker Swarm.
+swarm_agent_takes_over: "{{ cluster_playbook | default('') == 'migrate' and ansible_facts.cluster_host.engine.swarm | default('') == 'active' }}"
 swarm_agent_is_proxy: "{{ lookup('swarm.cluster.swarm_group', 'proxies') in group_names }}"
 # Each unit file passes a digest of itself to the process that it starts. A template lookup copies all variables and
 # is slow, so these are rendered once, without the digest, and others only if their file is to exist.

@@ -1,0 +1,92 @@
+"""No playbook closes a reachable port unasked, and an agent that is upgraded otherwise closes none."""
+
+import json
+
+import msgspec
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import _firewalls
+from ansible_collections.swarm.cluster.plugins.module_utils._firewall_rules import (
+    DENIED,
+    LIMITED,
+    OPEN,
+    Firewall,
+    Rule,
+)
+from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall_info
+
+from swarm_agent.core.config import parse_config
+from swarm_agent.core.node.membership import MembershipRecord
+from swarm_agent.daemon import keep_firewall_bypass
+from tests.ansible.fake_hosts import run_playbook
+
+UFW = Firewall(
+    "ufw", (Rule(OPEN, "tcp", 80, 80), Rule(LIMITED, "tcp", 5432, 5432), Rule(DENIED, "tcp", 81, 81))
+)
+VARIABLE = "SWARM_AGENT_OBEY_FIREWALL"
+
+
+@pytest.mark.parametrize(
+    ("key", "variable", "member", "obeys"),
+    [
+        ("", "", None, True),
+        ("", "", {"obeys_firewall": True}, True),
+        ("", "", {}, False),
+        ("", "true", {}, True),
+        ("", "false", {"obeys_firewall": True}, False),
+        ("true", "false", {}, True),
+    ],
+)
+def test_agent_and_playbooks_agree_on_the_bypass(tmp_path, monkeypatch, key, variable, member, obeys):
+    text = f'state_dir = "{tmp_path}"\n' + (f"obey_firewall = {key}\n" if key else "")
+    monkeypatch.setenv(VARIABLE, variable)
+    stored = ""
+    if member is not None:
+        fields = dict.fromkeys(("cluster_id", "node_id", "role", "advertise_host", "data_addr"), "x")
+        stored = msgspec.json.encode(MembershipRecord(**fields, **member)).decode()
+        (tmp_path / "membership.json").write_text(stored)
+    assert keep_firewall_bypass(parse_config(tmp_path, text), text).obey_firewall is obeys
+    assert _firewalls.is_bypassed(text, f"Environment={VARIABLE}={variable}\n", stored) is not obeys
+
+
+def test_ports_close_unless_they_are_open_to_all_or_accepted():
+    def list_closing(*accepted):
+        ports = ((80, ""), (81, ""), (5432, ""), (8000, "here"), (8001, "here"), (9000, "elsewhere"))
+        published = [{"service": "s", "protocol": "tcp", "port": n, "node": node} for n, node in ports]
+        params = {"published": published, "node_ids": ["here"], "accepted": accepted, "ipv6": True}
+        return swarm_firewall_info.find_closing(params, [UFW])["ports"]
+
+    assert list_closing() == list_closing("5432/udp") == ["81/tcp", "5432/tcp", "8000-8001/tcp"]
+    assert list_closing("81", "5432/tcp", "8000-8001/tcp") == []
+    with pytest.raises(ValueError, match="'all' is not a port"):
+        list_closing("all")
+
+
+@pytest.mark.parametrize(
+    ("labels", "is_local"),
+    [
+        ({}, False),
+        ({"addresses": "127.0.0.1, ::1"}, True),
+        ({"addresses": "127.0.0.1, 10.0.0.0/8"}, False),
+        ({"port-addresses": "127.0.0.1:8000-8080/tcp, [::1]:8080"}, True),
+        ({"port-addresses": "127.0.0.1::80"}, True),
+        ({"port-addresses": "127.0.0.1:8080/udp"}, False),
+        ({"port-addresses": "0.0.0.0:8080", "addresses": "127.0.0.1"}, False),
+    ],
+)
+def test_loopback_ports_cannot_close(labels, is_local):
+    labels = {f"swarm-agent.publish.{key}": value for key, value in labels.items()}
+    assert swarm_firewall_info.is_local(labels, "tcp", {"PublishedPort": 8080, "TargetPort": 80}) is is_local
+
+
+def test_upgrade_of_workers_stops_all_hosts_before_any_change(tmp_path):
+    results = {
+        "worker-2 swarm_host_info": {"firewall": {"is_bypassed": True, "active": ["ufw"], "node_ids": []}},
+        "m1 swarm_firewall_info": {"published": []},
+        "worker-2 swarm_firewall_info": {"ports": ["81/tcp"], "lines": ["ufw allow 81/tcp"]},
+    }
+    (tmp_path / "results.json").write_text(json.dumps(results))
+    inventory = "[managers]\ndead-1\nm1\n[workers]\nworker-1\nworker-2\n"
+    run = run_playbook(tmp_path, inventory, "swarm.cluster.upgrade", "--limit=workers")
+    assert run.code and "On worker-2: ufw allow 81/tcp Open each port" in run.output, run.output
+    calls = [call for call in run.list_calls() if call[1] not in ("probe", "refused", "swarm_host_info")]
+    assert calls == [("m1", "swarm_firewall_info"), ("worker-2", "swarm_firewall_info")]

@@ -45,7 +45,7 @@ def find_problems(view: View, service: Service) -> Iterator[Finding]:
             degree=len(names),
             severity=INFO if is_served_elsewhere else None,
             service=service.spec.name or "",
-            advice=firewall_rules.advise(closed),
+            fix=firewall_rules.advise(closed),
         )
 
 

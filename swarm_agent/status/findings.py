@@ -423,7 +423,7 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A host's firewall has no rule for a published port",
         "outside clients cannot reach the service through these nodes",
-        "{advice}",
+        "{fix}",
     ),
     "PORT_NOT_LISTENING": Code(
         WARNING,

@@ -87,6 +87,7 @@ def test_upgrade_of_workers_stops_all_hosts_before_any_change(tmp_path):
     (tmp_path / "results.json").write_text(json.dumps(results))
     inventory = "[managers]\ndead-1\nm1\n[workers]\nworker-1\nworker-2\n"
     run = run_playbook(tmp_path, inventory, "swarm.cluster.upgrade", "--limit=workers")
-    assert run.code and "On worker-2: ufw allow 81/tcp Open each port" in run.output, run.output
+    assert run.code
+    assert "On worker-2: ufw allow 81/tcp Open each port" in run.output, run.output
     calls = [call for call in run.list_calls() if call[1] not in ("probe", "refused", "swarm_host_info")]
     assert calls == [("m1", "swarm_firewall_info"), ("worker-2", "swarm_firewall_info")]

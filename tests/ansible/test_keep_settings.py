@@ -58,7 +58,7 @@ HOSTS = {
 NOT_DERIVED = {
     "applies only to a run": """agent_source agent_wheels agent_probe_ports agent_min_free_mb agent_smoke_test
         engine_install engine_upgrade engine_packages_dir engine_max_clock_skew allowed_variables force_init
-        begin_without_all keep_settings agent_index node_state agent_version""",
+        begin_without_all keep_settings agent_index node_state agent_version agent_closed_ports""",
     "its default changes nothing": """agent_python agent_open_ports agent_advertise_addr engine_repository
         node_availability node_labels agent_front_door_port engine_forward_policy""",
     "has a result of its own": "agent_api_certificates engine_registries advertise_addr data_path_addr",

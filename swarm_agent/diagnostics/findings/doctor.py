@@ -43,8 +43,7 @@ from swarm_agent.diagnostics.findings import (
 )
 from swarm_agent.https.certificates.bundles import format_time
 from swarm_agent.https.control import route_findings
-from swarm_agent.status import closed_ports
-from swarm_agent.status import labels
+from swarm_agent.status import closed_ports, labels
 from swarm_agent.status.findings import Finding, finding
 
 CLOCK_OFF = 60 * defaults.SECOND  # the playbook refuses such hosts, too

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.status.firewall_rules import DENIED, LIMITED, OPEN, Firewall, Rule
 from tests.lib.sim_cluster import service_spec, simulation
 
@@ -11,7 +12,7 @@ def publish(number, **more):
 
 
 async def list_closed(cluster, service):
-    await asyncio.sleep(15)
+    await asyncio.sleep(7)
     findings = (await cluster.api("GET", f"/swarm-agent/services/{service}/why"))["Findings"]
     return [one for one in findings if one["Code"] == "PORT_CLOSED"]
 
@@ -35,7 +36,7 @@ def test_closed_port_is_reported_by_deployments_and_why():
         assert (found["Node"], found["Severity"]) == ("w1", "info")
         assert "`ufw allow 8080/tcp`" in found["Do"]
 
-        spec = service_spec("shop_web", 1, "web:1", EndpointSpec=publish(8081))
+        spec = service_spec("shop_web", 1, "web:1", EndpointSpec=publish(8081), Labels={STACK_LABEL: "shop"})
         await cluster.api("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": {"Services": [spec]}})
         (service,) = (await cluster.api("GET", "/swarm-agent/stacks/shop"))["Services"]
         assert "`ufw allow 8081/tcp`" in "".join(service["Warnings"])

@@ -1,4 +1,4 @@
-"""Verdicts about ports. ``firewall_outputs.txt`` is from Debian 12's ufw and firewalld, without unused zones."""
+"""``firewall_outputs.txt`` is from Debian 12's ufw and firewalld, without the unused zones."""
 
 from pathlib import Path
 

@@ -36,7 +36,8 @@ _UFW_END = re.compile(
 )
 _RICH_RULE = re.compile(
     r'rule(?: priority="(?P<priority>-?\d+)")?(?: family="ipv(?P<family>[46])")?'
-    r'(?: source(?P<others> NOT)? \w+="(?P<source>[^"]+)")?(?P<destination> destination(?: NOT)? \w+="[^"]+")?'
+    r'(?: source(?P<others> NOT)? \w+="(?P<source>[^"]+)")?'
+    r'(?P<destination> destination(?: NOT)? \w+="[^"]+")?'
     r'(?: service name="(?P<service>[^"]+)"| port port="(?P<ports>[\d-]+)" protocol="(?P<transport>\w+)"'
     r'| protocol value="(?P<protocol>[^"]+)"|(?P<source_port> source-port port="[\d-]+" protocol="\w+"))?'
     r'(?: (?:nflog|log|audit|(?:prefix|level|group|queue-size|limit value|burst)="[^"]*"))*'
@@ -61,7 +62,7 @@ class Rule(NamedTuple):
 
 
 class Firewall(NamedTuple):
-    """``zones``: those that clients arrive in, beginning with the default route's. ``error``: of reading it."""
+    """``zones``: those that clients arrive in, the default route's first. ``error``: of reading it."""
 
     name: str
     rules: tuple[Rule, ...] = ()

@@ -88,7 +88,6 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
     _commands,
@@ -97,6 +96,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _port_addresses,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 Json = dict[str, Any]
 _PORTS = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?(?:/(tcp|udp|sctp))?")
@@ -169,7 +169,7 @@ def find_closing(params: Json, firewalls: list[_firewall_rules.Firewall]) -> Jso
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = PrivateOptionsModule(
         argument_spec={
             "sockets": {"type": "list", "elements": "path"},
             "published": {"type": "list", "elements": "dict"},

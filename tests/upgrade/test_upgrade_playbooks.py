@@ -127,6 +127,16 @@ def undisturbed(swarm):
 @contextlib.contextmanager
 def released_swarm(commit, size):
     """Install the hosts with the commit's own site.yml, and deploy the stack."""
+    images = [image for image in tutorial.build() if image.name in ("nginx:1", "postgres:15")]
+    with released_hosts(commit, size, images) as swarm:
+        run_released_playbook(swarm, "site.yml")
+        deploy(swarm)
+        yield swarm
+
+
+@contextlib.contextmanager
+def released_hosts(commit, size, images):
+    """Start blank hosts for the commit, with their inventory and a registry of these images."""
     if not released.is_available(commit):
         pytest.skip(f"not applicable: this checkout's history lacks {commit}")
     subnet, numbers = ipaddress.IPv4Network(TEST_SUBNET), range(1, size + 1)
@@ -139,11 +149,8 @@ def released_swarm(commit, size):
         hosts.up(numbers)
         if commit in released.WITHOUT_GATEWAY:
             install_unpatched_engine(hosts, numbers)
-        images = [image for image in tutorial.build() if image.name in ("nginx:1", "postgres:15")]
         registry.fill(hosts.registry_address, hosts.ca, images)
         hosts.write_inventory(numbers[:-1], numbers[-1:])
-        run_released_playbook(swarm, "site.yml")
-        deploy(swarm)
         yield swarm
     finally:
         save_journals(swarm)
@@ -212,6 +219,7 @@ def check_upgrade(swarm, *, previews=False):
     assert swarm.hosts.ssh(1, "swarmctl versions").count(compute_version()) == len(swarm.numbers)
     assert all(version.startswith(compute_version()) for version in list_versions(swarm))
     assert swarm.get(1, "/info")["Swarm"]["FeatureLevel"] == features.latest()
+    assert swarm.get(1, "/swarm-agent/encryption")["State"] == "on"
 
 
 def list_completed_runs(swarm):

@@ -53,7 +53,10 @@ def render_labels() -> str:
         "`swarmctl`, the inventory and the module `swarm_settings` set these.\n",
         _render_table(
             ("Label", "Default", "Effect"),
-            *((f"`{label}`", "`false`", effect) for label, effect in options.SWARM_LABELS.items()),
+            *(
+                (f"`{label}`", "encrypted" if label == options.ENCRYPTED else "`false`", effect)
+                for label, effect in options.SWARM_LABELS.items()
+            ),
             (
                 f"`{volume_options.TARGET_PREFIX}NAME.SETTING`",
                 "",

@@ -28,7 +28,7 @@ _PROVISION = """set -e
 id admin || useradd --create-home admin
 install -D --owner=admin /root/.ssh/authorized_keys /home/admin/.ssh/authorized_keys
 echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
-if command -v ufw; then ufw allow 2377,2378,7946/tcp; ufw allow 4789/udp; fi
+if command -v ufw; then ufw allow 2377,2378,7946/tcp; ufw allow 4789,7947/udp; fi
 """
 
 

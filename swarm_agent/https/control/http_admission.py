@@ -125,7 +125,7 @@ def list_warnings(view: View, accepted: AcceptedService) -> list[str]:
     if encrypted and not encryption.of_node_network(view.networks.all(), view.cluster):
         warnings.append(
             f"requests from the reverse proxy reach {service.spec.name} in plain text, although its network "
-            f"{encrypted[0]} is encrypted: set swarm_encrypt_networks, or encrypt the ingress network"
+            f"{encrypted[0]} is encrypted: set swarm_encrypt_networks: true, or encrypt the ingress network"
         )
     return warnings
 

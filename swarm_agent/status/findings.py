@@ -284,7 +284,7 @@ CODES: Final[dict[str, Code]] = {
     ),
     "FIREWALL_CLOSED": Code(
         CRITICAL,
-        "A firewall drops forwarded traffic and cannot be changed",
+        "A firewall drops forwarded traffic, or published ports cannot pass it",
         "published ports are unreachable through this node, and its tasks have no outbound connectivity",
         "on {node}, allow forwarding to and from the interface swarm0, ahead of the rule that drops it",
         examined=True,

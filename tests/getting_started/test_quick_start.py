@@ -60,7 +60,8 @@ def test_readme_and_quick_start_work_when_copied(tmp_path):
     with create_world(tmp_path) as world:
         provide_nginx(world)
         enter_empty_directory(world)
-        assert "WARNING]" not in "".join(map(copy, readme))
+        (warning,) = " ".join("".join(map(copy, readme)).split()).split("WARNING]")[1:]
+        assert "`ufw allow 8080/tcp`" in warning
         assert list_replicas(world) == [("1", "1.28"), ("2", "1.28"), ("3", "1.28")]
         assert "nginx on " in follow("Reach the service")
 

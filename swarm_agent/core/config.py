@@ -104,9 +104,10 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Whether a worker that loses its address adopts the new one on the same network device. If false, and on
     managers, the node reports the condition AddressLost instead."""
 
-    source_guard: bool = False
+    source_guard: bool | None = None
     """Whether containers on the swarm's networks may send only from their own addresses. Tasks of restricted
-    stacks run only on such hosts."""
+    stacks run only on such hosts. If unset, it is on wherever the kernel supports it. If true, a kernel
+    without support is reported as a fault."""
 
     obey_firewall: bool = True
     """Whether an active ufw or firewalld decides who reaches published ports. If false, they bypass it, as in Docker.

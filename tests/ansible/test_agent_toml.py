@@ -41,6 +41,7 @@ def test_what_is_not_set_is_not_written(tmp_path: Path) -> None:
 
 def test_source_guard_is_written(tmp_path):
     assert written(tmp_path, swarm_source_guard="yes")[1].source_guard
+    assert written(tmp_path, swarm_source_guard="no")[1].source_guard is False
 
 
 def test_the_address_of_a_host_that_has_moved_stays_until_it_moves_again(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from swarm_agent.core.network.dns import resolvconf
 from swarm_agent.core.network.host.engine_networks import container_network
 from swarm_agent.core.network.host.reconciler import NetworkError
 from swarm_agent.core.network.kernel.wireguard import public_key
-from swarm_agent.core.network.model.attaching import attached_task, missing_for
+from swarm_agent.core.network.model.attaching import attached_task, is_exempt, missing_for
 from swarm_agent.core.network.model.changes import Change, changes
 from swarm_agent.core.network.model.contract import AttachRequest, ContainerNetwork, NetworkView, PortKey
 from swarm_agent.core.network.model.plan import Kernel, Left, Plan, plan
@@ -92,7 +92,15 @@ class FakeNodeNetwork:
         for network_id, address in req.local:
             known = self.plan.local_networks.get(network_id)
             local[name_in_engine(known.name, network_id) if known is not None else network_id] = address
-        return container_network(req, self.plan.node.gateway, resolver.options, path, asked, local=local)
+        return container_network(
+            req,
+            self.plan.node.gateway,
+            resolver.options,
+            path,
+            asked,
+            local=local,
+            exempt=is_exempt(req, self.plan),
+        )
 
     async def prepare(self, req: AttachRequest) -> None:
         self._called("prepare", req)

@@ -451,8 +451,8 @@ class Process:
         # The clean-up's engine calls would change every seed's run.
         settings = {"image_cleanup_threshold": 0, **host.settings}
         config = AgentConfig(state_dir=str(host.directory), feature_level=host.feature_level, **settings)
-        if config.source_guard:
-            host.network.own_net = msgspec.structs.replace(host.network.own_net, source_guard=True)
+        guard = config.source_guard is not False
+        host.network.own_net = msgspec.structs.replace(host.network.own_net, source_guard=guard)
         self.daemon = Daemon(config, self.engine, host.network, random_, host.build_extensions(), environment)
 
     def adopt(self, task: asyncio.Task[Any]) -> None:

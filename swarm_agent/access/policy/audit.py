@@ -52,7 +52,7 @@ def audit_policies(view: PendingView, stacks: Collection[str]) -> PolicyAudit:
             if hosts := list_unguarded_hosts(view, policy.id):
                 result.violations.append(
                     f"stack {policy.id} has tasks on {', '.join(hosts)}, where the source guard is not "
-                    "enforced: set swarm_source_guard first"
+                    "enforced: it needs Linux 5.18, and swarm_source_guard must not be false"
                 )
             result.warnings.extend(_list_inherited_volumes(view, policy.id, services))
     return result

@@ -38,6 +38,7 @@ ATTACHMENT = "swarm.attachment"
 ALIASES = "swarm.aliases"
 LINKS = "swarm.links"
 CONTAINERS = "swarm.containers"
+EXEMPT = "swarm.exempt"
 Request = dict[str, Any]
 Answer = dict[str, Any]
 _BY_NEXT_HOP, _ON_LINK = 0, 1  # libnetwork's types of routes
@@ -157,6 +158,7 @@ class Plugin:
             containers=options.get(CONTAINERS) or "",
             aliases=tuple(filter(None, (options.get(ALIASES) or "").lower().split(","))),
             links=tuple(filter(None, (options.get(LINKS) or "").split(","))),
+            exempt=options[EXEMPT] == "true" if EXEMPT in options else None,
         )
         if entry.attachment and not self._is_reserved(entry, network):
             raise PluginError(

@@ -146,6 +146,7 @@ class EndpointEntry(_Record):
     aliases: tuple[str, ...] = ()  # in lower case
     containers: str = ""  # the engine's directory of containers, until the hosts file there was checked
     hosts_file: str = ""  # that file, if netd has corrected it
+    exempt: bool | None = None  # from the source guard; None if the endpoint's options do not state it
 
 
 @dataclass(frozen=True, slots=True)

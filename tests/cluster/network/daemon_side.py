@@ -105,7 +105,7 @@ async def main(engine: str, state: str, cut: str) -> None:
         UnixEngine(engine),
         StateFiles(Path(state)),
         control_ports=CONTROL_PORTS,
-        source_guard=Path(state).with_name("source-guard").exists(),
+        source_guard=False if Path(state).with_name("no-source-guard").exists() else None,
     )
     loop = asyncio.get_running_loop()
     sent = record_messages()

@@ -428,6 +428,7 @@ class Task:
     ready: bool = True
     starting: bool = False
     service_address: str = ""
+    net_admin: bool = False
 
     @property
     def name(self) -> str:
@@ -544,6 +545,7 @@ class Cluster:
             "overlays": overlays,
             "search": search,
             "dns_options": options,
+            "net_admin": task.net_admin,
         }
         net = host.call("attach", request)
         binds = [f"{net['resolv_conf']}:{resolvconf.TARGET}"] if net["resolv_conf"] else []
@@ -556,6 +558,7 @@ class Cluster:
                 "DnsSearch": search,
                 "DnsOptions": net["dns_options"],
                 "Binds": binds,
+                "CapAdd": ["NET_ADMIN"] if task.net_admin else [],
             },
             "NetworkingConfig": {"EndpointsConfig": net["first"]},
         }

@@ -27,8 +27,9 @@ def cluster(engine_needed: None, tmp_path_factory: pytest.TempPathFactory) -> It
         two.task("t1", HERE, "web", 11, app=ATTACKED)
         servers = []
         for n, host in two.hosts.items():
-            two.task(f"other{n}", n, "other", 20 + n, back=f"10.0.10.1{n}")
-            two.task(f"bare{n}", n, "bare", 30 + n)
+            # The source guard would hide the rules under test.
+            two.task(f"other{n}", n, "other", 20 + n, back=f"10.0.10.1{n}").net_admin = True
+            two.task(f"bare{n}", n, "bare", 30 + n).net_admin = True
             host.docker("network", "create", "custom")
             host.docker("network", "create", "-o", "com.docker.network.bridge.name=mybridge", "named")
             for network in ("bridge", "custom", "named"):

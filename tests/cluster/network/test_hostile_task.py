@@ -25,7 +25,7 @@ def cluster(engine_needed: None, tmp_path_factory: pytest.TempPathFactory) -> It
         two.overlay("other", 4097, "10.0.10.0/24")
         two.ports.append(("victim", "tcp", PORT, 7000, "ingress"))
         two.task("v", 1, "victim", 11, app=VICTIM)
-        two.task("h", 1, "hostile", 12, other="10.0.10.12")
+        two.task("h", 1, "hostile", 12, other="10.0.10.12").net_admin = True
         two.apply()
         for task in two.tasks.values():
             two.start(task)

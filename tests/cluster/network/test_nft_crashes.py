@@ -136,11 +136,12 @@ def test_failure_of_nft_is_a_finding_with_its_cause(host, failure, cause):
 def test_agent_restarts_while_nft_fails_and_then_turns_the_source_guard_on(host):
     broken = host.folder / "broken"
     wrap_nft(host, f"ulimit -c 0; [ -e {broken} ] && kill -ABRT $$")
+    (host.folder / "no-source-guard").touch()
     host.start_daemon()
     host.call("apply_only", build_view(1))
     host.kill_daemon()
     broken.touch()
-    (host.folder / "source-guard").touch()
+    (host.folder / "no-source-guard").unlink()
     host.start_daemon()
     with pytest.raises(Refused, match="ended by signal 6"):
         host.call("apply_only", build_view(1))

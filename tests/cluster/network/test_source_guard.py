@@ -5,8 +5,12 @@ The lab has no route out, and its link-local server has an address that no cloud
 
 import contextlib
 import ipaddress
+import json
+import socketserver
 import struct
 import sys
+import threading
+from http.server import BaseHTTPRequestHandler
 
 import msgspec
 import pytest
@@ -30,8 +34,9 @@ import sys
 from pathlib import Path
 from swarm_agent.core.network.kernel import netlink_format, veth
 from swarm_agent.core.network.state_files import EndpointEntry, NetworkEntry, StateFiles
-files, key, network, address = StateFiles(Path(sys.argv[1])), *sys.argv[2:]
-files.put(key, endpoint := EndpointEntry(key, network, address, netlink_format.mac_of(address)))
+files, key, network, address, sandbox, option = StateFiles(Path(sys.argv[1])), *sys.argv[2:]
+mac, exempt = netlink_format.mac_of(address), {"True": True, "False": False}.get(option)
+files.put(key, endpoint := EndpointEntry(key, network, address, mac, sandbox=sandbox, exempt=exempt))
 veth.join(files.get(NetworkEntry, network), endpoint)
 """
 SERVE = """
@@ -76,9 +81,9 @@ class GuardLab:
     def start_agent(self, number=1, *, guard=True):
         host = self.cluster.hosts[number]
         host.kill_daemon()
-        (host.folder / "source-guard").unlink(missing_ok=True)
-        if guard:
-            (host.folder / "source-guard").touch()
+        (host.folder / "no-source-guard").unlink(missing_ok=True)
+        if not guard:
+            (host.folder / "no-source-guard").touch()
         host.start_daemon()
         self.apply(number)
 
@@ -87,14 +92,15 @@ class GuardLab:
         local = tuple(msgspec.structs.replace(t, restricted=t.task_id in restricted) for t in view.local)
         self.cluster.hosts[number].call("apply_only", msgspec.structs.replace(view, local=local))
 
-    def start_container(self, task):
+    def start_container(self, task, *, exempt=False):
+        """``exempt``: None for a container of an earlier release."""
         host, space = self.cluster.hosts[task.host], Space(task.id)
         self._stack.callback(space.close)
         self.containers[task.id] = space
         for network, address, length in (("app", task.addresses["app"], 24), ("node", task.node_address, 22)):
             key = f"{task.id}{network}"
             program = ("env", f"PYTHONPATH={ROOT}", sys.executable, "-c", JOIN)
-            host.space.run(*program, str(host.state), key, network, address)
+            host.space.run(*program, str(host.state), key, network, address, f"/{task.id}", str(exempt))
             host.space.run("ip", "link", "set", container_name(key), "netns", str(space.holder.pid))
             space.run("ip", "link", "set", container_name(key), "name", network, "up")
             space.run("ip", "addr", "add", f"{address}/{length}", "dev", network)
@@ -102,9 +108,9 @@ class GuardLab:
         space.run("ip", "route", "add", "default", "via", self.cluster.underlay.gateway(task.host))
         self._stack.enter_context(serve(space.enter))
 
-    def list_passing(self, network):
-        """Send all frames from container ``a``, and return the names of those that the bridge accepts."""
-        own, other = (self.cluster.tasks[name] for name in "ab")
+    def list_passing(self, network, sender="a"):
+        """Send all frames from a container of host 1, and name those that the bridge accepts."""
+        own, other = (self.cluster.tasks[name] for name in (sender, "b"))
         if network == "node":
             frames = build_frames(own.node_address, other.node_address, NODE_SUBNET)
         else:
@@ -114,7 +120,7 @@ class GuardLab:
             [*self.host.in_netns(f"ov-{network}"), sys.executable, "-c", CAPTURE], text=True
         ) as seen:
             assert seen.stdout.readline() == "\n"
-            self.containers["a"].run(sys.executable, "-c", SEND, network, *sent)
+            self.containers[sender].run(sys.executable, "-c", SEND, network, *sent)
             names = set(seen.stdout.read().splitlines())
             assert seen.wait() == 0
         return names
@@ -232,6 +238,7 @@ def test_guard_follows_the_setting_and_outlives_the_agent(guarded):
         "nft flush chain bridge swarm prerouting",
         f"bridge link set dev {port_name('aapp')} locked off",
         f"ip link set {port_name('aapp')} nomaster",
+        f"ip link set {port_name('aapp')} group 83",
         f"bridge fdb del {mac_of('10.0.9.11')} dev {port_name('aapp')} master",
     ],
 )
@@ -240,6 +247,72 @@ def test_guard_is_repaired(guarded, damage):
     if "fdb" in damage:  # the kernel's notification of this is not watched
         guarded.host.call("examine")
     until(lambda: guarded.reaches("a", "10.0.9.12") and guarded.list_passing("app") == OWN, "the repair")
+
+
+def list_passing_on_both(guarded, sender):
+    return [guarded.list_passing(network, sender) for network in ("app", "node")]
+
+
+def test_container_with_net_admin_is_exempt_unless_it_has_a_policy(guarded):
+    task = guarded.cluster.task("admin", 1, "vpn", 21, app="10.0.9.21")
+    guarded.apply()
+    guarded.host.kill_daemon()
+    guarded.start_container(task, exempt=True)
+    assert list_passing_on_both(guarded, "admin") == [ALL, ALL]
+    guarded.start_agent()
+    guarded.host.call("examine")
+    assert list_passing_on_both(guarded, "admin") == [ALL, ALL]
+    assert list_passing_on_both(guarded, "a") == [OWN, OWN]
+    guarded.apply(restricted={"admin"})
+    assert list_passing_on_both(guarded, "admin") == [OWN, OWN]
+    assert guarded.reaches("admin", "10.0.9.12")
+    del guarded.cluster.tasks["admin"]  # as when it is evicted and still stops
+    guarded.apply()
+    guarded.host.call("examine")
+    guarded.cluster.tasks["admin"] = task
+    assert list_passing_on_both(guarded, "admin") == [OWN, OWN]
+    guarded.apply()
+    guarded.host.call("examine")
+    assert list_passing_on_both(guarded, "admin") == [ALL, ALL]
+
+
+@contextlib.contextmanager
+def serve_engine(path, host_configs):
+    """Serve the containers with these ids and settings, as the engine's API does."""
+    responses = {f"/containers/{id_}/json": {"HostConfig": one} for id_, one in host_configs.items()}
+    responses["/containers/json"] = [
+        {"Id": id_, "NetworkSettings": {"Networks": {n: {"EndpointID": id_ + n} for n in ("app", "node")}}}
+        for id_ in host_configs
+    ]
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n" + json.dumps(responses[self.path]).encode())
+
+    with socketserver.UnixStreamServer(path, Handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+def test_upgrade_guards_running_containers_and_never_an_exempt_one(guarded):
+    plain = guarded.cluster.task("plain", 1, "old", 22, app="10.0.9.22")
+    vpn = guarded.cluster.task("vpn", 1, "old", 23, app="10.0.9.23")
+    guarded.start_agent(guard=False)
+    for task in (plain, vpn):
+        guarded.start_container(task, exempt=None)
+    guarded.start_agent()
+    guarded.host.call("examine")
+    assert list_passing_on_both(guarded, "a") == [OWN, OWN]
+    assert list_passing_on_both(guarded, "vpn") == [ALL, ALL]  # the engine is down
+    with serve_engine(guarded.host.engine_socket, {"plain": {}, "vpn": {"CapAdd": ["CAP_NET_ADMIN"]}}):
+        until(lambda: list_passing_on_both(guarded, "plain") == [OWN, OWN], "the guard")
+    assert guarded.reaches("plain", "10.0.9.12")
+    assert list_passing_on_both(guarded, "vpn") == [ALL, ALL]
+    guarded.start_agent()
+    assert [guarded.list_passing("app", name) for name in ("plain", "vpn")] == [OWN, ALL]
 
 
 def test_restricted_task_reaches_no_link_local_address(guarded):

@@ -17,10 +17,12 @@ from swarm_agent.core.network.host.engine_networks import (
     ATTACHMENT,
     BESIDE,
     CONTAINERS,
+    EXEMPT,
     GATEWAY,
     LINKS,
     parse_network_id,
 )
+from swarm_agent.core.network.model.capabilities import grants_net_admin
 from swarm_agent.core.network.model.gateway_networks import find_endpoint
 from swarm_agent.core.objects.commands import WantedNetwork
 from swarm_agent.core.objects.errors import UNDECODABLE
@@ -76,6 +78,11 @@ class AttachedContainer:
         # Only the leader's record has a legacy container's aliases and ports.
         return "stopped" if self.legacy else "reclaimable"
 
+    @property
+    def is_exempt(self) -> bool | None:
+        """From the source guard. None for a task, which may have a policy."""
+        return None if self.on_node_network else grants_net_admin(self.shown["HostConfig"])
+
     def locate_requests(self) -> dict[str, EndpointRequest]:
         """The requests, with network ids while it runs. Otherwise names count: a network may be recreated."""
         return {
@@ -118,6 +125,13 @@ def build_dns_endpoint(attachment: str, node_address: str) -> Json:
     """A node-network endpoint without routes. Local networks need it, as their drivers never call netd."""
     options = {ATTACHMENT: attachment, BESIDE: "", GATEWAY: "last"}
     return {"IPAMConfig": {"IPv4Address": node_address}, "DriverOpts": options}
+
+
+def mark_exempt(endpoint: Json, *, exempt: bool | None) -> Json:
+    """Add whether the source guard exempts the endpoint's container, if that is known."""
+    if exempt is None:
+        return endpoint
+    return {**endpoint, "DriverOpts": {**_read_options(endpoint), EXEMPT: str(exempt).lower()}}
 
 
 def restore_settings(endpoint: Json) -> Json:

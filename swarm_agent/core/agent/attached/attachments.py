@@ -20,6 +20,7 @@ from swarm_agent.core.agent.attached.attached_container import (
     EndpointRequest,
     build_dns_endpoint,
     build_endpoint,
+    mark_exempt,
     read_address,
 )
 from swarm_agent.core.agent.attached.attachment_client import AttachmentClient, LeaderRefused
@@ -112,19 +113,30 @@ class Attachments:
 
     @contextlib.asynccontextmanager
     async def create(
-        self, id_: str, name: str, requests: Sequence[EndpointRequest], *, like_task: bool = False
+        self,
+        id_: str,
+        name: str,
+        requests: Sequence[EndpointRequest],
+        *,
+        like_task: bool = False,
+        exempt: bool = False,
     ) -> AsyncIterator[tuple[dict[str, Json], Json]]:
-        """Yields a new container's endpoints by the engine's network names, and additions to ``HostConfig``."""
+        """Yields a new container's endpoints by the engine's network names, and additions to ``HostConfig``.
+
+        ``exempt``: from the source guard.
+        """
         wanted = [WantedNetwork(one.network, one.address, one.aliases) for one in requests]
         with self._protect(id_):
             try:
                 record = await self._reserve(id_, name, wanted)
                 if like_task:
-                    task = await self._network.attach(_describe(record))
+                    task = await self._network.attach(
+                        msgspec.structs.replace(_describe(record), net_admin=exempt)
+                    )
                     dns = {"Dns": task.dns, "DnsOptions": task.dns_options}
                     yield {**(task.first or {}), **dict(task.connect)}, dns
                 else:
-                    yield await self._build_endpoints(record, requests), {}
+                    yield await self._build_endpoints(record, requests, exempt=exempt), {}
             except SwarmError:
                 async with tolerate_failure():
                     await self.release(id_)
@@ -139,7 +151,9 @@ class Attachments:
                     record = await self.client.update(id_, container.name, "running", wanted)
                 else:
                     record = await self._reserve(id_, container.name, wanted)
-                endpoints = await self._build_endpoints(record, [request], container.on_node_network)
+                endpoints = await self._build_endpoints(
+                    record, [request], container.on_node_network, exempt=container.is_exempt
+                )
                 await self._configure(container, endpoints)
             finally:
                 await self.report(container.id, id_)
@@ -257,7 +271,12 @@ class Attachments:
     # --- the engine's endpoints
 
     async def _build_endpoints(
-        self, record: Attachment, requests: Sequence[EndpointRequest], on_node_network: bool = False
+        self,
+        record: Attachment,
+        requests: Sequence[EndpointRequest],
+        on_node_network: bool = False,
+        *,
+        exempt: bool | None,
     ) -> dict[str, Json]:
         """Create the engine's networks, and return the settings of the requested endpoints."""
         addresses = {part.network_id: part.address.partition("/")[0] for part in record.networks}
@@ -281,11 +300,13 @@ class Attachments:
             endpoints[name] = build_endpoint(named, record.id, ipam, self._data_root, egress=egress)
         if any(part.local for part in record.networks) and not on_node_network:
             endpoints[SHARED] = build_dns_endpoint(record.id, record.node_address)
-        return endpoints
+        return {name: mark_exempt(endpoint, exempt=exempt) for name, endpoint in endpoints.items()}
 
     async def _reconfigure(self, container: AttachedContainer, record: Attachment) -> None:
         requests = list(container.locate_requests().values())
-        endpoints = await self._build_endpoints(record, requests, container.on_node_network)
+        endpoints = await self._build_endpoints(
+            record, requests, container.on_node_network, exempt=container.is_exempt
+        )
         await self._configure(container, endpoints)
         for name in container.requests.keys() - endpoints.keys():
             await self.remove_endpoint(container.id, name)

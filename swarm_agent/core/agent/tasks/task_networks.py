@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from swarm_agent.core.network.model.capabilities import has_net_admin
 from swarm_agent.core.network.model.contract import AttachRequest
 from swarm_agent.core.objects.spec import defaults
 from swarm_agent.core.objects.spec.local_networks import BRIDGE, id_in
@@ -33,6 +34,7 @@ def attach_request(task: Task, revision: Revision) -> AttachRequest:
         hosts=(spec.hosts or ()) if task.networks else None,
         stack=task.service_labels.get(STACK_LABEL, ""),
         isolated=revision.isolated,
+        net_admin=has_net_admin(spec.capability_add, spec.capability_drop, privileged=revision.privileged),
     )
 
 

@@ -23,6 +23,7 @@ from swarm_agent.core.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.core.http.server import HttpError, Request, Response
 from swarm_agent.core.network.dns import resolvconf
 from swarm_agent.core.network.host.engine_networks import DRIVER, parse_network_id
+from swarm_agent.core.network.model.capabilities import grants_net_admin
 from swarm_agent.core.network.model.contract import NetworkView, Overlay
 from swarm_agent.core.network.model.gateway_networks import SHARED
 from swarm_agent.core.network.state_files import RESOLV
@@ -67,7 +68,11 @@ async def create(backend: Backend, request: Request) -> object:
     attachments, id_ = watcher.attachments, backend.new_id()
     name = request.query.get("name", "").lstrip("/") or id_[:12]
     like_task = _SMOKE_TEST in (_read(raw, "Labels", Json) or {})
-    async with attachments.create(id_, name, requests, like_task=like_task) as (endpoints, added):
+    exempt = grants_net_admin(host)
+    async with attachments.create(id_, name, requests, like_task=like_task, exempt=exempt) as (
+        endpoints,
+        added,
+    ):
         first = next(iter(endpoints))
         host = _drop_legacy_dns(host, backend.network_view()) | added
         body = {

@@ -230,7 +230,10 @@ def _engine(
 def _source_guard(
     usage: ClusterUsage, view: View, requirements: Requirements, preferences: Preferences, node: Node
 ) -> _Miss:
-    return (0, f"{_name(node)} needs swarm_source_guard: true, and a kernel that supports it")
+    return (
+        0,
+        f"{_name(node)} needs a kernel that supports the source guard, and swarm_source_guard must not be false",
+    )
 
 
 def _constraints(

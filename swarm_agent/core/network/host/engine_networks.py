@@ -47,6 +47,8 @@ ALIASES = "swarm.aliases"
 LINKS = "swarm.links"
 CONTAINERS = "swarm.containers"
 """Further options of such an endpoint; see ``EndpointEntry``."""
+EXEMPT = "swarm.exempt"
+"""Option of an endpoint: "true" or "false", whether the source guard exempts its container."""
 
 USUAL_BRIDGES = ("docker0", "docker_gwbridge")
 _PATIENCE_S = 10.0  # for a call
@@ -375,12 +377,15 @@ def container_network(
     subnets6: Mapping[str, Subnets6] | None = None,
     local: Mapping[str, str] | None = None,
     hosts_file: str = "",
+    *,
+    exempt: bool | None = False,
 ) -> ContainerNetwork:
     """The network settings of a task's container: created on the node network, then connected to the overlays in order, and to local networks.
 
     ``options`` and ``resolv_conf`` come from :mod:`swarm_agent.core.network.dns.resolvconf`. ``asked``: None if the container has its default route on the node
     network; else the name servers for which it needs a route there. ``subnets6``: the IPv6 subnets of the networks, by network id.
-    ``local``: names of local networks in the engine, with the addresses that the user asked for.
+    ``local``: names of local networks in the engine, with the addresses that the user asked for. ``exempt``: the result of
+    ``attaching.is_exempt``.
     """
     wanted = []
     if req.node_address is not None:
@@ -398,6 +403,9 @@ def container_network(
         settings[0][1]["DriverOpts"] = {GATEWAY: "last" if req.overlays or req.local else "only"}
         if asked is not None:
             settings[0][1]["DriverOpts"][BESIDE] = ",".join(asked)
+    if exempt is not None:  # without the option, an endpoint is guarded
+        for _, marked in settings if exempt else settings[:1]:
+            marked.setdefault("DriverOpts", {})[EXEMPT] = str(exempt).lower()
     for name, address in (local or {}).items():
         settings.append((name, {"IPAMConfig": {"IPv4Address": address}} if address else {}))
     first, endpoint = settings[0]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+from collections.abc import AsyncIterator
+from collections.abc import Set as AbstractSet
 from typing import Any
 
 from swarm_agent.core.network.host.engine_networks import EngineApi
@@ -41,19 +43,28 @@ async def record_sandboxes(engine: EngineApi, files: StateFiles) -> None:
     incomplete = {entry.endpoint for entry in entries if entry is not None and not entry.sandbox}
     if not incomplete:
         return
+    try:
+        async for endpoint, details in inspect_containers(engine, incomplete):
+            if entry := files.get(EndpointEntry, endpoint):
+                sandbox = details["NetworkSettings"]["SandboxKey"]
+                files.put(endpoint, dataclasses.replace(entry, sandbox=sandbox))
+    except (OSError, SwarmError) as error:
+        log.warning("cannot inspect containers of an earlier release; the next start retries: %r", error)
+
+
+async def inspect_containers(
+    engine: EngineApi, endpoints: AbstractSet[str]
+) -> AsyncIterator[tuple[str, Any]]:
+    """Yield each of these endpoint ids that a running container has, with that container's details."""
 
     async def fetch(path: str) -> tuple[int, Any]:
         async with slowness.timeout(TIMEOUT_S):
             return await engine.request("GET", path)
 
-    try:
-        status, containers = await fetch("/containers/json")
-        for container in containers if status == 200 else ():
-            networks = container["NetworkSettings"]["Networks"] or {}
-            for endpoint in incomplete & {network.get("EndpointID") for network in networks.values()}:
-                status, details = await fetch(f"/containers/{container['Id']}/json")
-                if status == 200 and (entry := files.get(EndpointEntry, endpoint)):
-                    sandbox = details["NetworkSettings"]["SandboxKey"]
-                    files.put(endpoint, dataclasses.replace(entry, sandbox=sandbox))
-    except (OSError, SwarmError) as error:
-        log.warning("cannot inspect containers of an earlier release; the next start retries: %r", error)
+    status, containers = await fetch("/containers/json")
+    for container in containers if status == 200 else ():
+        networks = container["NetworkSettings"]["Networks"] or {}
+        if own := endpoints & {network.get("EndpointID") for network in networks.values()}:
+            status, details = await fetch(f"/containers/{container['Id']}/json")
+            for endpoint in own if status == 200 else ():
+                yield endpoint, details

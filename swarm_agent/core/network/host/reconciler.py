@@ -36,7 +36,7 @@ from swarm_agent.core.network.host.logged_files import LoggedFiles
 from swarm_agent.core.network.host.migration import has_unzoned_connections, record_sandboxes
 from swarm_agent.core.network.host.repair import FAILURES, NetworkRepair
 from swarm_agent.core.network.host.repair_loop import NetworkTrouble, RepairLoop, Told
-from swarm_agent.core.network.host.source_guard import SourceGuard
+from swarm_agent.core.network.host.source_guard import SourceGuard, spare_running
 from swarm_agent.core.network.kernel import (
     conntrack,
     container_links,
@@ -51,7 +51,7 @@ from swarm_agent.core.network.kernel import guards as guarding
 from swarm_agent.core.network.kernel.encryption import Encryption, has_wireguard, list_handshakes
 from swarm_agent.core.network.kernel.namespace_handles import Spaces
 from swarm_agent.core.network.kernel.sockets import HostSockets, Seen
-from swarm_agent.core.network.model.attaching import attached_task, missing_for
+from swarm_agent.core.network.model.attaching import attached_task, is_exempt, missing_for
 from swarm_agent.core.network.model.changes import (
     Change,
     DropEncryption,
@@ -71,6 +71,7 @@ from swarm_agent.core.network.model.changes import (
     SetTasks,
     SetVips,
     changes,
+    changes_policy,
     cuts,
     without,
 )
@@ -137,7 +138,7 @@ class HostNetwork:
         *,
         forward_ipv6: bool = True,
         wireguard_port: int = WIREGUARD_PORT,
-        source_guard: bool = False,
+        source_guard: bool | None = None,
         obey_firewall: bool = True,
     ) -> None:
         self._gate = FirewallGate(obey=obey_firewall)
@@ -164,9 +165,8 @@ class HostNetwork:
         self._kernel = Kernel()
         self._encryption = Encryption(wireguard_port)
         self._repair = NetworkRepair(self._journal, self._encryption, self._gate)
-        self._repair_loop = RepairLoop(
-            self._lock, lambda thorough: self._run(lambda: self._look(thorough=thorough))
-        )
+        self._repair_loop = RepairLoop(self._lock, lambda thorough: self._check(thorough=thorough))
+        self._inspecting: asyncio.Task[None] | None = None  # containers that the source guard does not know
         self._ports = LeftPorts(self._journal, sockets or HostSockets())
         self._ports_changed, self._ports_fresh_until = False, 0.0
 
@@ -216,7 +216,10 @@ class HostNetwork:
             hosts = str(await self._run(lambda: self._journal.put_mounted(HOSTS, req.task_id, "")))
         resolver = await self._run(lambda: self._resolver(req))
         asked = () if task is not None and task.beside else None
-        return container_network(req, current.node.gateway, *resolver, asked, subnets6, local, hosts)
+        exempt = is_exempt(req, current)
+        return container_network(
+            req, current.node.gateway, *resolver, asked, subnets6, local, hosts, exempt=exempt
+        )
 
     async def prepare(self, req: AttachRequest) -> None:
         if lacking := missing_for(req, self._current):
@@ -252,6 +255,9 @@ class HostNetwork:
         if self._worker is None:
             return
         await self._repair_loop.stop()
+        if self._inspecting is not None:
+            self._inspecting.cancel()
+            await asyncio.gather(self._inspecting, return_exceptions=True)
         await self._run(self._close)
         self._worker.shutdown()
         self._worker = None
@@ -356,6 +362,24 @@ class HostNetwork:
             self._attached.clear()
             self._failures, self._new_failures = [], []
 
+    async def _check(self, *, thorough: bool) -> NetworkTrouble:
+        found = await self._run(lambda: self._look(thorough=thorough))
+        exemptions = self._repair.exemptions
+        if exemptions.unknown and (self._inspecting is None or self._inspecting.done()):
+            # In a task of its own, because repairs never wait for the engine.
+            self._inspecting = asyncio.create_task(
+                exemptions.inspect_unknown(self._engine_api, self._apply_inspected), name="source guard"
+            )
+        return found
+
+    async def _apply_inspected(self, inspected: Mapping[str, bool]) -> None:
+        def apply() -> None:
+            self._repair.exemptions.learn(inspected)
+            self._repair.update_exemptions(self._s, self._current)
+
+        async with self._lock:
+            await self._run(apply)
+
     # --- in the worker thread
 
     async def _run(self, work: Callable[[], _T]) -> _T:
@@ -365,6 +389,7 @@ class HostNetwork:
 
     def _plan(self, view: NetworkView, bridges: tuple[str, ...]) -> Plan:
         if self._guard.recover():
+            spare_running(self._repair.exemptions.decide(()))
             self._kernel, self._doubted = msgspec.structs.replace(self._kernel, source_guard=True), True
         self._planner.take(self._pools.extend(view))
         self._ports.publish(self._planner.published, self._planner.handover_ports)
@@ -393,6 +418,8 @@ class HostNetwork:
         if self._spaces is None:
             self._spaces = Spaces()
         self._guard.remove_if_inactive()
+        if self._guard.is_active():
+            spare_running(self._repair.exemptions.decide(()))
         able = sysctl_conntrack.able()
         self._kernel = msgspec.structs.replace(able, source_guard=self._guard.is_active())
         if has_unzoned_connections(self._s):
@@ -452,7 +479,10 @@ class HostNetwork:
             except FAILURES as error:  # the repair loop retries
                 failures.append(f"exemptions from the firewall: {error}")
         conntrack.adopt(self._current, believed)
+        is_reviewed = changes_policy(self._current, believed)
         self._current = believed
+        if is_reviewed:
+            self._repair.update_exemptions(self._s, believed)
         return wanted, failures
 
     def _look(self, *, thorough: bool) -> NetworkTrouble:

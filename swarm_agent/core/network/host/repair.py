@@ -15,6 +15,7 @@ from functools import partial
 
 from swarm_agent.core.network.host import entries, source_guard
 from swarm_agent.core.network.host.firewall_gate import FirewallGate
+from swarm_agent.core.network.host.guard_exemptions import Exemptions
 from swarm_agent.core.network.host.repair_loop import POLL_S, NetworkTrouble
 from swarm_agent.core.network.kernel import (
     container_links,
@@ -67,6 +68,7 @@ class NetworkRepair:
         self._journal = journal
         self._gate = gate
         self._encryption = encryption
+        self.exemptions = Exemptions(journal)
         self.closed: tuple[Trouble, ...] = ()  # firewalls that drop the swarm's packets
         self._ways: frozenset[str] = frozenset()  # chains of others that have our rules
         self._gone: frozenset[str] = frozenset()  # containers' links known to have disappeared
@@ -131,7 +133,7 @@ class NetworkRepair:
                 version, ports = checked.get(netns, (None, frozenset()))
                 if version != (watch, watch.version):
                     version = watch, watch.version  # first, so that a change during the check causes another
-                    ports = self._look_at_ports(spaces, network_id, netns)
+                    ports = self._look_at_ports(spaces, current, network_id, netns)
                 if self._fit.get(netns, (0, None))[1] == ports and not self._loose.get(netns):
                     self._checked[netns] = version, ports
                 gone -= ports
@@ -275,7 +277,7 @@ class NetworkRepair:
         """Names of the links that containers should have: one for each endpoint that the engine created through netd and has not deleted."""
         return {veth.port_name(key) for key in self._journal.keys(EndpointEntry)}
 
-    def _look_at_ports(self, spaces: Spaces, network_id: str, netns: str) -> frozenset[str]:
+    def _look_at_ports(self, spaces: Spaces, current: Plan, network_id: str, netns: str) -> frozenset[str]:
         """Put containers' links back on their bridge; returns the names of the existing ones."""
         entry = self._journal.get(NetworkEntry, network_id)
         if entry is None:
@@ -296,11 +298,23 @@ class NetworkRepair:
                 isolated=entry.isolated,
             )
             if entry.locked or not known:  # without the guard, only an earlier process has locked any
-                source_guard.keep_locks(spaces.get(netns), self._mac_behind, locked=entry.locked)
+                verdicts = self.exemptions.decide(current.tasks.values()) if entry.locked else {}
+                source_guard.keep_locks(spaces.get(netns), self._mac_behind, verdicts, guarded=entry.locked)
             self.keep_mtu(spaces, netns, entry.mtu)
         self._tell(found)
         self._fit[netns] = (entry.mtu, there - self._unfit)
         return there
+
+    def update_exemptions(self, spaces: Spaces, current: Plan) -> None:
+        """Guard or exempt running containers, after a change of which the kernel reports nothing."""
+        if current.node is None or not current.node.guarded:
+            return
+        verdicts = self.exemptions.decide(current.tasks.values())
+        for netns in (NODE_NETNS, *(overlay.netns for overlay in current.overlays.values())):
+            try:
+                source_guard.keep_locks(spaces.get(netns), self._mac_behind, verdicts, guarded=True)
+            except FAILURES:  # the next check repeats it, and reports the fault
+                self._checked.pop(netns, None)
 
     def _drop_superseded(self, spaces: Spaces, overlay: OverlayPlan, ports: frozenset[str]) -> None:
         """Delete the links of ended tasks whose address is now on another host, and would attract its traffic.

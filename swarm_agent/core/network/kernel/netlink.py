@@ -30,6 +30,7 @@ from swarm_agent.core.network.kernel.netlink_format import (
     IFLA_BRPORT_LEARNING,
     IFLA_BRPORT_LOCKED,
     IFLA_BRPORT_MODE,
+    IFLA_GROUP,
     IFLA_IFNAME,
     IFLA_INFO_DATA,
     IFLA_INFO_KIND,
@@ -394,6 +395,10 @@ class Netlink:
         modes = attribute(IFLA_BRPORT_LOCKED, bytes([locked])) + attribute(IFLA_BRPORT_LEARNING, b"\0")
         body = ifinfo(self.index(name), family=AF_BRIDGE) + nested(IFLA_PROTINFO, modes)
         self.do(Message(RTM_SETLINK, 0, body, "set", f"lock of bridge port {name}", on=(name,)))
+
+    def set_group(self, name: str, group: int) -> None:
+        body = ifinfo(self.index(name)) + attribute(IFLA_GROUP, u32(group))
+        self.do(Message(RTM_SETLINK, 0, body, "set", f"group of link {name}", on=(name,)))
 
     def list_bound_ports(self) -> dict[str, int]:
         """The index of the port to which each MAC is bound."""

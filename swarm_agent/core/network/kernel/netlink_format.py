@@ -34,6 +34,7 @@ IFLA_INFO_KIND, IFLA_INFO_DATA, IFLA_INFO_SLAVE_DATA = 1, 2, 5
 VETH_INFO_PEER = 1
 IFLA_VXLAN_ID, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_PROXY, IFLA_VXLAN_PORT = 1, 4, 7, 11, 15
 IFLA_BRPORT_MODE, IFLA_BRPORT_LEARNING, IFLA_BRPORT_ISOLATED, IFLA_BRPORT_LOCKED = 4, 8, 33, 39
+IFLA_GROUP = 27
 IFF_UP = 1
 
 IFA_ADDRESS, IFA_LOCAL = 1, 2
@@ -103,6 +104,7 @@ class Link:
     lower: int = -1  # id, in this namespace, of the one through which its packets leave; -1: this one
     peer: int = 0  # of a veth link: the index of its other end, in its own namespace
     locked: bool = False  # of a bridge port: it accepts only the MACs that are bound to it
+    group: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,4 +247,5 @@ def read_link(data: bytes) -> Link:
         lower=struct.unpack("=i", parts.get(IFLA_LINK_NETNSID, b"\xff" * 4))[0],
         peer=struct.unpack("=I", parts.get(IFLA_LINK, b"\0" * 4))[0],
         locked=attributes(info.get(IFLA_INFO_SLAVE_DATA, b"")).get(IFLA_BRPORT_LOCKED) == b"\1",
+        group=struct.unpack("=I", parts.get(IFLA_GROUP, b"\0" * 4))[0],
     )

@@ -8,12 +8,16 @@ start or stop while the agent is down. A frame from a container passes if it is:
 2. ARP whose sender has that address and that MAC;
 3. IPv6 from the address that derives from it, or from the MAC's link-local address. A neighbour
    advertisement must be for one of these two. Router advertisements and redirects never pass.
+
+Ports in the link group ``EXEMPT_GROUP`` are neither locked nor filtered.
 """
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
+
+from swarm_agent.core.network.kernel.veth import EXEMPT_GROUP
 
 TABLE = "bridge swarm"
 NO_TABLE = f"add table {TABLE}\ndelete table {TABLE}\n"
@@ -62,6 +66,7 @@ def build_table(subnets6: Iterable[str]) -> str:
   chain source6 {{ {sources}; drop; }}
   chain prerouting {{ type filter hook prerouting priority -200; policy accept;
     iifname != "vp*" accept
+    iifgroup {EXEMPT_GROUP} accept
     ether type ip {_match_ipv4(_IPV4_SOURCE)} accept
     ether type ip6 goto source6
     ether type arp @nh,16,32 0x08000604 @nh,{8 * _ARP_MAC},16 0x0242 {_match_ipv4(_ARP_MAC + 2)} \

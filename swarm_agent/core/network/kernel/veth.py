@@ -27,6 +27,7 @@ from swarm_agent.core.objects.ipv6 import NODE_SUBNET, ipv6_of
 log = logging.getLogger(__name__)
 
 PREFIX = "ov-"
+EXEMPT_GROUP = 83  # the link group of the ports that the source guard leaves alone
 _PORT, _CONTAINER = "vp", "vc"
 _CONTAINER_END = re.compile(_CONTAINER + "[0-9a-f]{11}")
 
@@ -75,10 +76,12 @@ def join(network: NetworkEntry, endpoint: EndpointEntry) -> str:
         finally:
             os.close(target)
         try:
+            if endpoint.exempt:
+                inside.set_group(port, EXEMPT_GROUP)
             inside.set_link(port, master=inside.index(network.bridge))
             inside.set_bridge_port(port, hairpin=network.hairpin, isolated=network.isolated)
             inside.bind_port(port, endpoint.mac, sticky=network.locked)
-            if network.locked:
+            if network.locked and not endpoint.exempt:
                 inside.lock_port(port, locked=True)
             _bind_address(inside, network, endpoint)
         except OSError:

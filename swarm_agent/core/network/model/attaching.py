@@ -36,7 +36,15 @@ def missing_for(req: AttachRequest, current: Plan) -> str:
         return (
             f"task {req.task_id} needs its own gateway network, whose settings this node has not received yet"
         )
+    if task is not None and req.net_admin and current.node.guarded and req.task_id not in current.tasks:
+        return f"this node has not yet received whether task {req.task_id} is exempt from the source guard"
     return ""
+
+
+def is_exempt(req: AttachRequest, current: Plan) -> bool | None:
+    """Whether the source guard exempts the container for good. None: only once its stack has no policy."""
+    task = current.tasks.get(req.task_id)
+    return None if req.net_admin and task is not None and task.restricted else req.net_admin
 
 
 def attached_task(req: AttachRequest, current: Plan) -> LocalTask | None:

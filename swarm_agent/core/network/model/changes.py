@@ -192,6 +192,15 @@ def changes(old: Plan, new: Plan) -> list[Change]:
     return found + late
 
 
+def changes_policy(old: Plan, new: Plan) -> bool:
+    """Whether the source guard may have to treat a running task differently."""
+    if old.node is None:
+        return True
+    return old.tasks is not new.tasks and any(
+        task.restricted != old.tasks.get(task_id, task).restricted for task_id, task in new.tasks.items()
+    )
+
+
 def _names_differ(old: Names | None, new: Names | None) -> bool:
     if old is new or old is None or new is None or (old.name, old.subnets6) != (new.name, new.subnets6):
         return old is not new

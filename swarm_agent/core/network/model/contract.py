@@ -192,6 +192,7 @@ class AttachRequest(Struct, frozen=True):
     hosts: tuple[str, ...] | None = None  # the user's lines for /etc/hosts; None: keep the engine's file
     stack: str = ""
     isolated: bool = False  # as in TaskAddress
+    net_admin: bool = False  # the container has this capability
 
 
 class ContainerNetwork(Struct, frozen=True):

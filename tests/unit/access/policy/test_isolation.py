@@ -63,7 +63,7 @@ def test_restricted_tasks_run_only_on_guarded_nodes(new_leader):
     assert {(r.text, r.best) for task in cluster.tasks(shop) for r in task.reasons} == {
         (
             "source guard for a restricted stack not enforced on 2 nodes",
-            "n1 needs swarm_source_guard: true, and a kernel that supports it",
+            "n1 needs a kernel that supports the source guard, and swarm_source_guard must not be false",
         )
     }
     set_guard(cluster, "n2")

@@ -171,6 +171,16 @@ def test_settings_reach_the_engine_and_read_back_unchanged(tmp_path):
     story(tmp_path, scenario)
 
 
+@pytest.mark.parametrize(("host", "option"), [({}, "false"), ({"CapAdd": ["net_admin"]}, "true")])
+def test_endpoint_states_whether_the_source_guard_exempts_the_container(tmp_path, host, option):
+    async def scenario(a):
+        assert (await a.create(host, {}))[0] == 201
+        (endpoint,) = a.created[0]["NetworkingConfig"]["EndpointsConfig"].values()
+        assert endpoint["DriverOpts"]["swarm.exempt"] == option
+
+    story(tmp_path, scenario)
+
+
 def test_names_exist_only_while_it_runs(tmp_path):
     async def scenario(a):
         await a.create({}, {"Aliases": ["nick"]})

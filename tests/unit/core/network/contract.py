@@ -92,7 +92,7 @@ async def attach_says_how_to_create(network: NodeNetwork) -> None:
         first={
             "swarm_gateway": {
                 "IPAMConfig": {"IPv4Address": "10.240.4.11"},
-                "DriverOpts": {"swarm.gateway": "last"},
+                "DriverOpts": {"swarm.gateway": "last", "swarm.exempt": "false"},
             }
         },
         connect=(("swarm-app", {"IPAMConfig": {"IPv4Address": "10.0.9.11"}}),),

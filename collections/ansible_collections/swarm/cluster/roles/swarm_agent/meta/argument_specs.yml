@@ -182,7 +182,7 @@ argument_specs:
       swarm_source_guard:
         description: >-
           Let containers on the swarm's networks send only from their own addresses. Restricted stacks need
-          it. It is off if unset.
+          it. If unset, it is on wherever the kernel supports it. If true, a host without support reports a fault.
         type: bool
       swarm_agent_metrics_addr:
         description: >-

@@ -22,8 +22,8 @@ from swarm_agent.core.objects.spec.specs import PortConfig
 from swarm_agent.core.objects.stored.records import HostFirewall, Node, Service
 from swarm_agent.core.store import View
 from swarm_agent.status import firewall_rules
-from swarm_agent.status.findings import INFO, Finding, finding
-from swarm_agent.status.firewall_rules import CLOSED, UNKNOWN, ClosedPorts, Firewall, Rule
+from swarm_agent.status.findings import Finding, finding
+from swarm_agent.status.firewall_rules import CLOSED, UNKNOWN, ClosedPorts, Firewall, InputRule
 
 
 def find_problems(view: View, service: Service) -> Iterator[Finding]:
@@ -43,7 +43,7 @@ def find_problems(view: View, service: Service) -> Iterator[Finding]:
             f"port {closed.ports}" + (f" on {names[0]}" if seen[closed.ports] > 1 else ""),
             f"service {service.spec.name}: on {', '.join(names[:MOST_NAMED])}{more}, {what}",
             degree=len(names),
-            severity=INFO if is_served_elsewhere else None,
+            severity="info" if is_served_elsewhere else None,
             service=service.spec.name or "",
             fix=firewall_rules.advise(closed),
         )
@@ -129,7 +129,7 @@ def _has_address(node: Node, subnets: Sequence[str]) -> bool:
 def _find_closed(
     record: HostFirewall, keys: frozenset[PortKey], *, is_private: bool
 ) -> tuple[tuple[ClosedPorts, str], ...]:
-    rules = tuple(Rule(**msgspec.structs.asdict(rule)) for rule in record.rules)
+    rules = tuple(InputRule(**msgspec.structs.asdict(rule)) for rule in record.rules)
     firewall = Firewall(record.name, rules, record.zones or ("",), record.has_ipv6, record.error)
     found = firewall_rules.find_closed(firewall, keys, is_private=is_private)
     return tuple((closed, firewall_rules.describe(firewall, closed)) for closed in found)

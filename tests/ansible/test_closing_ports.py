@@ -10,7 +10,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._firewall_rules impo
     LIMITED,
     OPEN,
     Firewall,
-    Rule,
+    InputRule,
 )
 from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall_info
 
@@ -20,7 +20,8 @@ from swarm_agent.daemon import keep_firewall_bypass
 from tests.ansible.fake_hosts import run_playbook
 
 UFW = Firewall(
-    "ufw", (Rule(OPEN, "tcp", 80, 80), Rule(LIMITED, "tcp", 5432, 5432), Rule(DENIED, "tcp", 81, 81))
+    "ufw",
+    (InputRule(OPEN, "tcp", 80, 80), InputRule(LIMITED, "tcp", 5432, 5432), InputRule(DENIED, "tcp", 81, 81)),
 )
 VARIABLE = "SWARM_AGENT_OBEY_FIREWALL"
 

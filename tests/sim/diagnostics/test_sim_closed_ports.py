@@ -3,7 +3,7 @@
 import asyncio
 
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
-from swarm_agent.status.firewall_rules import DENIED, LIMITED, OPEN, Firewall, Rule
+from swarm_agent.status.firewall_rules import DENIED, LIMITED, OPEN, Firewall, InputRule
 from tests.lib.sim_cluster import service_spec, simulation
 
 
@@ -46,7 +46,7 @@ def test_closed_port_is_reported_by_deployments_and_why():
         assert (found["Severity"], "on m1, w1, ufw" in found["What"]) == ("warning", True)
         for action in (OPEN, LIMITED, DENIED):
             cluster["m1"].firewall = cluster["w1"].firewall = Firewall(
-                "ufw", (Rule(action, "tcp", 8080, 8080),)
+                "ufw", (InputRule(action, "tcp", 8080, 8080),)
             )
             assert await list_closed(cluster, "web") == []
 

@@ -127,7 +127,7 @@ class HeldPort(Part, frozen=True, kw_only=True):
 
 
 class FirewallRule(Part, frozen=True, kw_only=True):
-    """As ``status.firewall_rules.Rule``."""
+    """As ``status.firewall_rules.InputRule``."""
 
     action: str
     protocol: str = ""

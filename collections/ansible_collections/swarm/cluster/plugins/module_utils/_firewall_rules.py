@@ -46,7 +46,7 @@ _RICH_RULE = re.compile(
 _UNRELATED_RICH_RULE = re.compile(r'[^"]*(?:"[^"]*"[^"]*)*? (?:icmp-|masquerade|forward-port|tcp-mss-clamp)')
 
 
-class Rule(NamedTuple):
+class InputRule(NamedTuple):
     """A rule for incoming connections. ``first`` is 0 if it names no port, and ``family`` if it names none.
 
     ``origin`` identifies it in commands: "deny 80/tcp" in ufw, "--zone=public" in firewalld.
@@ -65,7 +65,7 @@ class Firewall(NamedTuple):
     """``zones``: those that clients arrive in, the default route's first. ``error``: of reading it."""
 
     name: str
-    rules: tuple[Rule, ...] = ()
+    rules: tuple[InputRule, ...] = ()
     zones: tuple[str, ...] = ("",)
     has_ipv6: bool = False  # the host has a global address
     error: str = ""
@@ -98,7 +98,7 @@ def read_firewall(name: str, run: Run) -> Firewall:
     return firewall._replace(rules=rules, has_ipv6=has_ipv6)
 
 
-def _parse_ufw(status: str, outside: Collection[str]) -> Iterator[Rule]:
+def _parse_ufw(status: str, outside: Collection[str]) -> Iterator[InputRule]:
     policy = re.search(r"(?m)^Default: (\w+) \(incoming\)", status)
     if policy is None:
         raise ValueError("ufw status verbose shows no default policy")
@@ -106,16 +106,16 @@ def _parse_ufw(status: str, outside: Collection[str]) -> Iterator[Rule]:
         if line.strip():
             yield from _parse_ufw_rule(line.partition(" # ")[0].strip(), outside)
     if policy[1] == "allow":
-        yield Rule(OPEN)
+        yield InputRule(OPEN)
 
 
-def _parse_ufw_rule(line: str, outside: Collection[str]) -> Iterator[Rule]:
+def _parse_ufw_rule(line: str, outside: Collection[str]) -> Iterator[InputRule]:
     fields = _UFW_LINE.fullmatch(line.replace(" (v6)", ""))
     if fields and fields[3] != "IN":
         return
     target, source = (_UFW_END.fullmatch(fields[n]) if fields else None for n in (1, 4))
     if not (fields and target and source):
-        yield Rule(UNKNOWN)
+        yield InputRule(UNKNOWN)
         return
     addresses = [end["address"] for end in (target, source) if end["address"] not in (None, "Anywhere")]
     family = 6 if "(v6)" in line or ":" in "".join(addresses) else 4
@@ -134,7 +134,7 @@ def _parse_ufw_rule(line: str, outside: Collection[str]) -> Iterator[Rule]:
     for one in [protocol] if protocol else ["tcp", "udp"] if ports else [""]:
         for span in ports.split(","):
             if one in ("", *_PROTOCOLS):
-                yield Rule(action, one, *_parse_span(span), family, origin=origin)
+                yield InputRule(action, one, *_parse_span(span), family, origin=origin)
 
 
 def _parse_span(text: str) -> tuple[int, int]:
@@ -160,7 +160,7 @@ def _read_firewalld(run: Run, outside: Collection[str]) -> Firewall:
     if main not in zones:
         raise ValueError(f"firewall-cmd does not list the zone {main}")
     used = tuple(dict.fromkeys((main, *(name for name, zone in zones.items() if _has_clients(zone)))))
-    rules: list[Rule] = []
+    rules: list[InputRule] = []
     for name in used:
         layers = [(0, f"--zone={name}", zones[name])]
         layers += (
@@ -172,7 +172,7 @@ def _read_firewalld(run: Run, outside: Collection[str]) -> Firewall:
             found = [*_list_rules(fields, run), *(_list_target(fields) if priority else ())]
             rules += (rule._replace(zone=name, origin=origin) for rule in found)
         if zones[name].get("target") == ["ACCEPT"]:
-            rules.append(Rule(OPEN, zone=name))
+            rules.append(InputRule(OPEN, zone=name))
     return Firewall("firewalld", tuple(rules), used)
 
 
@@ -183,12 +183,12 @@ def _has_clients(zone: dict[str, list[str]]) -> bool:
     return any(interfaces) or bool(zone.get("sources") and not is_ban)
 
 
-def _list_target(policy: dict[str, list[str]]) -> list[Rule]:
+def _list_target(policy: dict[str, list[str]]) -> list[InputRule]:
     target = "".join(policy.get("target", ()))
-    return [] if target == "CONTINUE" else [Rule(OPEN if target == "ACCEPT" else DENIED)]
+    return [] if target == "CONTINUE" else [InputRule(OPEN if target == "ACCEPT" else DENIED)]
 
 
-def _list_rules(fields: dict[str, list[str]], run: Run) -> list[Rule]:
+def _list_rules(fields: dict[str, list[str]], run: Run) -> list[InputRule]:
     """Return the rules of a zone or policy in firewalld's order: by priority, and denials first."""
     ranked = [((0, True), list(_list_openings(fields, run)))]
     for text in fields["rule"]:
@@ -197,24 +197,28 @@ def _list_rules(fields: dict[str, list[str]], run: Run) -> list[Rule]:
             rank = int(rich["priority"] or 0), rich["action"] == "accept"
             ranked.append((rank, list(_convert_rich_rule(rich, run))))
         elif rich is None and not _UNRELATED_RICH_RULE.match(text):
-            ranked.insert(0, ((-1 << 16, False), [Rule(UNKNOWN)]))
+            ranked.insert(0, ((-1 << 16, False), [InputRule(UNKNOWN)]))
     return [rule for _rank, rules in sorted(ranked, key=lambda one: one[0]) for rule in rules]
 
 
-def _list_openings(fields: dict[str, list[str]], run: Run, parents: tuple[str, ...] = ()) -> Iterator[Rule]:
+def _list_openings(
+    fields: dict[str, list[str]], run: Run, parents: tuple[str, ...] = ()
+) -> Iterator[InputRule]:
     """Yield what a zone, a policy or a service allows without rich rules."""
     action = LIMITED if fields.get("destination") else OPEN
     for port in fields.get("ports", ()):
         span, _slash, protocol = port.partition("/")
-        yield Rule(action, protocol, *_parse_span(span))
-    yield from (Rule(action, protocol) for protocol in fields.get("protocols", ()) if protocol in _PROTOCOLS)
+        yield InputRule(action, protocol, *_parse_span(span))
+    yield from (
+        InputRule(action, protocol) for protocol in fields.get("protocols", ()) if protocol in _PROTOCOLS
+    )
     for name in (*fields.get("services", ()), *fields.get("includes", ())):
         if name not in parents:
             for service in _parse_sections(run(f"firewall-cmd --info-service={name}")).values():
                 yield from _list_openings(service, run, (*parents, name))
 
 
-def _convert_rich_rule(rich: re.Match[str], run: Run) -> Iterator[Rule]:
+def _convert_rich_rule(rich: re.Match[str], run: Run) -> Iterator[InputRule]:
     has_source = rich["source"] not in (None, "0.0.0.0/0", "::/0") or bool(rich["source_port"])
     if rich["action"] == "accept":
         actions = [LIMITED if has_source or rich["destination"] else OPEN]
@@ -223,14 +227,14 @@ def _convert_rich_rule(rich: re.Match[str], run: Run) -> Iterator[Rule]:
     if rich["service"]:
         matched = list(_list_openings({"services": [rich["service"]]}, run))
     else:
-        matched = [Rule(OPEN, rich["transport"] or rich["protocol"] or "", *_parse_span(rich["ports"]))]
+        matched = [InputRule(OPEN, rich["transport"] or rich["protocol"] or "", *_parse_span(rich["ports"]))]
     for action, rule in itertools.product(actions, matched):
         yield rule._replace(action=rule.action if action == OPEN else action, family=int(rich["family"] or 0))
 
 
 class _Verdict(NamedTuple):
     access: str
-    obstacles: tuple[Rule, ...] = ()  # where the port is not open: the rule that closes it, or its zone
+    obstacles: tuple[InputRule, ...] = ()  # where the port is not open: the rule that closes it, or its zone
 
 
 def find_closed(
@@ -257,7 +261,7 @@ def _judge(firewall: Firewall, protocol: str, number: int, *, is_private: bool) 
     rules = [r for r in firewall.rules if r.first <= number <= r.last and r.protocol in ("", protocol)]
     deciding, is_limited = [], False
     for zone, family in itertools.product(firewall.zones, (4, 6) if firewall.has_ipv6 else (4,)):
-        last = Rule(UNKNOWN if firewall.error else CLOSED, origin=f"--zone={zone}" if zone else "")
+        last = InputRule(UNKNOWN if firewall.error else CLOSED, origin=f"--zone={zone}" if zone else "")
         for rule in (r for r in rules if r.zone == zone and r.family in (0, family)):
             is_limited |= rule.action in (OPEN, LIMITED) and bool(rule.first or is_private)
             if rule.action != LIMITED:
@@ -275,7 +279,7 @@ def _judge(firewall: Firewall, protocol: str, number: int, *, is_private: bool) 
 
 
 def _build_ufw_commands(
-    firewall: Firewall, span: str, protocol: str, obstacles: tuple[Rule, ...]
+    firewall: Firewall, span: str, protocol: str, obstacles: tuple[InputRule, ...]
 ) -> tuple[str, str]:
     """ufw changes a rule for the same ports in place, and does not insert another one beside it."""
     span = span.replace("-", ":")
@@ -293,7 +297,7 @@ def _build_ufw_commands(
 
 
 def _build_firewalld_commands(
-    _firewall: Firewall, span: str, protocol: str, obstacles: tuple[Rule, ...]
+    _firewall: Firewall, span: str, protocol: str, obstacles: tuple[InputRule, ...]
 ) -> tuple[str, str]:
     """Change the runtime and the permanent rules. A reload would discard other runtime rules."""
     wide, narrow = [], []

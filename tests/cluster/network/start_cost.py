@@ -56,7 +56,7 @@ def build_view(tasks):
 def connect(files, network_id, address, sandbox):
     """Create an endpoint as netd does, move it into the sandbox as the engine does, and return its id."""
     key, path = hashlib.sha256(address.encode()).hexdigest(), namespaces.path_of(sandbox)
-    endpoint = EndpointEntry(key, network_id, address, mac_of(address), sandbox=str(path))
+    endpoint = EndpointEntry(key, network_id, address, mac_of(address), sandbox=str(path), exempt=False)
     files.put(key, endpoint)
     name = veth.join(files.get(NetworkEntry, network_id), endpoint)
     with netlink.Netlink() as host, path.open() as target:

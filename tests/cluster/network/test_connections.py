@@ -25,7 +25,7 @@ def shared(engine_needed, tmp_path_factory):
         one.vips.append(VirtualIP("app", "web", "web", VIP))
         one.task("a", 1, "web", 11, app="10.0.9.11")
         one.task("b", 1, "web", 12, app="10.0.9.12")
-        one.task("c", 1, "client", 13, app="10.0.9.13")
+        one.task("c", 1, "client", 13, app="10.0.9.13").net_admin = True  # exempt from the source guard
         one.task("o", 1, "other", 14, other="10.0.10.14")
         one.ports += [("web", protocol, 8080, 7000, "ingress") for protocol in ("tcp", "udp")]
         one.ports.append(("other", "tcp", 8081, 7000, "ingress"))
@@ -180,7 +180,7 @@ def test_client_address_of_local_connections(cluster):
     assert [probe(enter, "tcp", to, 8080, 1)[0]["client"] for enter, to in cases] == [own, HOST, own]
 
 
-def test_source_address_is_not_checked_within_an_overlay(cluster, open_socket):
+def test_exempt_source_address_is_not_checked_within_an_overlay(cluster, open_socket):
     server = open_socket(cluster.inside("a"), socket.SOCK_DGRAM, bind=("", 7777))
     open_socket(cluster.inside("c"), socket.SOCK_DGRAM, bind=("10.0.9.12", 0), to=("10.0.9.11", 7777)).send(
         b"x"
@@ -188,7 +188,7 @@ def test_source_address_is_not_checked_within_an_overlay(cluster, open_socket):
     assert server.recvfrom(10)[1][0] == "10.0.9.12"
 
 
-def test_source_address_on_the_node_network_is_checked_by_subnet(cluster, open_socket):
+def test_exempt_source_address_on_the_node_network_is_checked_by_subnet(cluster, open_socket):
     server = open_socket(cluster.client.enter, socket.SOCK_DGRAM, bind=("", 7777))
     neighbour = cluster.tasks["a"].node_address
     for source in ("10.92.0.77", neighbour):

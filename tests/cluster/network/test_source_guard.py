@@ -249,6 +249,17 @@ def test_guard_is_repaired(guarded, damage):
     until(lambda: guarded.reaches("a", "10.0.9.12") and guarded.list_passing("app") == OWN, "the repair")
 
 
+def test_rebuilt_bridge_is_guarded_and_reported_as_one_repair(guarded):
+    def list_repairs():
+        return {found["entry"] for found in guarded.host.call("examine")}
+
+    known = list_repairs()
+    run(*guarded.host.in_netns("ov-app"), "ip", "link", "del", "br0")
+    until(lambda: guarded.reaches("b", VIP) and guarded.reaches("a", "10.0.9.12"), "the repair")
+    until(lambda: guarded.list_passing("app") == OWN, "the guard")
+    assert list_repairs() - known == {"bridge br0 in ov-app"}
+
+
 def list_passing_on_both(guarded, sender):
     return [guarded.list_passing(network, sender) for network in ("app", "node")]
 

@@ -133,7 +133,7 @@ class NetworkRepair:
                 version, ports = checked.get(netns, (None, frozenset()))
                 if version != (watch, watch.version):
                     version = watch, watch.version  # first, so that a change during the check causes another
-                    ports = self._look_at_ports(spaces, current, network_id, netns)
+                    ports = self._look_at_ports(spaces, current, network_id, netns, sure=netns not in checked)
                 if self._fit.get(netns, (0, None))[1] == ports and not self._loose.get(netns):
                     self._checked[netns] = version, ports
                 gone -= ports
@@ -277,8 +277,13 @@ class NetworkRepair:
         """Names of the links that containers should have: one for each endpoint that the engine created through netd and has not deleted."""
         return {veth.port_name(key) for key in self._journal.keys(EndpointEntry)}
 
-    def _look_at_ports(self, spaces: Spaces, current: Plan, network_id: str, netns: str) -> frozenset[str]:
-        """Put containers' links back on their bridge; returns the names of the existing ones."""
+    def _look_at_ports(
+        self, spaces: Spaces, current: Plan, network_id: str, netns: str, *, sure: bool
+    ) -> frozenset[str]:
+        """Put containers' links back on their bridge; returns the names of the existing ones.
+
+        ``sure``: also check what changes without a notification.
+        """
         entry = self._journal.get(NetworkEntry, network_id)
         if entry is None:
             self._fit.pop(netns, None)
@@ -299,7 +304,10 @@ class NetworkRepair:
             )
             if entry.locked or not known:  # without the guard, only an earlier process has locked any
                 verdicts = self.exemptions.decide(current.tasks.values()) if entry.locked else {}
-                source_guard.keep_locks(spaces.get(netns), self._mac_behind, verdicts, guarded=entry.locked)
+                thorough = sure or not known <= there  # a link that has left may have had another's entry
+                source_guard.keep_locks(
+                    spaces.get(netns), self._mac_behind, verdicts, guarded=entry.locked, thorough=thorough
+                )
             self.keep_mtu(spaces, netns, entry.mtu)
         self._tell(found)
         self._fit[netns] = (entry.mtu, there - self._unfit)

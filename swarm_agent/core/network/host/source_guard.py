@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from swarm_agent.core.network.kernel import links, namespaces, source_rules, veth
 from swarm_agent.core.network.kernel.namespace_handles import NamespaceHandles
 from swarm_agent.core.network.kernel.netlink import Netlink
+from swarm_agent.core.network.kernel.netlink_format import Link
 from swarm_agent.core.network.kernel.nft import Nft, NftError
 from swarm_agent.core.objects.examination import Trouble
 from swarm_agent.core.objects.ipv6 import NODE_SUBNET
@@ -113,14 +114,22 @@ def spare_running(verdicts: Mapping[str, bool]) -> None:
 
 
 def keep_locks(
-    space: NamespaceHandles, get_mac: Callable[[str], str], verdicts: Mapping[str, bool], *, guarded: bool
+    space: NamespaceHandles,
+    get_mac: Callable[[str], str],
+    verdicts: Mapping[str, bool],
+    *,
+    guarded: bool,
+    thorough: bool = True,
 ) -> None:
     """Lock or unlock the containers' ports. ``get_mac``: of the container behind a port; "" if unknown.
 
     ``verdicts``: whether a port is exempt. One that is not listed keeps its exemption, if it has one.
+    ``thorough``: also check the ports that look right. That reads the entries of all the network's tasks.
     """
     route = space.route
     ports = [link for name, link in space.list_links().items() if veth.is_port(name) and link.master]
+    if not thorough and all(_is_set(link, verdicts, guarded=guarded) for link in ports):
+        return
     # A locked port passes nothing without its entry. Of two ports with one MAC, the newer one has it.
     bound = route.list_bound_ports() if guarded and ports else {}
     indexes, with_entry = {link.index for link in ports}, set(bound.values())
@@ -137,6 +146,11 @@ def keep_locks(
                 route.lock_port(link.name, locked=locked)
             if is_exempt != was_exempt:
                 route.set_group(link.name, veth.EXEMPT_GROUP if is_exempt else 0)
+
+
+def _is_set(link: Link, verdicts: Mapping[str, bool], *, guarded: bool) -> bool:
+    is_exempt = link.group == veth.EXEMPT_GROUP
+    return verdicts.get(link.name, is_exempt) == is_exempt and link.locked == (guarded and not is_exempt)
 
 
 @contextlib.contextmanager

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.core.dispatcher.published_ports import published
 from swarm_agent.core.objects.ipv6 import NODE_SUBNET, ipv6_of
 from swarm_agent.core.objects.stored.records import Service, ServiceEndpoint
+from tests.cluster.network.firewalls import Ufw
 from tests.cluster.network.lab import CLIENT, Held, Listener, lab, probe, running, until
 from tests.cluster.network.test_source_guard import SUBNET6, GuardLab
 from tests.unit.stacks.compose.test_stack import read
@@ -189,6 +190,22 @@ def test_list_holds_without_the_agent_and_after_the_rules_were_lost(site):
     assert list_served() == [False, False]
     publish(cluster, CLIENT)
     assert list_served() == [True, False]
+
+
+def test_both_the_firewall_and_the_list_must_admit_a_client(site):
+    cluster, host = site.cluster, site.cluster.hosts[2]
+    firewall = Ufw()
+    firewall.begin(host)
+    try:
+        firewall.open_ports(host)
+        host.space.run("ufw", "allow", "8080/udp")
+        publish(cluster, f"{CLIENT}, {CLIENT6}")
+        until(lambda: not is_served(cluster.client, "tcp", host.address, 9000), "the closed port")
+        for protocol, address in (("tcp", host.address), ("udp", host.address), ("tcp", "2001:db8:92::2")):
+            assert is_served(cluster.client, protocol, address, 8080)
+            assert not is_served(cluster.router, protocol, address, 8080)
+    finally:
+        host.space.run("ufw", "disable")
 
 
 def test_older_node_serves_nobody(site):

@@ -8,6 +8,7 @@ from unittest import mock
 import pytest
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.testing import patch_module_args
+from ansible_collections.swarm.cluster.plugins.plugin_utils.private_results import hide_if_secret
 
 from tests.lib.ansible_modules import COLLECTIONS
 
@@ -79,3 +80,16 @@ def test_free_text_is_neither_logged_nor_returned(name, monkeypatch):
         assert "misspelt" in text
         assert PASSWORD not in text
         assert ("visible" in text) == ("visible" in options.values())
+
+
+@pytest.mark.parametrize(
+    ("result", "is_hidden"),
+    [
+        ({"proxies": {"http-proxy": f"http://me:{PASSWORD}@proxy:3128"}}, True),
+        ({"log-opts": {"splunk-token": PASSWORD}}, True),
+        ({"proxies": {"http-proxy": "http://proxy:3128"}}, False),
+        ({"failed": True, "msg": "cannot read password=FILE"}, False),
+    ],
+)
+def test_engine_settings_with_credentials_are_not_printed(result, is_hidden):
+    assert hide_if_secret(result).get("_ansible_no_log", False) == is_hidden

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from swarm_agent.cli.client import SSH, Failed
 
 if TYPE_CHECKING:
-    from swarm_agent.core.system.own_files import OwnFiles
+    from swarm_agent.images.builds.own_files import OwnFiles
 
 FILE = "swarmctl.toml"
 VARIABLE = "COMPOSE_PROJECT_NAME"
@@ -76,7 +76,7 @@ def read_project() -> ProjectFile:
 
 def find_own_files() -> OwnFiles:
     """Return the recognizer of the swarm's files, with the inventories that this directory names."""
-    from swarm_agent.core.system.own_files import OwnFiles  # noqa: PLC0415 - most commands send no files
+    from swarm_agent.images.builds.own_files import OwnFiles  # noqa: PLC0415 - most commands send no files
 
     named = os.environ.get("ANSIBLE_INVENTORY", "").split(",")
     with contextlib.suppress(Failed):  # it is reported where it selects the swarm

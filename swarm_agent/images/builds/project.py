@@ -22,7 +22,6 @@ from typing import IO, NamedTuple
 from urllib.parse import quote
 
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.system.own_files import OwnFiles
 from swarm_agent.images.builds import new_layers
 from swarm_agent.images.builds.archive import SavedImage, read_archive
 from swarm_agent.images.builds.bases import find_base
@@ -33,6 +32,7 @@ from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageR
 from swarm_agent.images.builds.inputs import BuildSources, InputReader, combine_sources
 from swarm_agent.images.builds.manifests import summarise_config, summarise_inspected
 from swarm_agent.images.builds.names import format_platform, is_compatible
+from swarm_agent.images.builds.own_files import OwnFiles
 from swarm_agent.images.builds.staging import stage_contexts
 from swarm_agent.images.builds.store_client import ImageStoreClient, NamedImage
 from swarm_agent.images.builds.upload import Uploader, UploadProgress

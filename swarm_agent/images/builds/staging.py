@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.core.system.own_files import OwnFiles
 from swarm_agent.images.builds.context import list_context
 from swarm_agent.images.builds.errors import ImageError
+from swarm_agent.images.builds.own_files import OwnFiles
 
 
 @contextlib.contextmanager

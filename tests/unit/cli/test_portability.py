@@ -29,7 +29,7 @@ def test_client_imports_only_portable_modules():
 
     assert list_children("swarm_agent") == {"cli", "core", "images", "stacks"}
     assert list_children("swarm_agent.core") == {"objects", "system"}
-    assert list_children("swarm_agent.core.system") == {"bounded_read", "log_format", "own_files"}
+    assert list_children("swarm_agent.core.system") == {"bounded_read", "log_format"}
     assert list_children("swarm_agent.images") == {"builds"}
     assert list_children("swarm_agent.stacks") == {"compose"}
     assert not {"uvloop", "grpc", "ctypes"} & set(modules)

@@ -9,8 +9,8 @@ from swarm_agent.cli.identities.context_file import _pack
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.core.manager import backup
 from swarm_agent.core.objects.backup_key import shown
-from swarm_agent.core.system.own_files import OwnFiles
 from swarm_agent.images.builds.context import compute_context_digest
+from swarm_agent.images.builds.own_files import OwnFiles
 from swarm_agent.images.builds.staging import stage_contexts
 
 HEAD = backup.BackupHeader(

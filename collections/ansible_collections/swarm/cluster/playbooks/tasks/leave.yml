@@ -208,6 +208,7 @@
     path: /etc/environment
     regexp: ^DOCKER_HOST=unix:///run/swarm-agent/docker\.sock$
     state: absent
+  diff: false  # the other lines may hold passwords
 
 # From Engine 27 on, a reload blanks the address pools. Without live-restore, a restart stops all containers.
 - name: Repair the engine after its reload

@@ -10,7 +10,7 @@ from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _confinement, _haproxy, _programs
 from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKEN, UNLOCK
-from ansible_collections.swarm.cluster.plugins.plugin_utils import node_states, pipelining, run_facts
+from ansible_collections.swarm.cluster.plugins.plugin_utils import node_states, pipelining, private_results, run_facts
 
 PYTHON_AT_LEAST = (3, 9)  # for this collection's modules, not the agent
 # Those for which the package index has wheels of everything in requirements.lock.
@@ -159,7 +159,7 @@ class ActionModule(ActionBase):
         try:
             probed = pipelining.probe(self, task_vars)
             before = time.time()
-            result.update(self._execute_module(task_vars=task_vars))
+            result.update(private_results.run_unprinted(self, task_vars))
         except AnsibleConnectionFailure as error:
             if "privilege escalation prompt" not in str(error):
                 raise
@@ -207,4 +207,4 @@ class ActionModule(ActionBase):
             result["failed"] = True
             result["problems"] = found
             result["msg"] = "%s failed preflight checks: %s" % (task_vars["inventory_hostname"], "; ".join(found))
-        return result
+        return private_results.hide_if_secret(result)

@@ -7,14 +7,14 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.plugin_utils import installed_settings
+from ansible_collections.swarm.cluster.plugins.plugin_utils import installed_settings, private_results
 
 
 class ActionModule(ActionBase):
     _supports_check_mode = True
 
     def run(self, tmp: None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
-        result = {**super().run(tmp, task_vars), **self._execute_module(task_vars=task_vars)}
+        result = {**super().run(tmp, task_vars), **private_results.run_unprinted(self, task_vars)}
         if result.get("failed"):
             return result
         variables = task_vars or {}
@@ -23,7 +23,8 @@ class ActionModule(ActionBase):
         declared = {*variables["hostvars"][name], *self._task.args.get("ignore", ())}
         is_requested = name not in variables.get("cluster_variable_check", {}).get("keeping_hosts", ())
         try:
-            return {**result, **installed_settings.derive(host, declared, is_requested=is_requested)}
+            derived = installed_settings.derive(host, declared, is_requested=is_requested)
+            return private_results.hide_if_secret({**result, **derived})
         except ValueError as error:
             raise AnsibleActionFail(
                 f"the settings of {name} cannot be kept, so it is left unchanged: {error}. Correct that, "

@@ -6,7 +6,7 @@
 3. An inventory is one that the caller knows, or a file with the group of managers and Ansible's variables.
 4. ``group_vars`` and ``host_vars`` count beside an inventory or the playbook, or with a ``swarm_`` variable.
 
-swarmctl uses this file too: ``swarm_agent/core/system/own_files.py`` is a link to it. So it must run on
+swarmctl uses this file too: ``swarm_agent/images/builds/own_files.py`` is a link to it. So it must run on
 Python 3.9 and import only the standard library.
 """
 
@@ -52,11 +52,8 @@ class OwnFiles:
         sources = [Path(one).expanduser().absolute() for one in inventories if os.path.lexists(one)]
         self._inventories = {os.path.realpath(one) for one in sources}
         bases = [one if one.is_dir() else one.parent for one in sources]
-        self._variables = {
-            os.path.realpath(Path(base, name))
-            for base in filter(None, (*bases, playbooks))
-            for name in _VARIABLE_FOLDERS
-        }
+        bases += [Path(playbooks)] if playbooks else []
+        self._variables = {os.path.realpath(base / name) for base in bases for name in _VARIABLE_FOLDERS}
 
     def classify(self, path: Path, mode: int) -> str:
         """Return what a file or directory is, or "" if it is the user's. ``mode`` is that of ``lstat``."""

@@ -50,8 +50,8 @@ summary:
 import time
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _encryption, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
 Json = dict[str, Any]
 INTERVAL_S = 1.0
@@ -108,7 +108,7 @@ def inspect(client: _client.Client, wait_s: float) -> Json:
 
 def main() -> None:
     spec = {**_client.ARGUMENTS, "wait_timeout": {"type": "int", "default": 0}}
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     client = _client.Client.of(module)
     _outcome.finish(module, "swarm_encryption_info", lambda: inspect(client, module.params["wait_timeout"]))
 

@@ -43,10 +43,13 @@ ERROR_KEY = "swarm-error"  # likewise: which of our errors it is, if the status 
 STOP_S = 0.2
 # A handshake takes four trips between the hosts, which may be far apart, and the manager may be busy.
 HANDSHAKE_MS = 2000
+# For a frozen peer. With the wait for the ping, it exceeds the 20 s for which the slowest node awaits a response.
+PING_TIMEOUT_MS = 18_000
 _OPTIONS = [
     ("grpc.max_send_message_length", limits.REPLY),
     ("grpc.keepalive_time_ms", 5000),
-    ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.keepalive_timeout_ms", 5000),  # also sets TCP_USER_TIMEOUT, which detects a dead host
+    ("grpc.http2.ping_timeout_ms", PING_TIMEOUT_MS),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.http2.min_ping_interval_without_data_ms", 3000),

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import logging
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -67,6 +68,7 @@ class RequestGuard:
         try:
             route, ids = _authorize(self._backend.extensions.api.routes, identity, request, path)
             _limit(request)
+            request.record_refusal = partial(self._refusals.record, request)
             scoped = ScopedBackend(self._backend, identity, request.credential)
             answer = await self._dispatch(scoped, request, route, ids)
         except SwarmError as err:

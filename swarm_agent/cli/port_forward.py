@@ -9,20 +9,32 @@ import os
 import re
 import select
 import socket
-import struct
 import threading
 from collections.abc import Callable
+from functools import partial
 from http import HTTPStatus
-from typing import Any, TypeVar
+from http.client import HTTPResponse
+from typing import Any, Self, TypeVar
 
-from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.client import (
+    PATIENCE_S,
+    AgentUnavailable,
+    Failed,
+    add_command,
+    get_manager,
+    make_failure,
+    send_request,
+)
 from swarm_agent.cli.connection_owner import can_find_owners, find_owner
+from swarm_agent.cli.forwarding import ForwardCarrier, SharedCall
 from swarm_agent.cli.tasks import CHUNK, disconnect, find_tasks, open_stream
 from swarm_agent.cli.terminal import print_warning
+from swarm_agent.core.http.multiplexing import PROTOCOL, SUPPORT_HEADER
 from swarm_agent.core.objects.causes.codes import Cause
+from swarm_agent.core.objects.json_types import Json
+from swarm_agent.core.system.sockets import reset_on_close
 
 MAX_TRIED = 3  # tasks for one connection; a host that has failed counts as ready for some seconds
-_RESET = struct.pack("ii", 1, 0)  # SO_LINGER: closing then sends a reset
 _LOCALHOST = ipaddress.IPv4Address("127.0.0.1")
 _T = TypeVar("_T")
 
@@ -37,8 +49,8 @@ def parse_ports(text: str) -> tuple[int, int]:
 
 def forward_ports(path: str, arguments: argparse.Namespace) -> None:
     """Forward connections until interrupted. A failed connection is reported, and ends nothing else."""
-    _check(path, arguments.service, arguments.ports[0][1])
-    with contextlib.ExitStack() as stack:
+    with ServiceForwarder(path, arguments.service) as forwarder, contextlib.ExitStack() as stack:
+        forwarder.prepare(arguments.ports[0][1])
         host = arguments.address or _LOCALHOST
         ports = {stack.enter_context(_listen(host, own)): to for own, to in arguments.ports}
         checks_users = arguments.address is None and can_find_owners()
@@ -49,15 +61,14 @@ def forward_ports(path: str, arguments: argparse.Namespace) -> None:
         for listener, port in ports.items():
             address = _format_address(*listener.getsockname()[:2])
             print(f"forwarding {address} to port {port} of {arguments.service}", flush=True)
-        ended = threading.Event()
-        stack.callback(ended.set)
         while True:
             for listener in select.select(list(ports), [], [])[0]:
                 with contextlib.suppress(BlockingIOError, ConnectionError):  # the client has left already
                     local = listener.accept()[0]
                     if not checks_users or admit_own_user(local):
-                        work = (path, arguments.service, ports[listener], local, ended)
-                        threading.Thread(target=serve_connection, args=work, daemon=True).start()
+                        threading.Thread(
+                            target=forwarder.serve, args=(ports[listener], local), daemon=True
+                        ).start()
 
 
 def admit_own_user(local: socket.socket) -> bool:
@@ -67,18 +78,9 @@ def admit_own_user(local: socket.socket) -> bool:
         return True
     who = "an unknown user" if owner is None else f"user {owner}"
     print_warning(f"refused a connection of {who}. To admit all users, pass --address {_LOCALHOST}")
-    with local, contextlib.suppress(OSError):
-        local.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+    with local:
+        reset_on_close(local, enabled=True)
     return False
-
-
-def _check(path: str, service: str, port: int) -> None:
-    try:
-        _try_tasks(path, service, port, lambda target: call(path, "POST", target))
-    except Failed as err:
-        if err.cause_code == Cause.UNKNOWN_ROUTE:
-            raise Failed("this manager cannot forward ports: upgrade the swarm to swarm-agent 0.12") from err
-        raise
 
 
 def _listen(address: ipaddress.IPv4Address | ipaddress.IPv6Address, port: int) -> socket.socket:
@@ -97,61 +99,131 @@ def _format_address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _try_tasks(path: str, service: str, port: int, request: Callable[[str], _T]) -> _T:
-    """Send a request for one running task after another. Raises Failed, with the first task's error."""
-    try:
-        running = [one for one in find_tasks(path, service) if one["Status"]["State"] == "running"]
-    except Failed as err:
-        if err.status != HTTPStatus.NOT_FOUND:
-            raise
-        err.args = (f"there is no service or task {service}, or it has no tasks",)
-        raise
-    running.sort(key=lambda task: task["DesiredState"] != "running")
-    failures = []
-    for task in running[:MAX_TRIED]:
+class ServiceForwarder:
+    """Connects to the tasks of a service, from any thread. Leaving its ``with`` block disconnects."""
+
+    def __init__(self, path: str, service: str) -> None:
+        self._path, self._service = path, service
+        self._list_running = SharedCall(self._fetch_running)
+        self._carriers: dict[str, ForwardCarrier] = {}  # by manager
+        self._opening = threading.Lock()
+        self._failure: Failed | None = None  # of the last attempt to open a carrier
+        self._has_ended = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._has_ended = True
+        for carrier in list(self._carriers.values()):
+            carrier.close()
+
+    def prepare(self, port: int) -> None:
+        """Check that the port may be forwarded, and connect to the manager. Raises Failed."""
         try:
-            return request(f"/swarm-agent/tasks/{task['ID']}/forward?port={port}")
+            self._try_tasks(lambda task_id: self._open_carrier(task_id, port))
         except Failed as err:
-            failures.append(err)
-    if failures and running[0]["DesiredState"] != "running":  # as on a node that is down
-        failures[0].args = (f"{service} is down: see swarmctl why {service} ({failures[0]})",)
-    raise failures[0] if failures else Failed(f"no task of {service} is running: see swarmctl why {service}")
+            if err.cause_code == Cause.UNKNOWN_ROUTE:
+                raise Failed(
+                    "this manager cannot forward ports: upgrade the swarm to swarm-agent 0.12"
+                ) from err
+            raise
+        self._list_running()  # the carrier has taken the idle SSH session, and a new one is slow
 
+    def serve(self, port: int, local: socket.socket) -> None:
+        """Carry a connection until the task closes it. An error resets it, so that the client notices."""
+        with local:
+            reset_on_close(local, enabled=True)
+            try:
+                local.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                self._try_tasks(lambda task_id: self._connect(task_id, port))(local)
+            except (Failed, OSError) as err:
+                has_client_left = isinstance(err, BrokenPipeError | ConnectionResetError)
+                if not (self._has_ended or has_client_left):
+                    cause = " ".join(str(err).split())
+                    print_warning(f"a connection to port {port} of {self._service} failed: {cause}")
 
-def serve_connection(
-    path: str, service: str, port: int, local: socket.socket, ended: threading.Event
-) -> None:
-    """Carry a connection until the task closes it. An error resets it, so that the client notices."""
-    with local:
+    def _fetch_running(self) -> list[Json]:
         try:
-            local.setblocking(True)
-            local.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            remote, response = _try_tasks(
-                path, service, port, lambda target: open_stream(path, target, None, failure="cannot connect")
-            )
-            with remote, response:
-                _relay(local, remote, response.fp.read1)
-        except (Failed, OSError) as err:
-            if not ended.is_set():  # otherwise the user has stopped the command
-                cause = " ".join(str(err).split())
-                print_warning(f"a connection to port {port} of {service} failed: {cause}")
-            with contextlib.suppress(OSError):
-                local.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+            tasks = find_tasks(self._path, self._service)
+        except Failed as err:
+            if err.status == HTTPStatus.NOT_FOUND:
+                err.args = (f"there is no service or task {self._service}, or it has no tasks",)
+            raise
+        running = (task for task in tasks if task["Status"]["State"] == "running")
+        return sorted(running, key=lambda task: task["DesiredState"] != "running")
+
+    def _try_tasks(self, request: Callable[[str], _T]) -> _T:
+        """Send a request for one running task after another. Raises Failed, with the first task's error."""
+        running, service, failures = self._list_running(), self._service, []
+        for task in running[:MAX_TRIED]:
+            try:
+                return request(task["ID"])
+            except Failed as err:
+                failures.append(err)
+        if failures and running[0]["DesiredState"] != "running":  # as on a node that is down
+            failures[0].args = (f"{service} is down: see swarmctl why {service} ({failures[0]})",)
+        raise (
+            failures[0]
+            if failures
+            else Failed(f"no task of {service} is running: see swarmctl why {service}")
+        )
+
+    def _connect(self, task_id: str, port: int) -> Callable[[socket.socket], None]:
+        if carrier := self._open_carrier(task_id, port):
+            return carrier.connect(task_id, port)
+        return partial(
+            _relay, *open_stream(self._path, _locate(task_id, port), None, failure="cannot connect")
+        )
+
+    def _open_carrier(self, task_id: str, port: int) -> ForwardCarrier | None:
+        """Return the current manager's carrier, or None if it runs 0.12, which has none."""
+        earlier = self._failure
+        with self._opening:
+            manager = get_manager(self._path)
+            if (carrier := self._carriers.get(manager)) and not carrier.loss:
+                return carrier
+            if self._failure is not None and self._failure is not earlier:
+                raise Failed(str(self._failure))  # another thread has just tried
+            try:
+                if not _check(self._path, task_id, port):
+                    return None
+                self._carriers[manager] = ForwardCarrier(self._path)
+            except AgentUnavailable as err:
+                self._failure = err
+                raise
+            return self._carriers[manager]
 
 
-def _relay(local: socket.socket, remote: socket.socket, read: Callable[[int], bytes]) -> None:
+def _locate(task_id: str, port: int) -> str:
+    return f"/swarm-agent/tasks/{task_id}/forward?port={port}"
+
+
+def _check(path: str, task_id: str, port: int) -> bool:
+    """Return whether the manager can multiplex. Raises Failed if it refuses the port."""
+    response, body = send_request(
+        path, ("POST", _locate(task_id, port)), None, {}, PATIENCE_S, is_repeatable=True
+    )
+    if response.status >= HTTPStatus.BAD_REQUEST:
+        raise make_failure(response.status, body)
+    return response.getheader(SUPPORT_HEADER) == PROTOCOL
+
+
+def _relay(remote: socket.socket, response: HTTPResponse, local: socket.socket) -> None:
     """Each direction holds one chunk, so a slow reader slows the sender down."""
+    local.setblocking(True)
     sending = threading.Thread(target=_send_input, args=(local, remote), daemon=True)
     sending.start()
-    try:
-        with contextlib.suppress(ConnectionError):  # either end has left
-            while data := read(CHUNK):
+    with remote, response:
+        try:
+            while data := response.fp.read1(CHUNK):
                 local.sendall(data)
-    finally:
-        disconnect(remote)
-        with contextlib.suppress(OSError):
-            local.shutdown(socket.SHUT_RD)
-        sending.join()
+            reset_on_close(local, enabled=False)
+        finally:
+            disconnect(remote)
+            with contextlib.suppress(OSError):
+                local.shutdown(socket.SHUT_RD)
+            sending.join()
 
 
 def _send_input(local: socket.socket, remote: socket.socket) -> None:

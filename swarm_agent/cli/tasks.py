@@ -19,6 +19,8 @@ import threading
 import time
 import tty
 from collections.abc import Callable, Iterator
+from itertools import chain, groupby
+from operator import itemgetter
 from typing import Any, TypeVar
 from urllib.parse import parse_qsl, quote, urlencode
 
@@ -45,6 +47,7 @@ from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.json_types import Json
 
 CHUNK = 64 * 1024
+READ_SIZE = 256 << 10
 SIZE_S = 10.0  # how long to try to set the terminal's size, which the engine refuses until the command runs
 ENDED_S = 5.0  # how long the engine may take to know the exit code after the command's output has ended
 PAUSE_S = 0.02
@@ -61,6 +64,7 @@ _STYLE = re.compile(r"(\x1b\[[0-9;]*m|\t|\r?\n)")  # what a log may do on a term
 _ENDED = ("complete", "shutdown", "failed", "rejected", "orphaned", "remove")
 _T = TypeVar("_T")
 Output = Iterator[tuple[int, bytes]]
+Batch = list[tuple[int, bytes]]  # the pieces that one read has completed
 Streams = tuple[str, socket.socket, http.client.HTTPResponse]  # a command's API path, input and output
 
 
@@ -231,7 +235,13 @@ def _allow(path: str, *, allowed: bool) -> None:
 
 
 def open_stream(
-    path: str, target: str, body: Json | None, doubt: str = "", failure: str = "the command was not started"
+    path: str,
+    target: str,
+    body: Json | None,
+    doubt: str = "",
+    *,
+    failure: str = "the command was not started",
+    protocol: str = "tcp",
 ) -> tuple[socket.socket, http.client.HTTPResponse]:
     """A connection that the command has taken over, for its input, and an answer whose ``fp`` has its output.
 
@@ -239,7 +249,7 @@ def open_stream(
     ``failure``: how the error begins otherwise.
     """
     connection, is_sent = ApiConnection(path), False
-    headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp"}
+    headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": protocol}
     with contextlib.ExitStack() as on_failure:
         on_failure.callback(connection.close)
         try:
@@ -327,10 +337,14 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
     options |= {"timestamps": 1} if is_stamped else {}
     on_terminal = {1: sys.stdout.isatty(), 2: sys.stderr.isatty()}
 
-    def read(response: http.client.HTTPResponse, cursor: LogCursor) -> Output:
+    def read(response: http.client.HTTPResponse, cursor: LogCursor) -> Iterator[Output]:
         framed = response.getheader("Content-Type") == MULTIPLEXED
         notes.read_header(response)
-        for stream, line in read_pieces(response, framed=True) if framed else split_lines(response):
+        for batch in _read_frames(response) if framed else _read_lines(response):
+            yield format_lines(batch, cursor)
+
+    def format_lines(batch: Batch, cursor: LogCursor) -> Output:
+        for stream, line in batch:
             stamp, _, rest = line.partition(b" ") if is_stamped else (b"", b"", line)
             details, _, text = rest.partition(b" ")
             if not scope.includes(details):
@@ -346,8 +360,15 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
                 prefix = stamp + b" " if arguments.timestamps else b""
                 yield stream, prefix + origins.name(details) + b" | " + text
 
-    for stream, line in read_log(path, f"/{subject}/logs", options, read):
-        _put(stream, _escape_line(line) if on_terminal.get(stream) else line)
+    for output in read_log(path, f"/{subject}/logs", options, read):
+        _print_lines(output, on_terminal)
+
+
+def _print_lines(output: Output, on_terminal: dict[int, bool]) -> None:
+    """Write consecutive lines of a stream at once, because a write costs more than all else of a line."""
+    for stream, group in groupby(output, itemgetter(0)):
+        lines = map(itemgetter(1), group)
+        _put(stream, b"".join(map(_escape_line, lines) if on_terminal.get(stream) else lines))
 
 
 def _escape_line(line: bytes) -> bytes:
@@ -518,33 +539,45 @@ class _Origins:
 # --- streams ---------------------------------------------------------------------------------------------------------------
 def read_pieces(source: Any, *, framed: bool) -> Iterator[tuple[int, bytes]]:
     """Stream (1: standard output, 2: standard error) and bytes, as they arrive. ``framed``: as the engine writes both into one connection."""
-    rest = b""
-    while data := source.read1(CHUNK):
-        if not framed:
-            yield 1, data
-            continue
+    if not framed:
+        return ((1, data) for data in iter(lambda: source.read1(READ_SIZE), b""))
+    return chain.from_iterable(_read_frames(source))
+
+
+def _read_frames(source: Any) -> Iterator[Batch]:
+    rest, unpack, head = b"", HEAD.unpack_from, HEAD.size
+    while data := source.read1(READ_SIZE):
         rest += data
-        while len(rest) >= HEAD.size:
-            stream, length = HEAD.unpack_from(rest)
-            end = HEAD.size + length
-            if len(rest) < end:
+        frames: Batch = []
+        at, size = 0, len(rest)
+        while size >= at + head:
+            stream, length = unpack(rest, at)
+            end = at + head + length
+            if size < end:
                 break
             if stream == SYSTEM_ERROR:
-                raise Failed(rest[HEAD.size : end].decode(errors="replace"))
-            yield stream, rest[HEAD.size : end]
-            rest = rest[end:]
+                yield frames
+                raise Failed(rest[at + head : end].decode(errors="replace"))
+            frames.append((stream, rest[at + head : end]))
+            at = end
+        rest = rest[at:]
+        yield frames
     if rest:
         raise Failed("the connection was interrupted, so the output is incomplete")
 
 
 def split_lines(source: http.client.HTTPResponse) -> Iterator[tuple[int, bytes]]:
     """Unlike iterating over the response, this raises if it is truncated."""
+    return chain.from_iterable(_read_lines(source))
+
+
+def _read_lines(source: http.client.HTTPResponse) -> Iterator[Batch]:
     rest = b""
-    while data := source.read1(CHUNK):
+    while data := source.read1(READ_SIZE):
         *lines, rest = (rest + data).split(b"\n")
-        yield from ((1, line + b"\n") for line in lines)
+        yield [(1, line + b"\n") for line in lines]
     if rest:
-        yield 1, rest
+        yield [(1, rest)]
 
 
 def _put(stream: int, data: bytes) -> None:

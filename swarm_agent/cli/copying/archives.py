@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import posixpath
 import tarfile
 from collections.abc import Iterable, Iterator
@@ -12,6 +11,7 @@ from typing import IO, Any, Self
 from swarm_agent.cli.client import Failed
 
 CHUNK = 256 << 10
+_BUFFER = 64 << 10  # tarfile copies its buffer for each header
 END = bytes(2 * tarfile.BLOCKSIZE)
 
 Member = tuple[tarfile.TarInfo, IO[bytes] | None]
@@ -31,17 +31,16 @@ class _StrictInfo(tarfile.TarInfo):
             raise tarfile.ReadError(str(error)) from error
 
 
-class ChunkReader(io.RawIOBase):
-    """Presents chunks as a file."""
+class ChunkReader:
+    """Presents chunks as a file, without copying those that fit into a read."""
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
-        self._chunks, self._rest = filter(None, chunks), memoryview(b"")
+        self._chunks, self._rest = filter(None, chunks), b""
 
-    def readinto(self, buffer: Any) -> int:
-        self._rest = self._rest or memoryview(next(self._chunks, b""))
-        count = min(len(buffer), len(self._rest))
-        buffer[:count], self._rest = self._rest[:count], self._rest[count:]
-        return count
+    def read(self, size: int) -> bytes:
+        data = self._rest or next(self._chunks, b"")
+        self._rest = data[size:]
+        return data[:size]
 
 
 def read_members(stream: Any, *, has_root: bool) -> Iterator[Member]:
@@ -51,7 +50,7 @@ def read_members(stream: Any, *, has_root: bool) -> Iterator[Member]:
     """
     root = None if has_root else PurePosixPath()
     folders, links = set[str]() if has_root else {"."}, set[str]()
-    with tarfile.open(fileobj=stream, mode="r|", tarinfo=_StrictInfo) as archive:
+    with tarfile.open(fileobj=stream, mode="r|", bufsize=_BUFFER, tarinfo=_StrictInfo) as archive:
         while info := archive.next():
             archive.members.clear()  # type: ignore[attr-defined]  # they would fill the memory
             root = root or PurePosixPath(info.name)

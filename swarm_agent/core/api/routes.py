@@ -211,4 +211,6 @@ ROUTES = (
           "Inspect an exec instance", Json),
     route(MANAGER, DEPLOYER, "POST /swarm-agent/tasks/{id}/forward", task_forward.forward,
           "Connect to a task's TCP port; without Upgrade, only check the request", STREAM, query=("port",)),
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/forward", task_forward.multiplex,
+          "Carry many connections to tasks' TCP ports; each is checked like a single one", STREAM),
 )  # fmt: skip

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import AsyncIterator, Callable
 
 import h11
 
+from swarm_agent.core.http.chunks import ChunkDecoder
 from swarm_agent.core.objects.errors import SwarmError
 
 _CHUNK = 64 * 1024
@@ -20,12 +20,6 @@ class EngineUnreachable(SwarmError):
 
     http_status = 503
     code = ""
-
-
-class TunnelSocket(socket.socket):
-    """A connection to another node's engine. ``broken``: its EOF is the tunnel's, not the engine's."""
-
-    broken = False
 
 
 class EngineConnection:
@@ -89,6 +83,24 @@ class EngineConnection:
             elif isinstance(event, h11.EndOfMessage):
                 return
             else:
+                raise EngineUnreachable("the Docker Engine ended its response early")
+
+    async def stream_body(self, response: h11.Response) -> AsyncIterator[bytes]:
+        """Like ``body``, but yield all that has arrived together. The connection cannot be reused.
+
+        The engine sends each line of a log as a chunk, and h11 needs ten times as long for one.
+        """
+        if (b"transfer-encoding", b"chunked") not in response.headers:
+            async for piece in self.body():
+                yield piece
+            return
+        decoder, data = ChunkDecoder(), self.http.trailing_data[0]
+        while True:
+            if piece := decoder.feed(data):
+                yield piece
+            if decoder.has_ended:
+                return
+            if decoder.is_invalid or not (data := await self.reader.read(_CHUNK)):
                 raise EngineUnreachable("the Docker Engine ended its response early")
 
     def reusable(self) -> bool:

@@ -24,13 +24,15 @@ from urllib.parse import parse_qs, urlsplit
 
 import h11
 
+from swarm_agent.core.system.sockets import read_batches
+
 log = logging.getLogger(__name__)
 
 INTERRUPTED = (
     "the connection to the command was interrupted, because swarm-agent stopped or lost the task's node. "
     "Its input and output may be incomplete, and it may still be running"
 )
-CHUNK = 1 << 16
+CHUNK = 1 << 20
 POLL_S = 0.02
 EXIT_S = 0.5  # a dying process may close its sockets before it releases its locks
 RETENTION_S = 7 * 24 * 3600
@@ -199,13 +201,12 @@ async def splice(
 
     Returns when all output has left this process, or the client has disconnected. Closes nothing.
     """
-    loop = asyncio.get_running_loop()
     sending = asyncio.create_task(_send_input(reader, engine, first))
     try:
         writer.transport.set_write_buffer_limits(0)
         with contextlib.suppress(ConnectionError):
             await writer.drain()
-            while data := await loop.sock_recv(engine, CHUNK):
+            async for data in read_batches(engine, CHUNK):
                 writer.write(data)
                 await writer.drain()
     finally:

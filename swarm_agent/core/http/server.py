@@ -109,6 +109,7 @@ class Request:
         self.credential = connection.credential if connection is not None else None
         self.identity: Identity | None = None  # set once the credential is checked
         self.check_body: Callable[[bytes], None] = lambda _body: None  # raises to refuse it
+        self.record_refusal: Callable[[str], Awaitable[None]] | None = None  # for those after an upgrade
 
     @property
     def connection(self) -> ClientConnection:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import struct
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing
 from datetime import UTC, datetime
@@ -36,6 +37,7 @@ LONGEST_PAUSE_S = 10.0  # between two attempts to reach a node
 STDOUT, STDERR, ENGINE_ERROR = 1, 2, 3
 QUIET_S = 1.0  # after the end of a client's time: nothing of before is still on its way
 _LINE = re.compile(rb"[^\n]*\n|[^\n]+")
+_HEAD = struct.Struct(">BxxxL")
 LONGEST_LINE = 64 * 1024  # of a terminal; a longer one is passed on in pieces
 MAX_COLLECTED = 2 << 20  # bytes of lines that are collected before a merge begins
 MAX_APART = 16  # logs of a node with a request of their own; a worker may have 100 calls
@@ -386,10 +388,10 @@ class MergedLogReading(LogReading):
         timer = self._set_timer()
         try:
             async with aclosing(self._read()) as batches:
-                async for warnings in batches:
+                async for passed in batches:
                     if timer is not None:
                         timer.cancel()  # a slow client is no stalled log
-                    lines = warnings + self._pop_lines()
+                    lines = passed + self._pop_lines()
                     while lines:
                         yield lines
                         lines, self._progressed = self._pop_lines(), self._clock()
@@ -444,11 +446,13 @@ class MergedLogReading(LogReading):
         return await super()._fetch(node_id, logs, take_in_turn)
 
     def _take(self, request: _Request, piece: LogPiece) -> list[LogLine]:
-        """Return only warnings, which have no place in the order."""
+        """Return only warnings, which have no place in the order, until nothing is left to merge."""
         id_, merge = piece.task_id, self._merge
         self._unread.discard(id_)
         if id_ not in request.sources:
             return []
+        if not (merge.awaited or merge.size):
+            return super()._take(request, piece)
         if id_ in merge.awaited:
             self._progressed = self._clock()
         # Without timestamps, the output of terminals stays together, in the order of the tasks.
@@ -549,12 +553,13 @@ def _frames(data: bytes) -> tuple[list[tuple[int, bytes]], int]:
     """The complete frames (stream and payload, one line each), and where they end. A frame begins with eight bytes: its stream, three zeros, its
     length."""
     out = []
-    at = 0
-    while len(data) >= at + 8:
-        end = at + 8 + int.from_bytes(data[at + 4 : at + 8], "big")
-        if len(data) < end:
+    at, size, unpack = 0, len(data), _HEAD.unpack_from
+    while size >= at + 8:
+        stream, length = unpack(data, at)
+        end = at + 8 + length
+        if size < end:
             break
-        out.append((data[at], data[at + 8 : end]))
+        out.append((stream, data[at + 8 : end]))
         at = end
     return out, at
 

@@ -8,15 +8,16 @@ import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 
 from swarm_agent.core.ca.ca import Subject
-from swarm_agent.core.http.client import TunnelSocket
+from swarm_agent.core.objects import limits
 from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.rpc.messages import ContainerPort, TunnelPiece, TunnelWanted
 from swarm_agent.core.system import slowness
+from swarm_agent.core.system.sockets import TunnelSocket, read_batches
 from swarm_agent.core.system.waiting import await_shielded
 
 OPEN_S = 10.0  # how long a node may take to connect its engine
-CHUNK = 64 * 1024
+PIECE = limits.CALLS["Tunnel"] // 2  # bytes of data in a message; nodes of any release accept that many
 
 Ask = Callable[[str, TunnelWanted], Awaitable[bool]]
 """Pass a request on to the node with this id; returns whether it has a session with the leader. Raises SwarmError if there is no leader."""
@@ -56,7 +57,7 @@ class NodeTunnels:
         request_id = self._new_id()
         request = self._requests[request_id] = _Request(node_id, ours, theirs, target)
         try:
-            await self._connected(request, TunnelWanted(request_id, self._addr, target))
+            await self._connected(request, TunnelWanted(request_id, self._addr, target, PIECE))
         except BaseException:
             theirs.close()
             if not request.answer.done() or request.answer.cancelled() or request.answer.result():
@@ -93,13 +94,12 @@ class NodeTunnels:
         request.answer.set_result(error)
         if error:
             return
-        loop = asyncio.get_running_loop()
         receiving = asyncio.create_task(_receive(request, pieces), name=f"tunnel of {caller.node_id}")
         try:
             with contextlib.suppress(ConnectionError):
-                while data := await loop.sock_recv(request.sock, CHUNK):
+                async for data in read_batches(request.sock, PIECE):
                     yield TunnelPiece(data)
-            if not receiving.done():
+            if not (receiving.done() or request.peer.is_reset()):
                 yield TunnelPiece()
                 await receiving
         finally:
@@ -115,7 +115,7 @@ async def _receive(request: _Request, pieces: AsyncIterator[TunnelPiece]) -> Non
     try:
         async for piece in pieces:
             if not piece.data:
-                broken = False
+                broken = bool(piece.error)
                 return
             await loop.sock_sendall(sock, piece.data)
     except ConnectionError:

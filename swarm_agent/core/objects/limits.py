@@ -65,7 +65,7 @@ CHANNEL: Final = {"manager": 32 * MIB, "worker": 4 * MIB}
 REPLY: Final = 64 * MIB  # managers are trusted, and a plan of thousands of tasks is a single reply
 CALLS: Final = {
     "Logs": 2 * MIB,
-    "Tunnel": 128 * KIB,
+    "Tunnel": 2 * MIB,
     "AskNode": 1 * MIB,
     "Examined": 1 * MIB,  # with a path to each other node
     "Execute": 24 * MIB,  # the largest stack, and some margin

@@ -254,6 +254,7 @@ class TunnelWanted(msgspec.Struct, frozen=True, omit_defaults=True, tag="tunnel"
     request_id: str
     addr: str
     target: ContainerPort | None = None  # instead of the engine (feature level 14)
+    max_piece: int = 64 * 1024  # bytes of data in a message to this manager; older ones accept no more
 
 
 COMPARE_ONLY = ""
@@ -372,7 +373,7 @@ class TunnelPiece(msgspec.Struct, frozen=True, omit_defaults=True):
 
     data: bytes = b""
     request_id: str = ""
-    error: str = ""
+    error: str = ""  # also in the last piece, if the container has reset the connection
     target: ContainerPort | None = None  # in the first piece: what the node has connected, if not its engine
 
 

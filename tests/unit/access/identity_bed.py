@@ -62,6 +62,7 @@ class Clients:
         data = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
         head = f"{method} {target} HTTP/1.1\r\nHost: x\r\n{headers}Content-Length: {len(data)}\r\n\r\n"
         writer.write(head.encode() + data)
+        self.writer = writer  # of the last connection
         try:
             yield reader
         finally:

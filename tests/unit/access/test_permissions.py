@@ -2,12 +2,16 @@
 
 import asyncio
 import json
+import socket
 from argparse import Namespace
 
 import pytest
 
+from swarm_agent.authorization import guard
 from swarm_agent.cli import secrets
 from swarm_agent.cli.client import Failed, make_failure
+from swarm_agent.core.api.native import task_forward
+from swarm_agent.core.http.multiplexing import HEAD, PROTOCOL, Frame
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import ContainerStatus
 from tests.unit.access.identity_bed import Clients
@@ -171,6 +175,48 @@ def test_exec_reaches_only_own_containers_without_privileges(tmp_path):
         assert await send() == await forward(own) == 403
 
     play(tmp_path, story)
+
+
+def test_each_multiplexed_connection_is_checked_and_revocation_ends_all(tmp_path, monkeypatch):
+    ours, server = socket.socketpair()
+
+    async def connect(*_):
+        return ours
+
+    async def story(home):
+        clients, store = await deploy(home), home.backend.store
+        tasks = {task.service_name: task for task in store.tasks.all()}
+        own = tasks["shop_db"]
+        status = replace(own.status, container=ContainerStatus(container_id=CONTAINER))
+        home.backend.put(replace(own, status=status, node_id=NODE_ID))
+        home.backend.put(replace(store.nodes.get(NODE_ID), feature_level=14))
+        allow(home)
+        await permit(home, "exec")
+        assert (await clients.call("viewer", "POST", "/swarm-agent/forward"))[0] == 403
+        assert (await clients.call("deployer", "POST", "/swarm-agent/forward"))[0] == 400
+        upgrade = f"Connection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n"
+        async with clients.open("deployer", "POST", "/swarm-agent/forward", headers=upgrade) as reader:
+            assert b" 101 " in await reader.readuntil(b"\r\n\r\n")
+
+            async def open_stream(number, request):
+                clients.writer.write(HEAD.pack(Frame.OPEN, number, len(request)) + request.encode())
+                kind, _, size = HEAD.unpack(await reader.readexactly(HEAD.size))
+                return kind, (await reader.readexactly(size)).decode()
+
+            assert await open_stream(1, f"80 {own.id}") == (Frame.OPENED, "")
+            assert "not found" in (await open_stream(2, f"80 {tasks['blog_db'].id}"))[1]
+            assert "port must be" in (await open_stream(3, f"0 {own.id}"))[1]
+            await permit(home, "run")
+            assert (await open_stream(4, f"80 {own.id}"))[0] == Frame.RESET
+            assert store.did.startswith("refused POST /swarm-agent/forward")
+            await post(home, "/swarm-agent/identities/deployer/revoke", {})
+            assert await reader.read() == b""
+        assert server.recv(1) == b""
+
+    monkeypatch.setattr(task_forward, "connect_port", connect)
+    monkeypatch.setattr(guard, "CHECK_S", 0.01)
+    with server:
+        play(tmp_path, story)
 
 
 def test_backup_covers_only_own_volumes_and_settings(tmp_path):

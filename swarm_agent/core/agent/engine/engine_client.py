@@ -209,7 +209,10 @@ class EngineClient:
             if response.status_code >= 400:
                 whole = b"".join([piece async for piece in connection.body()])
                 raise EngineError(response.status_code, _message(whole))
-            yield {k.decode(): v.decode("latin-1") for k, v in response.headers}, connection.body()
+            yield (
+                {k.decode(): v.decode("latin-1") for k, v in response.headers},
+                connection.stream_body(response),
+            )
         except (OSError, h11.RemoteProtocolError) as err:
             raise EngineUnreachable(f"lost the connection to the Docker Engine: {err}") from err
         finally:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import socket
 
@@ -16,10 +15,9 @@ from swarm_agent.core.http.hijacked_streams import detach_socket
 from swarm_agent.core.objects.errors import SwarmError, strip_rpc_prefix
 from swarm_agent.core.rpc.grpc import Call
 from swarm_agent.core.rpc.messages import TunnelPiece, TunnelWanted
+from swarm_agent.core.system.sockets import read_batches, reset_on_close
 
 log = logging.getLogger(__name__)
-
-CHUNK = 64 * 1024
 
 
 async def open_tunnel(engine: EngineClient, managers: ManagerClients, wanted: TunnelWanted) -> None:
@@ -36,7 +34,7 @@ async def open_tunnel(engine: EngineClient, managers: ManagerClients, wanted: Tu
                 return
             with sock:
                 await call.write(TunnelPiece(request_id=wanted.request_id, target=wanted.target))
-                await first_to_end(_carry(call, sock), call.ended())
+                await first_to_end(_carry(call, sock, wanted), call.ended())
     except SwarmError as err:
         log.debug("the manager at %s ended its connection with this node's engine: %s", wanted.addr, err)
 
@@ -49,13 +47,20 @@ async def _connect(engine: EngineClient, wanted: TunnelWanted) -> socket.socket:
     return sock
 
 
-async def _carry(call: Call, engine: socket.socket) -> None:
+async def _carry(call: Call, engine: socket.socket, wanted: TunnelWanted) -> None:
     to_engine = asyncio.create_task(_to_engine(call, engine), name="tunnel to the engine")
     try:
-        with contextlib.suppress(ConnectionError):
-            while data := await asyncio.get_running_loop().sock_recv(engine, CHUNK):
+        reset_on_close(engine, enabled=True)
+        try:
+            async for data in read_batches(engine, wanted.max_piece):
                 await call.write(TunnelPiece(data))
-        await call.write(TunnelPiece())
+            # The kernel reports a reset only once, possibly to the writer.
+            is_reset = to_engine.done() and isinstance(to_engine.exception(), ConnectionResetError)
+        except ConnectionError:
+            is_reset = True
+        reset_on_close(engine, enabled=False)
+        # The engine's reset only means that a command has not read all input.
+        await call.write(TunnelPiece(error="reset" if is_reset and wanted.target else ""))
         await call.ended()  # the manager has all of it
     finally:
         to_engine.cancel()

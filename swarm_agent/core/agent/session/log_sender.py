@@ -22,6 +22,7 @@ log = logging.getLogger(__name__)
 AHEAD = 16  # pieces read ahead of the manager, up to 64 KiB each
 MAX_JOINED = 64 * 1024
 JOINS_PER_TURN = 100  # of the event loop
+GATHER_S = 0.005  # after a small piece, so that the next message has many lines
 LOOK_S = 0.5  # how often to look whether a container has been started
 ENDED = ("exited", "dead", "removing")
 
@@ -115,6 +116,7 @@ class LogSender:
                 async for data in pieces:
                     said = True
                     await queue.put(LogPiece(request_id, wanted.task_id, data))
+                    await asyncio.sleep(GATHER_S if len(data) < MAX_JOINED // 2 else 0)
             if last:
                 return ""
             if said:

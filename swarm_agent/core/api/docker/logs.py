@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import struct
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
@@ -25,6 +26,8 @@ from swarm_agent.core.store import View
 RAW, MULTIPLEXED = "application/vnd.docker.raw-stream", "application/vnd.docker.multiplexed-stream"
 SYSTEM_ERROR = 3  # clients exit with an error at a frame of this stream
 MAX_GAPS = 5
+_HEAD = struct.Struct(">BxxxL")  # of a frame: its stream and its length
+_INCOMPLETE = b"Error grabbing logs: some logs could not be retrieved\n"
 _LINES = re.compile(r"\+?[0-9]{1,18}")
 _FLAGS = ("stdout", "stderr", "follow", "timestamps", "details")
 
@@ -109,23 +112,32 @@ async def _shown(
     async with aclosing(found):
         async for lines in found:
             incomplete = incomplete or any(line.gap for line in lines)
-            texts = ((line.stream, _text(line, options)) for line in lines)
-            yield b"".join(text if terminal else _frame(stream, text) for stream, text in texts)
+            texts = _format_lines(lines, options)
+            if not terminal:
+                pack = _HEAD.pack
+                texts = [pack(line.stream, len(text)) + text for line, text in zip(lines, texts, strict=True)]
+            yield b"".join(texts)
     if incomplete and not terminal and "follow" not in options:
-        yield _frame(SYSTEM_ERROR, b"Error grabbing logs: some logs could not be retrieved\n")
+        yield _HEAD.pack(SYSTEM_ERROR, len(_INCOMPLETE)) + _INCOMPLETE
 
 
-def _text(line: LogLine, options: dict[str, str]) -> bytes:
-    text = line.text
+def _format_lines(lines: list[LogLine], options: dict[str, str]) -> list[bytes]:
     if "details" in options:
-        task = line.task
-        about = (
-            f"com.docker.swarm.node.id={task.node_id},com.docker.swarm.service.id={task.service_id},"
-            f"com.docker.swarm.task.id={task.id}"
-        ).encode()
-        text = about + (b"," + line.details if line.details else b"") + b" " + text
-    return line.stamp + b" " + text if "timestamps" in options else text
+        tasks = {line.task.id: line.task for line in lines}
+        about = {id_: _describe(task) for id_, task in tasks.items()}
+        texts = [
+            b"".join((about[task.id], b"," if details else b"", details, b" ", text))
+            for task, _, _, details, text, _, _ in lines
+        ]
+    else:
+        texts = [line.text for line in lines]
+    if "timestamps" in options:
+        return [line.stamp + b" " + text for line, text in zip(lines, texts, strict=True)]
+    return texts
 
 
-def _frame(stream: int, payload: bytes) -> bytes:
-    return bytes((stream, 0, 0, 0)) + len(payload).to_bytes(4, "big") + payload
+def _describe(task: Task) -> bytes:
+    return (
+        f"com.docker.swarm.node.id={task.node_id},com.docker.swarm.service.id={task.service_id},"
+        f"com.docker.swarm.task.id={task.id}"
+    ).encode()

@@ -14,7 +14,7 @@ import h11
 from swarm_agent.core.api.backend import Backend, Reader, get_unscoped
 from swarm_agent.core.api.leader.execute import note
 from swarm_agent.core.api.resolve import resolve, the_cluster
-from swarm_agent.core.http.client import MAX_HEAD, EngineConnection, TunnelSocket
+from swarm_agent.core.http.client import MAX_HEAD, EngineConnection
 from swarm_agent.core.http.connection_limiter import open_streams
 from swarm_agent.core.http.proxy import pass_to
 from swarm_agent.core.http.server import HttpError, Request
@@ -22,6 +22,7 @@ from swarm_agent.core.objects.json_types import Json
 from swarm_agent.core.objects.labels.options import EXEC, swarm_label
 from swarm_agent.core.objects.spec.normalise import parse_json
 from swarm_agent.core.objects.stored.records import Task
+from swarm_agent.core.system.sockets import TunnelSocket
 
 SHOWN = 100  # characters of a program's name in the audit log
 QUERY_TIMEOUT_S = 15.0

@@ -3,7 +3,10 @@
 import argparse
 import asyncio
 import contextlib
+import errno
 import os
+import queue
+import select
 import socket
 import threading
 
@@ -11,13 +14,17 @@ import pytest
 
 from swarm_agent import cli
 from swarm_agent.cli import connection_owner, port_forward
+from swarm_agent.cli.tasks import open_stream
 from swarm_agent.core.agent.tasks.task_ports import choose_addresses
 from swarm_agent.core.api.native import task_forward
+from swarm_agent.core.http import multiplexing
+from swarm_agent.core.http.multiplexing import PROTOCOL, Frame
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.objects.labels.options import EXEC
 from swarm_agent.core.objects.stored.records import ContainerStatus, Task, TaskStatus
+from swarm_agent.core.system.sockets import TunnelSocket, reset_on_close
 from tests.unit.core.api.backend_double import NODE_ID, play, replace
 
 FORWARD = "/swarm-agent/tasks/t1/forward"
@@ -55,31 +62,196 @@ def servers(monkeypatch):
     return broken
 
 
+def open_forwarder(home, monkeypatch):
+    def list_tasks(*_):
+        return [
+            {"ID": one.id, "Status": {"State": one.status.state.word}, "DesiredState": "running"}
+            for one in sorted(home.backend.store.tasks.all(), key=lambda one: one.id)
+        ]
+
+    monkeypatch.setattr(port_forward, "find_tasks", list_tasks)
+    return port_forward.ServiceForwarder(home.path, "db")
+
+
+@contextlib.contextmanager
+def connect(forwarder, port=5432):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client = socket.create_connection(listener.getsockname(), 30)
+        serving = threading.Thread(target=forwarder.serve, args=(port, listener.accept()[0]), daemon=True)
+    serving.start()
+    with client:
+        yield client
+    serving.join(30)
+
+
+def read_all(client):
+    with client.makefile("rb") as reader:
+        return reader.read()
+
+
 def exchange(home, monkeypatch, data=b"ping", port=5432):
     """Return what one forwarded connection receives."""
-    tasks = [
-        {"ID": one.id, "Status": {"State": one.status.state.word}, "DesiredState": "running"}
-        for one in sorted(home.backend.store.tasks.all(), key=lambda one: one.id)
-    ]
-    monkeypatch.setattr(port_forward, "find_tasks", lambda *_: tasks)
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        client = socket.create_connection(listener.getsockname())
-        work = (home.path, "db", port, listener.accept()[0], threading.Event())
-    serving = threading.Thread(target=port_forward.serve_connection, args=work)
-    with client, client.makefile("rb") as reader, contextlib.ExitStack() as stack:
-        serving.start()
-        stack.callback(serving.join)
+    with open_forwarder(home, monkeypatch) as forwarder, connect(forwarder, port) as client:
         if data:
             client.sendall(data)
             client.shutdown(socket.SHUT_WR)
-        return reader.read()
+        return read_all(client)
+
+
+@pytest.fixture
+def accepted(monkeypatch):
+    """A queue of pairs: the task's end of a connection, and the agent's."""
+    pairs = queue.SimpleQueue()
+
+    async def connect_port(_engine, _target):
+        ours, theirs = socket.socketpair()
+        theirs.settimeout(30)
+        pairs.put((theirs, tunnel := TunnelSocket(fileno=ours.detach())))
+        return tunnel
+
+    monkeypatch.setattr(task_forward, "connect_port", connect_port)
+    return pairs
+
+
+def play_client(tmp_path, monkeypatch, client):
+    """Run ``client`` in a thread. It gets a forwarder and the agent's upgraded connections."""
+    upgraded, switch = [], task_forward._switch
+
+    async def record(connection, protocol):
+        upgraded.append((asyncio.get_running_loop(), connection))
+        await switch(connection, protocol)
+
+    async def story(home):
+        allow(home)
+        put_task(home, "t1")
+        with open_forwarder(home, monkeypatch) as forwarder:
+            await asyncio.to_thread(client, forwarder, upgraded)
+
+    monkeypatch.setattr(task_forward, "_switch", record)
+    play(tmp_path, story)
+
+
+def test_many_connections_share_one_to_the_manager(tmp_path, monkeypatch, servers):
+    def client(forwarder, upgraded):
+        with contextlib.ExitStack() as stack:
+            socks = [stack.enter_context(connect(forwarder, port)) for port in range(1, 41)]
+            for port, sock in enumerate(socks, 1):
+                sock.sendall(b"%d" % port)
+                sock.shutdown(socket.SHUT_WR)
+            assert list(map(read_all, socks)) == [b"of-t1:%d %d" % (port, port) for port in range(1, 41)]
+        assert len(upgraded) == 1
+
+    play_client(tmp_path, monkeypatch, client)
+
+
+def test_stalled_reader_slows_only_its_own_sender(tmp_path, monkeypatch, accepted):
+    def client(forwarder, _upgraded):
+        with connect(forwarder) as stalled, accepted.get(timeout=30)[0] as sender:
+            sent = 0
+            while select.select([], [sender], [], 0.2)[1]:
+                sent += sender.send(bytes(1 << 16))
+                assert sent < 64 << 20
+            with connect(forwarder) as other:
+                with accepted.get(timeout=30)[0] as server:
+                    server.sendall(b"served")
+                assert read_all(other) == b"served"
+            sender.close()
+            assert len(read_all(stalled)) == sent
+
+    play_client(tmp_path, monkeypatch, client)
+
+
+@pytest.mark.parametrize("fault", ["revoked", "node lost", "task reset"])
+def test_interrupted_download_ends_with_a_reset(tmp_path, monkeypatch, accepted, fault):
+    def client(forwarder, upgraded):
+        with connect(forwarder) as sock:
+            server, tunnel = accepted.get(timeout=30)
+            with server:
+                server.sendall(b"half")
+                assert sock.recv(4) == b"half"
+                if fault == "revoked":  # as ConnectionWatch does
+                    loop, connection = upgraded[0]
+                    loop.call_soon_threadsafe(connection.writer.transport.abort)
+                    assert server.recv(1) == b""
+                elif fault == "task reset":  # closing with unread input
+                    sock.sendall(b"unread")
+                    server.recv(1)
+                tunnel.broken = fault == "node lost"
+            with pytest.raises(ConnectionResetError):
+                sock.recv(1)
+        with connect(forwarder) as sock:
+            accepted.get(timeout=30)[0].close()
+            assert sock.recv(1) == b""
+        assert len(upgraded) == 1 + (fault == "revoked")
+
+    play_client(tmp_path, monkeypatch, client)
+
+
+def test_client_that_resets_is_no_complete_upload(tmp_path, monkeypatch, accepted, capsys):
+    def client(forwarder, _upgraded):
+        with connect(forwarder) as sock:
+            server, tunnel = accepted.get(timeout=30)
+            reset_on_close(sock, enabled=True)
+        with server:
+            assert (server.recv(1), tunnel.is_reset()) == (b"", True)
+
+    play_client(tmp_path, monkeypatch, client)
+    assert not capsys.readouterr().err
+
+
+def test_connections_beyond_the_limit_are_refused(tmp_path, monkeypatch, accepted, capsys):
+    def client(forwarder, _upgraded):
+        with connect(forwarder), accepted.get(timeout=30)[0], connect(forwarder) as second:
+            assert select.select([second], [], [], 30)[0]
+            assert second.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == errno.ECONNRESET
+
+    monkeypatch.setattr(multiplexing, "MAX_STREAMS", 1)
+    play_client(tmp_path, monkeypatch, client)
+    assert "may forward 1 connections" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "frames",
+    [
+        multiplexing.HEAD.pack(Frame.DATA, 1, multiplexing.MAX_PAYLOAD + 1),
+        multiplexing.HEAD.pack(Frame.DATA, 1, 11) + bytes(11),
+        multiplexing.HEAD.pack(99, 1, 0),
+    ],
+    ids=["oversized", "beyond the window", "unknown"],
+)
+def test_invalid_frame_ends_the_connection(tmp_path, monkeypatch, accepted, frames):
+    def client(forwarder, _upgraded):
+        sock, response = open_stream(forwarder._path, "/swarm-agent/forward", None, protocol=PROTOCOL)
+        with sock, response:
+            sock.settimeout(30)
+            sock.sendall(multiplexing.HEAD.pack(Frame.OPEN, 1, 5) + b"80 t1")
+            assert response.fp.read(9) == multiplexing.HEAD.pack(Frame.OPENED, 1, 0)
+            sock.sendall(frames)
+            with accepted.get(timeout=30)[0] as server:
+                assert server.recv(1) == b""
+            assert response.fp.read(1) in (b"", bytes([Frame.RESET]))
+
+    monkeypatch.setattr(multiplexing, "WINDOW", 10)
+    play_client(tmp_path, monkeypatch, client)
+
+
+def test_manager_of_0_12_gets_a_request_for_each_connection(tmp_path, monkeypatch, servers):
+    def client(forwarder, upgraded):
+        for _ in range(2):
+            with connect(forwarder) as sock:
+                sock.shutdown(socket.SHUT_WR)
+                assert read_all(sock) == b"of-t1:5432 "
+        assert len(upgraded) == 2
+
+    monkeypatch.setattr(task_forward, "SUPPORT_HEADER", "Other")
+    play_client(tmp_path, monkeypatch, client)
 
 
 def test_each_connection_goes_to_a_task_that_works_then(tmp_path, monkeypatch, servers, capsys):
     async def story(home):
         allow(home)
         put_task(home, "t1")
-        large = bytes(range(256)) * 8000
+        large = bytes(range(256)) * 20_000
         assert await asyncio.to_thread(exchange, home, monkeypatch, large) == b"of-t1:5432 " + large
         put_task(home, "t1", TaskState.SHUTDOWN)
         put_task(home, "t2")
@@ -143,7 +315,7 @@ def test_service_whose_last_task_is_on_a_lost_node_is_called_down(monkeypatch, d
         raise port_forward.Failed("node host2 is unreachable")
 
     with pytest.raises(port_forward.Failed, match="node host2 is unreachable") as raised:
-        port_forward._try_tasks("", "db", 5432, refuse)
+        port_forward.ServiceForwarder("", "db")._try_tasks(refuse)
     assert str(raised.value).startswith("db is down: see swarmctl why db") == is_down
 
 
@@ -192,13 +364,13 @@ def test_other_users_need_a_stated_address(monkeypatch, capsys, owner, options, 
         clients.append(socket.create_connection(listeners[0].getsockname(), 30))
         return listeners, [], []
 
-    def greet(_path, _service, _port, local, _ended):
+    def greet(_forwarder, _port, local):
         with local:
             local.sendall(b"hello")
 
-    monkeypatch.setattr(port_forward, "_check", lambda *_: None)
+    monkeypatch.setattr(port_forward.ServiceForwarder, "prepare", lambda *_: None)
     monkeypatch.setattr(port_forward, "find_owner", lambda _: owner)
-    monkeypatch.setattr(port_forward, "serve_connection", greet)
+    monkeypatch.setattr(port_forward.ServiceForwarder, "serve", greet)
     monkeypatch.setattr(port_forward, "select", argparse.Namespace(select=connect_once))
     parser = argparse.ArgumentParser()
     port_forward.register(parser.add_subparsers())

@@ -178,10 +178,52 @@ def test_port_of_a_container_is_connected_instead_of_the_engine(tmp_path, monkey
     play(tmp_path, echo, story)
 
 
+@pytest.mark.parametrize("max_piece", [(), (node_tunnels.PIECE,)], ids=["0.12", "current"])
+def test_pieces_fit_the_limit_of_the_manager(tmp_path, monkeypatch, max_piece):
+    sizes, write = [], Stream.write
+
+    async def record(stream, piece):
+        sizes.append(len(piece.data))
+        await write(stream, piece)
+
+    async def send(_reader, writer):
+        writer.write(bytes(SIZE))
+        writer.close()
+
+    async def story(home):
+        reader, writer = await streams(await home.tunnels.open("n2"))
+        assert len(await reader.read()) == SIZE
+        writer.close()
+
+    monkeypatch.setattr(Stream, "write", record)
+    monkeypatch.setattr(node_tunnels, "TunnelWanted", lambda *sent: TunnelWanted(*sent[:3], *max_piece))
+    play(tmp_path, send, story)
+    assert 64 << 10 < max(sizes) <= node_tunnels.PIECE if max_piece else max(sizes) == 64 << 10
+
+
+def test_reset_of_a_port_marks_the_tunnel_as_broken(tmp_path, monkeypatch):
+    async def connect(_engine, _target):
+        ours, theirs = socket.socketpair()
+        with theirs:
+            theirs.sendall(b"half")
+            ours.sendall(b"unread")
+        ours.setblocking(False)
+        return ours
+
+    async def story(home):
+        sock = await home.tunnels.open("n2", ContainerPort("c", 80))
+        reader, writer = await streams(sock)
+        assert (await reader.read(), sock.broken) == (b"half", True)
+        writer.close()
+
+    monkeypatch.setattr(engine_tunnel, "connect_port", connect)
+    play(tmp_path, echo, story)
+
+
 def test_older_agent_does_not_expose_its_engine_as_a_port(tmp_path, monkeypatch):
     async def story(home):
         with pytest.raises(Unavailable, match="node n2: its agent cannot forward ports"):
             await home.tunnels.open("n2", ContainerPort("c", 80))
 
-    monkeypatch.setattr(node_tunnels, "TunnelWanted", lambda id_, addr, _target: TunnelWanted(id_, addr))
+    monkeypatch.setattr(node_tunnels, "TunnelWanted", lambda id_, addr, *_: TunnelWanted(id_, addr))
     play(tmp_path, echo, story)

@@ -29,7 +29,7 @@ FLUSH_S = 5.0  # for the data that has preceded a reset
 HEAD = struct.Struct(">BII")
 
 
-class Frame(enum.IntEnum):
+class StreamFrame(enum.IntEnum):
     OPEN = 1
     OPENED = 2
     DATA = 3
@@ -63,20 +63,20 @@ class MultiplexedStream:
 
     def close(self, cause: str) -> None:
         if self._multiplexer.streams.pop(self._number, None) and not (self._is_over or self._failure.done()):
-            self._send(Frame.RESET, cause.encode(errors="replace")[:MAX_PAYLOAD])
+            self._send(StreamFrame.RESET, cause.encode(errors="replace")[:MAX_PAYLOAD])
 
     def receive(self, kind: int, payload: bytes) -> None:
         """Raises StreamBroken if the other side violates the protocol."""
-        if kind == Frame.DATA and self._unconfirmed + len(payload) <= WINDOW:
+        if kind == StreamFrame.DATA and self._unconfirmed + len(payload) <= WINDOW:
             self._unconfirmed += len(payload)
             self._input += payload
-        elif kind == Frame.CREDIT:
+        elif kind == StreamFrame.CREDIT:
             self._credit += int.from_bytes(payload[:4], "big")
-        elif kind == Frame.OPENED:
+        elif kind == StreamFrame.OPENED:
             self._is_opened = True
-        elif kind == Frame.END:
+        elif kind == StreamFrame.END:
             self._has_input_ended = True
-        elif kind != Frame.RESET:
+        elif kind != StreamFrame.RESET:
             raise StreamBroken("the other side has sent an invalid frame")
         elif not self._failure.done():
             self._failure.set_result(payload.decode(errors="replace") or "the other side has reset it")
@@ -88,7 +88,7 @@ class MultiplexedStream:
 
     async def serve(self, sock: socket.socket) -> None:
         """Carry the agent's end until the server closes it. Raises OSError."""
-        self._send(Frame.OPENED)
+        self._send(StreamFrame.OPENED)
         await self._carry(sock, is_client=False)
 
     async def attach(self, sock: socket.socket) -> None:
@@ -126,14 +126,14 @@ class MultiplexedStream:
             if not (data := await loop.sock_recv(sock, min(self._credit, MAX_PAYLOAD))):
                 break
             self._credit -= len(data)
-            self._send(Frame.DATA, data)
+            self._send(StreamFrame.DATA, data)
             await self._multiplexer.drain()
             await asyncio.sleep(0)  # neither call has to wait
         if isinstance(sock, TunnelSocket) and sock.broken:
             raise StreamBroken("the task has reset it, or its node was lost")
         if isinstance(self._write_error, ConnectionResetError):  # the kernel reports a reset only once
             raise self._write_error
-        self._send(Frame.END)
+        self._send(StreamFrame.END)
 
     async def _deliver(self, sock: socket.socket) -> None:
         delivered = 0
@@ -148,7 +148,7 @@ class MultiplexedStream:
                 self._write_error = err
                 raise
             if (delivered := delivered + len(data)) >= WINDOW // 4:
-                self._send(Frame.CREDIT, delivered.to_bytes(4, "big"))
+                self._send(StreamFrame.CREDIT, delivered.to_bytes(4, "big"))
                 self._unconfirmed, delivered = self._unconfirmed - delivered, 0
                 await self._multiplexer.drain()
         with contextlib.suppress(OSError):
@@ -161,7 +161,7 @@ class MultiplexedStream:
             self._changed.clear()
             await self._changed.wait()
 
-    def _send(self, kind: Frame, payload: bytes = b"") -> None:
+    def _send(self, kind: StreamFrame, payload: bytes = b"") -> None:
         self._multiplexer.send(kind, self._number, payload)
 
 
@@ -181,10 +181,10 @@ class Multiplexer:
     def open(self, request: bytes) -> MultiplexedStream:
         self._opened += 1
         stream = self.streams[self._opened] = MultiplexedStream(self, self._opened)
-        self.send(Frame.OPEN, self._opened, request)
+        self.send(StreamFrame.OPEN, self._opened, request)
         return stream
 
-    def send(self, kind: Frame, number: int, payload: bytes = b"") -> None:
+    def send(self, kind: StreamFrame, number: int, payload: bytes = b"") -> None:
         if not self._writer.is_closing():
             self._writer.write(HEAD.pack(kind, number, len(payload)) + payload)
 
@@ -204,7 +204,7 @@ class Multiplexer:
 
     def fail(self, cause: str) -> None:
         for stream in self.streams.values():
-            stream.receive(Frame.RESET, cause.encode())
+            stream.receive(StreamFrame.RESET, cause.encode())
 
     async def _receive(self, accept: Accept | None) -> None:
         kind, number, size = HEAD.unpack(await self._read(HEAD.size))
@@ -213,10 +213,10 @@ class Multiplexer:
         payload = await self._read(size)
         if number in self.streams:
             self.streams[number].receive(kind, payload)
-        elif kind == Frame.OPEN and accept is not None:
+        elif kind == StreamFrame.OPEN and accept is not None:
             await self.drain()  # otherwise a client that never reads could pile up responses
             if len(self.streams) >= MAX_STREAMS:
-                self.send(Frame.RESET, number, b"one command may forward %d connections" % MAX_STREAMS)
+                self.send(StreamFrame.RESET, number, b"one command may forward %d connections" % MAX_STREAMS)
                 return
             stream = self.streams[number] = MultiplexedStream(self, number)
             task = asyncio.create_task(accept(stream, payload), name="forwarded connection")

@@ -11,7 +11,7 @@ from swarm_agent.authorization import guard
 from swarm_agent.cli import secrets
 from swarm_agent.cli.client import Failed, make_failure
 from swarm_agent.core.api.native import task_forward
-from swarm_agent.core.http.multiplexing import HEAD, PROTOCOL, Frame
+from swarm_agent.core.http.multiplexing import HEAD, PROTOCOL, StreamFrame
 from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.records import ContainerStatus
 from tests.unit.access.identity_bed import Clients
@@ -199,15 +199,15 @@ def test_each_multiplexed_connection_is_checked_and_revocation_ends_all(tmp_path
             assert b" 101 " in await reader.readuntil(b"\r\n\r\n")
 
             async def open_stream(number, request):
-                clients.writer.write(HEAD.pack(Frame.OPEN, number, len(request)) + request.encode())
+                clients.writer.write(HEAD.pack(StreamFrame.OPEN, number, len(request)) + request.encode())
                 kind, _, size = HEAD.unpack(await reader.readexactly(HEAD.size))
                 return kind, (await reader.readexactly(size)).decode()
 
-            assert await open_stream(1, f"80 {own.id}") == (Frame.OPENED, "")
+            assert await open_stream(1, f"80 {own.id}") == (StreamFrame.OPENED, "")
             assert "not found" in (await open_stream(2, f"80 {tasks['blog_db'].id}"))[1]
             assert "port must be" in (await open_stream(3, f"0 {own.id}"))[1]
             await permit(home, "run")
-            assert (await open_stream(4, f"80 {own.id}"))[0] == Frame.RESET
+            assert (await open_stream(4, f"80 {own.id}"))[0] == StreamFrame.RESET
             assert store.did.startswith("refused POST /swarm-agent/forward")
             await post(home, "/swarm-agent/identities/deployer/revoke", {})
             assert await reader.read() == b""

@@ -18,7 +18,7 @@ from swarm_agent.cli.tasks import open_stream
 from swarm_agent.core.agent.tasks.task_ports import choose_addresses
 from swarm_agent.core.api.native import task_forward
 from swarm_agent.core.http import multiplexing
-from swarm_agent.core.http.multiplexing import PROTOCOL, Frame
+from swarm_agent.core.http.multiplexing import PROTOCOL, StreamFrame
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.errors import Unavailable
@@ -213,8 +213,8 @@ def test_connections_beyond_the_limit_are_refused(tmp_path, monkeypatch, accepte
 @pytest.mark.parametrize(
     "frames",
     [
-        multiplexing.HEAD.pack(Frame.DATA, 1, multiplexing.MAX_PAYLOAD + 1),
-        multiplexing.HEAD.pack(Frame.DATA, 1, 11) + bytes(11),
+        multiplexing.HEAD.pack(StreamFrame.DATA, 1, multiplexing.MAX_PAYLOAD + 1),
+        multiplexing.HEAD.pack(StreamFrame.DATA, 1, 11) + bytes(11),
         multiplexing.HEAD.pack(99, 1, 0),
     ],
     ids=["oversized", "beyond the window", "unknown"],
@@ -224,12 +224,12 @@ def test_invalid_frame_ends_the_connection(tmp_path, monkeypatch, accepted, fram
         sock, response = open_stream(forwarder._path, "/swarm-agent/forward", None, protocol=PROTOCOL)
         with sock, response:
             sock.settimeout(30)
-            sock.sendall(multiplexing.HEAD.pack(Frame.OPEN, 1, 5) + b"80 t1")
-            assert response.fp.read(9) == multiplexing.HEAD.pack(Frame.OPENED, 1, 0)
+            sock.sendall(multiplexing.HEAD.pack(StreamFrame.OPEN, 1, 5) + b"80 t1")
+            assert response.fp.read(9) == multiplexing.HEAD.pack(StreamFrame.OPENED, 1, 0)
             sock.sendall(frames)
             with accepted.get(timeout=30)[0] as server:
                 assert server.recv(1) == b""
-            assert response.fp.read(1) in (b"", bytes([Frame.RESET]))
+            assert response.fp.read(1) in (b"", bytes([StreamFrame.RESET]))
 
     monkeypatch.setattr(multiplexing, "WINDOW", 10)
     play_client(tmp_path, monkeypatch, client)

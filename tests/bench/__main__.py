@@ -9,6 +9,7 @@ services, beside Docker's (``api``), ``./run bench dashboard`` what open pages c
 ``./run bench silent`` measures for how long a silent host costs connections (``silent``).
 ``./run bench images`` compares uploaded images with a registry (``images``).
 ``./run bench https`` compares the reverse proxy with Traefik (``https``).
+``./run bench streams`` compares ``port-forward`` with ``ssh -L``, and ``cp`` and ``logs`` with Docker's (``streams``).
 ``./run bench scale`` compares thirty hosts, and one with 200 tasks (``scale``).
 ``./run bench releases`` compares this checkout with the last two releases (``against_releases``).
 ``./run bench distant`` measures the daily commands over a slow link, and ``site.yml`` (``distant``).
@@ -46,6 +47,7 @@ from tests.bench import (
     scale,
     scheduler,
     silent,
+    streams,
     usage,
     volumes,
 )
@@ -291,6 +293,7 @@ def main() -> None:
         "volumes": volumes.main,
         "silent": silent.main,
         "https": https.main,
+        "streams": streams.main,
     }.get("".join(sys.argv[1:2]))
     if alone is not None:
         alone(sys.argv[2:])

@@ -204,6 +204,10 @@ def test_labels_of_the_swarm_do_not_take_encryption_away(
 ) -> None:
     async def story(home: Any) -> None:
         modules = Modules(home, capsys)
+        await modules.run("swarm_settings", encrypt_networks=False)
+        home.backend.put(
+            a_node(NODE_ID, "host1", role="manager", description=NodeDescription(hostname="host1"))
+        )
         refused = await modules.run("swarm_settings", encrypt_networks=True)
         assert "host1 would be cut off" in refused["msg"]
         able = NodeDescription(hostname="host1", tunnel_key=b"k" * 32)

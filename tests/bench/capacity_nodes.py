@@ -33,6 +33,7 @@ from swarm_agent.core.rpc.poller import start_poller
 from swarm_agent.core.system.log_format import set_up_logging
 from tests.lib.fake_engine import FakeEngine, FakeEngineClient
 from tests.lib.fake_network import FakeNodeNetwork
+from tests.lib.wireguard import with_wireguard
 
 STEP_S = 0.3  # between the states of a task
 USAGE = UsageSample(10**8, 10**8, 10**8, 10**4, 10**4)
@@ -88,10 +89,8 @@ class Agent:
             subnets=(HostSubnet(subnet="10.94.0.0/16", connected=True),),
             held_ports=(HeldPort(protocol="tcp", number=22, holder="sshd"),),
             mtu=1500,
-            tunnel_key=secrets.token_bytes(32),
-            tunnel_port=7947,
         )
-        hello = Hello(description, address, feature_level=features.latest())
+        hello = Hello(with_wireguard(description), address, feature_level=features.latest())
         self.managers, self.tasks, self.desired = managers, {}, {}
         self.sessions, self.synced_with = 0, ""
         self.session = SessionAgent(

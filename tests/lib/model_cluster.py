@@ -39,6 +39,7 @@ from swarm_agent.core.objects.volumes import is_directory
 from swarm_agent.core.store import Delete, Group, Store
 from swarm_agent.wiring.control import CONTROL
 from tests.lib.levels import NEWEST
+from tests.lib.wireguard import with_wireguard
 
 GiB = 1 << 30
 
@@ -58,6 +59,7 @@ class ModelCluster(ClusterModel):
                 root_ca=RootCA(cert=b"", key=b"", digest=""),
                 join_tokens=JoinTokens(worker="", manager=""),
                 feature_level=level,
+                encrypted=level >= features.LEVEL_15,
             )
         )
 
@@ -81,8 +83,14 @@ class ModelCluster(ClusterModel):
         node = Node(
             id=name,
             spec=NodeSpec(labels=labels or {}),
-            description=NodeDescription(
-                hostname=name, nano_cpus=cpus * SECOND, memory_bytes=memory, os="linux", architecture="x86_64"
+            description=with_wireguard(
+                NodeDescription(
+                    hostname=name,
+                    nano_cpus=cpus * SECOND,
+                    memory_bytes=memory,
+                    os="linux",
+                    architecture="x86_64",
+                )
             ),
             status=NodeStatus(state=NodeState.READY, addr="192.0.2.1"),
             feature_level=features.latest(),

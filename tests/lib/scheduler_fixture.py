@@ -45,6 +45,7 @@ from swarm_agent.core.objects.stored.records import (
 )
 from swarm_agent.core.store import Change, Delete, Group, Put, Store, StoreEntry, encode_entry
 from swarm_agent.wiring.control import CONTROL
+from tests.lib.wireguard import with_wireguard
 
 replace = msgspec.structs.replace
 GiB = 1 << 30
@@ -68,6 +69,7 @@ class SchedulerFixture:
                 root_ca=RootCA(cert=b"", key=b"", digest=""),
                 join_tokens=JoinTokens(worker="", manager=""),
                 feature_level=features.latest(),
+                encrypted=True,
             )
         )
 
@@ -123,7 +125,7 @@ class SchedulerFixture:
             id=name,
             number=len(self.store.nodes) + 1 if old is None else old.number,
             spec=NodeSpec(labels=labels or {}, availability=availability),
-            description=description,
+            description=with_wireguard(description),
             status=NodeStatus(state=state, addr="192.0.2.1"),
         )
         self.write(node)

@@ -262,14 +262,15 @@ def a_network(rng: random.Random, id_: str) -> Network:
 
 
 def a_cluster(rng: random.Random, id_: str) -> Cluster:
-    labels = rng.choice(({}, {"swarm-agent.encrypted": "true"}))
+    labels = rng.choice(({}, {"swarm-agent.encrypted": "true"}, {"swarm-agent.encrypted": "false"}))
     root = RootCA(cert=b"", key=b"", digest="")
     return Cluster(
         id=id_,
         spec=ClusterSpec(labels=labels),
         root_ca=root,
         join_tokens=JoinTokens(worker="", manager=""),
-        feature_level=rng.choice((1, 4, 8, 9, 10, 10, 11, 14)),
+        feature_level=rng.choice((1, 4, 8, 9, 10, 10, 11, 14, 15, 15)),
+        encrypted=rng.random() < 0.5,
     )
 
 

@@ -24,6 +24,7 @@ from swarm_agent.core.store.policies import GUARD_PLUGIN
 from swarm_agent.wiring.dispatcher import DISPATCHER
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
+from tests.lib.wireguard import with_wireguard
 
 SHOP = {STACK_LABEL: "shop"}
 POLICY = StackPolicy(id="shop", spec=PolicySpec())
@@ -31,7 +32,11 @@ POLICY = StackPolicy(id="shop", spec=PolicySpec())
 
 def set_guard(cluster, name, *, on=True):
     node = cluster.node(name)
-    cluster.write(replace(node, description=replace(node.description, plugins=(GUARD_PLUGIN,) if on else ())))
+    cluster.write(
+        replace(
+            node, description=with_wireguard(replace(node.description, plugins=(GUARD_PLUGIN,) if on else ()))
+        )
+    )
 
 
 def remove_policy(cluster):

@@ -10,6 +10,7 @@ from swarm_agent.core.objects.spec.specs import STACK_LABEL
 from swarm_agent.core.objects.stored.policy_records import StackPolicy
 from swarm_agent.core.objects.stored.records import Service
 from swarm_agent.core.store.policies import GUARD_PLUGIN
+from tests.lib.wireguard import with_wireguard
 from tests.unit.access.identity_bed import Clients, encode
 from tests.unit.core.api.backend_double import play, replace
 
@@ -44,7 +45,9 @@ class Swarm:
 
     def set_plugins(self, *plugins):
         for node in list(self.store.nodes.all()):
-            self.home.backend.put(replace(node, description=replace(node.description, plugins=plugins)))
+            self.home.backend.put(
+                replace(node, description=with_wireguard(replace(node.description, plugins=plugins)))
+            )
 
     async def call(self, name, method, target, body=None):
         """Return the status, and the message or the response."""

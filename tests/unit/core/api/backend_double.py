@@ -73,6 +73,7 @@ from swarm_agent.images.service import ImageService
 from swarm_agent.stacks.deployments import results
 from swarm_agent.wiring.control import CONTROL
 from swarm_agent.wiring.environment import FeatureEnvironment
+from tests.lib.wireguard import with_wireguard
 from tests.unit.core.api.engine_double import EngineDouble, engine_double
 
 ROOT = make_root()
@@ -141,6 +142,7 @@ class BackendDouble:
             spec=defaults.cluster_defaults(ClusterSpec()),
             root_ca=ROOT,
             join_tokens=new_tokens(ROOT.digest),
+            encrypted=True,
         )
         self.put(cluster)
         self.put(a_node(NODE_ID, "host1", role="manager", manager_addr="10.0.0.1:2377"))
@@ -343,9 +345,9 @@ class BackendDouble:
 def a_node(id_: str, hostname: str, **more: Any) -> Node:
     fields: dict[str, Any] = {
         "spec": NodeSpec(role=more.get("role", "worker")),
-        "description": NodeDescription(
+        "description": with_wireguard(NodeDescription(
             hostname=hostname, architecture="x86_64", os="linux", nano_cpus=2 * 10**9, memory_bytes=1 << 30, engine_version="20.10.24"
-        ),
+        )),
         "status": NodeStatus(state=NodeState.READY, addr="10.0.0.1"),
         **more,
     }  # fmt: skip

@@ -42,7 +42,10 @@ def test_the_shape_of_a_node(tmp_path: Path) -> None:
         assert set(node["Description"]) == {"Hostname", "Platform", "Resources", "Engine", "TLSInfo"}
         assert node["Description"]["Platform"] == {"Architecture": "x86_64", "OS": "linux"}
         assert node["Description"]["Resources"] == {"NanoCPUs": 2 * 10**9, "MemoryBytes": 1 << 30}
-        assert node["Description"]["Engine"] == {"EngineVersion": "20.10.24", "Plugins": []}
+        assert node["Description"]["Engine"] == {
+            "EngineVersion": "20.10.24",
+            "Plugins": [{"Type": "Network", "Name": "wireguard"}],
+        }
         assert set(node["Description"]["TLSInfo"]) == TLS
         assert node["Status"] == {"State": "ready", "Addr": "10.0.0.1"}
         assert node["ManagerStatus"] == {"Leader": True, "Reachability": "reachable", "Addr": "10.0.0.1:2377"}

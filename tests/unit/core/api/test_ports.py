@@ -9,6 +9,7 @@ import pytest
 
 from swarm_agent.core.config import AgentConfig
 from swarm_agent.core.objects.stored.records import HeldPort, NodeDescription
+from tests.lib.wireguard import with_wireguard
 from tests.unit.core.api.backend_double import NODE_ID, House, a_node, play, replace
 
 SSH = HeldPort(protocol="tcp", number=22, holder="sshd")
@@ -36,12 +37,14 @@ def with_hosts(home: House, *held: HeldPort, others: int = 0) -> None:
         "architecture": "x86_64",
     }
     first = home.backend.store.nodes.get(NODE_ID)
-    told = NodeDescription(hostname="host1", held_ports=held, **about)
+    told = with_wireguard(NodeDescription(hostname="host1", held_ports=held, **about))
     home.backend.put(replace(first, description=told))
     for n in range(others):
         name = f"host{n + 2}"
         home.backend.put(
-            replace(a_node(str(n) * 25, name), description=NodeDescription(hostname=name, **about))
+            replace(
+                a_node(str(n) * 25, name), description=with_wireguard(NodeDescription(hostname=name, **about))
+            )
         )
     home.backend.settle()
 

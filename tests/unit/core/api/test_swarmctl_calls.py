@@ -13,6 +13,7 @@ from swarm_agent import cli
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import TaskState
 from swarm_agent.core.objects.stored.records import NodeDescription, UpdateStatus
+from tests.lib.wireguard import with_wireguard
 from tests.unit.core.api.backend_double import NODE_ID, House, a_node, play, replace
 
 SPEC: dict[str, Any] = {
@@ -35,10 +36,12 @@ def with_nodes(home: House, *names: str, memory: int = 1 << 33) -> None:
         "architecture": "x86_64",
     }
     first = home.backend.store.nodes.get(NODE_ID)
-    home.backend.put(replace(first, description=NodeDescription(hostname="host1", **about)))
+    home.backend.put(replace(first, description=with_wireguard(NodeDescription(hostname="host1", **about))))
     for n, name in enumerate(names):
         home.backend.put(
-            replace(a_node(str(n) * 25, name), description=NodeDescription(hostname=name, **about))
+            replace(
+                a_node(str(n) * 25, name), description=with_wireguard(NodeDescription(hostname=name, **about))
+            )
         )
     home.backend.settle()
 

@@ -250,10 +250,10 @@ ROWS: dict[str, tuple[Callable[[World], object] | None, Callable[[World], object
         lambda w: w.cluster.add_node("n4"),
         {"node:n4", "pending:", "slot:agents:n4", "even:evened later"},
     ),
-    "all networks are encrypted": (
+    "the swarm opts out of encryption": (
         None,
         lambda w: w.cluster.write(
-            msgspec.structs.replace(w.cluster.store.cluster, spec=ClusterSpec(labels={ENCRYPTED: "true"}))
+            msgspec.structs.replace(w.cluster.store.cluster, spec=ClusterSpec(labels={ENCRYPTED: "false"}))
         ),
         lambda w: {"pending:"},
     ),

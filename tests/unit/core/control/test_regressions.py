@@ -382,7 +382,12 @@ def test_a_lower_limit_of_history_holds_for_what_is_kept_already(
 
 
 def test_tasks_know_at_once_that_the_ingress_network_is_encrypted_now(cluster: ModelCluster) -> None:
-    """No node here can encrypt."""
+    """The swarm does not encrypt yet, and no node here can."""
+    cluster.write(msgspec.structs.replace(cluster.store.cluster, encrypted=False))
+    for node in list(cluster.store.nodes.all()):
+        cluster.write(
+            msgspec.structs.replace(node, description=msgspec.structs.replace(node.description, plugins=()))
+        )
     ingress = cluster.add_network("ingress")
     cluster.write(
         msgspec.structs.replace(ingress, spec=NetworkCreate(name="ingress", driver="overlay", ingress=True))

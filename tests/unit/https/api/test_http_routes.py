@@ -189,6 +189,7 @@ def test_warnings_name_a_missing_proxy_and_plain_text(tmp_path):
             spec["TaskTemplate"]["Networks"] = [{"Target": "safe"}]
             return " ".join((await home.ask("POST", "/services/create", spec))[1]["Warnings"] or ())
 
+        home.backend.put(replace(home.backend.store.cluster, encrypted=False))
         network = {"Name": "safe", "Driver": "overlay", "Options": {"encrypted": ""}}
         assert (await home.ask("POST", "/networks/create", network))[0] == 201
         assert "no node serves the route of a" in await create("a")

@@ -28,7 +28,7 @@ SERVICE = "acceptance"  # also the name of its network, secret and volume
 DOCKER = f"docker --host unix://{SOCKET}"
 CONTAINER = f"$({DOCKER} ps --quiet --filter name={SERVICE})"
 _ENGINE = "docker --host unix:///var/run/docker.sock"
-_PORT = 8095
+PORT = 8095
 _SECRET = "opensesame"
 _SCRIPT = (
     f"echo $(cat /run/secrets/{SERVICE}) $(hostname) $(busybox uname -m) >/data/index.html"
@@ -115,7 +115,7 @@ class Acceptance:
     def deploy(self) -> None:
         options = (
             f"--detach --name {SERVICE} --mode global --network {SERVICE} --secret {SERVICE} "
-            f"--mount source={SERVICE},target=/data --publish {_PORT}:8080 --stop-signal KILL "
+            f"--mount source={SERVICE},target=/data --publish {PORT}:8080 --stop-signal KILL "
             "--hostname {{.Node.Hostname}} --no-healthcheck --entrypoint /bin/busybox"
         )
         self.ssh(
@@ -188,7 +188,7 @@ class Acceptance:
         return [self.ssh(number, f"echo {CONTAINER}") for number in self.numbers]
 
     def _fetch(self, number: int) -> str:
-        connection = http.client.HTTPConnection(self.hosts.address(number), _PORT, timeout=10)
+        connection = http.client.HTTPConnection(self.hosts.address(number), PORT, timeout=10)
         with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
             connection.request("GET", "/")
             return connection.getresponse().read().decode().strip()

@@ -13,19 +13,21 @@ from devtools.hosts.image import Kind
 def acceptance(request):
     """A manager and a worker of the module's ``KIND``, without an engine and with closed firewalls.
 
+    ``KIND`` may map the hosts' numbers to their kinds.
     Parametrize indirectly with the hosts' numbers to get only the manager.
     """
     kind, numbers = request.module.KIND, getattr(request, "param", (1, 2))
+    kinds = kind if isinstance(kind, dict) else dict.fromkeys(numbers, kind)
     subnet, logs = (
         ipaddress.IPv4Network(TEST_SUBNET),
-        ROOT / ".cache" / "logs" / kind / request.node.originalname,
+        ROOT / ".cache" / "logs" / kinds[1] / request.node.originalname,
     )
     hosts = HostSet(engine.start(), TEST_PREFIX, subnet, ROOT / ".cache" / TEST_PREFIX)
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
     hosts.down()
     try:
-        hosts.up(numbers, kinds=dict.fromkeys(numbers, Kind.parse(kind)))
+        hosts.up(numbers, kinds={number: Kind.parse(name) for number, name in kinds.items()})
         inventory = hosts.write_inventory(numbers[:1], numbers[1:]).parent
         (inventory / "host_vars").mkdir()
         variables = {

@@ -5,6 +5,7 @@ import json
 import pytest
 from ansible.release import __version__ as ansible_version
 
+from devtools.hosts.acceptance import PORT
 from devtools.hosts.shell import Failure
 
 KIND = "rocky9"
@@ -52,6 +53,8 @@ def test_rocky_9_runs_a_swarm(acceptance, tmp_path):
     acceptance.play("playbooks/upgrade.yml")
     assert [ssh(number, ENGINE_VERSION) for number in acceptance.numbers] == ["28.5.2", "28.0.1"]
 
+    for number in acceptance.numbers:
+        ssh(number, f"firewall-cmd --add-port={PORT}/tcp && firewall-cmd --permanent --add-port={PORT}/tcp")
     acceptance.deploy()
     acceptance.check_service()
     acceptance.check_second_run()

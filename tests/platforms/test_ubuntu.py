@@ -2,6 +2,7 @@
 
 import pytest
 
+from devtools.hosts.acceptance import PORT
 from devtools.hosts.shell import Failure
 
 KIND = "ubuntu22"
@@ -35,6 +36,8 @@ def test_ubuntu_22_runs_a_swarm(acceptance):
     acceptance.play("playbooks/upgrade.yml")
     assert [ssh(number, ENGINE_VERSION)[:9] for number in acceptance.numbers] == ["5:28.5.2-"] * 2
 
+    for number in acceptance.numbers:
+        ssh(number, f"ufw allow {PORT}/tcp")
     acceptance.deploy()
     acceptance.check_service()
     # Another Python must not move the agent.

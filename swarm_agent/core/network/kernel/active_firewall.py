@@ -1,6 +1,6 @@
 """Detects whether ufw or firewalld is active, by the chains that it has loaded.
 
-The kernel is queried directly, because the firewalls' programs are slow to start, and their configuration may not be in force.
+The firewalls' programs are slow to start, and their configuration may not be in force.
 """
 
 from __future__ import annotations

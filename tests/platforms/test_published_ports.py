@@ -14,7 +14,7 @@ from devtools.hosts.shell import run, wait_for
 from swarm_agent.core.network.kernel import namespaces
 
 FIREWALLD, UFW = 1, 2
-KIND = {FIREWALLD: "rocky9", UFW: "ubuntu"}
+KIND = {FIREWALLD: "rocky9", UFW: "engine26-ubuntu"}
 PORTS = INGRESS, HOST_MODE = 8095, 8096
 NETWORK6 = "2001:db8:95:"
 ADD_IPV6 = """set -e
@@ -62,7 +62,7 @@ class Client:
             return sock.connect_ex(target) == 0
 
     def wait_until_open(self, number):
-        wait_for("the open ports", lambda: all(self.connect(number)), timeout=300)
+        wait_for("the open ports", lambda: all(self.connect(number)), timeout=120)
 
     @contextmanager
     def expect_closed(self, number):
@@ -102,7 +102,8 @@ def build_commands(number, sources):
 
     def add_rules(verdict):
         return " ".join(
-            f"--add-rich-rule='rule family={family} source address={source} port port={ports} protocol=tcp {verdict}'"
+            f"--add-rich-rule='rule family={family} source address={source} "
+            f"port port={ports} protocol=tcp {verdict}'"
             for family, source in zip(("ipv4", "ipv6"), sources, strict=True)
         )
 
@@ -146,13 +147,15 @@ def test_the_firewall_decides_across_reloads_and_reboots(acceptance):
     client = Client(acceptance.hosts)
     for number in KIND:
         acceptance.ssh(number, ADD_IPV6.format(address=f"{NETWORK6}:{number}"))
+    acceptance.variables["swarm_encrypt_networks"] = False  # Rocky Linux has no package of wireguard-go
     acceptance.install()
 
     with client.expect_closed(FIREWALLD), client.expect_closed(UFW):
         acceptance.ssh(
             1,
             f"{DOCKER} service create --detach --name web --mode global --publish {INGRESS}:8080"
-            f" --publish mode=host,published={HOST_MODE},target=8080 {acceptance.image}",
+            f" --publish mode=host,published={HOST_MODE},target=8080 --stop-signal KILL --no-healthcheck"
+            f" --entrypoint /bin/busybox {acceptance.image} httpd -f -p 8080",  # listens on IPv6 too
         )
         for number, other in ((FIREWALLD, UFW), (UFW, FIREWALLD)):
             fetch = f"curl --silent --max-time 5 http://{acceptance.hosts.address(number)}:{HOST_MODE}/"

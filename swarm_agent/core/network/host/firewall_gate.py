@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from swarm_agent.core.network.kernel import active_firewall, gate_rules, namespaces, rules
-from swarm_agent.core.network.kernel.gate_rules import Gate
+from swarm_agent.core.network.kernel.gate_rules import GateSettings
 from swarm_agent.core.network.kernel.host_firewalls import HostTables
 from swarm_agent.core.network.kernel.nft import Nft, NftError
 from swarm_agent.core.network.model.contract import HOST_LINK, PortKey
@@ -35,7 +35,7 @@ class FirewallGate:
             None  # inf while a firewall is active; None before the first check
         )
         self._can_copy: bool | None = None
-        self.loaded: Gate | None = None
+        self.loaded: GateSettings | None = None
 
     def load(
         self, nft: HostTables, node: NodePlan, ports: dict[PortKey, PortPlan], guards: Guards | None
@@ -82,17 +82,17 @@ class FirewallGate:
         )
         return (Trouble(code="FIREWALL_CLOSED", entry="published ports", what=what),)
 
-    def _plan(self, node: NodePlan, guards: Guards | None) -> Gate | None:
+    def _plan(self, node: NodePlan, guards: Guards | None) -> GateSettings | None:
         if self._missing_since is None or self._clock() - self._missing_since >= HOLD_S:
             return None
         if self._can_copy is None:
             self._can_copy = _test_copying(ipv6=node.ipv6 is not None)
         if guards is None:
-            return Gate((HOST_LINK,), (), self._can_copy)
-        return Gate(guards.inner, guards.members, self._can_copy)
+            return GateSettings((HOST_LINK,), (), self._can_copy)
+        return GateSettings(guards.inner, guards.members, self._can_copy)
 
     def _load(
-        self, nft: HostTables, node: NodePlan, ports: dict[PortKey, PortPlan], gate: Gate | None
+        self, nft: HostTables, node: NodePlan, ports: dict[PortKey, PortPlan], gate: GateSettings | None
     ) -> None:
         nft.run(rules.host_table(node, ports, gate))
         if gate is not None and self.loaded is None:

@@ -16,7 +16,7 @@ _COPY: Final = 0x1352
 _LOOPBACK: Final = {"ip": "127.0.0.1", "ip6": "::1"}
 
 
-class Gate(NamedTuple):
+class GateSettings(NamedTuple):
     """``links`` and ``members`` (IPv4 addresses) bypass the firewall.
 
     If the kernel cannot copy packets, no other client gets in.
@@ -27,7 +27,7 @@ class Gate(NamedTuple):
     can_copy: bool = True
 
 
-def build_chains(ip: str, gate: Gate) -> str:
+def build_chains(ip: str, gate: GateSettings) -> str:
     """Return the chains for a table of the family ``ip``, which must have the set ``served``."""
     links = ", ".join(f'"{link}"' for link in ("lo", *gate.links))
     outside = f"meta l4proto . th dport @served iifname != {{ {links} }} fib daddr type local"

@@ -448,7 +448,9 @@ def _served(family: _Family, ports: Mapping[PortKey, PortPlan]) -> dict[PortKey,
     return {key: port for key, port in ports.items() if port.ipv6 or not family.subnets6}
 
 
-def host_table(node: NodePlan, ports: dict[PortKey, PortPlan], gate: gate_rules.Gate | None = None) -> str:
+def host_table(
+    node: NodePlan, ports: dict[PortKey, PortPlan], gate: gate_rules.GateSettings | None = None
+) -> str:
     """Rules in the host's own namespace: published ports, egress, and two filters.
 
     ``forward``: only connections through a published port may enter the node network from outside.
@@ -458,7 +460,7 @@ def host_table(node: NodePlan, ports: dict[PortKey, PortPlan], gate: gate_rules.
 
 
 def _host_table(
-    family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan], gate: gate_rules.Gate | None
+    family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan], gate: gate_rules.GateSettings | None
 ) -> str:
     groups = group_ports(ports)
     listed = _list_port_elements(ports, groups)

@@ -5,7 +5,7 @@ import pytest
 from swarm_agent.core.network.host import firewall_gate
 from swarm_agent.core.network.host.firewall_gate import HOLD_S, FirewallGate
 from swarm_agent.core.network.kernel import active_firewall, gate_rules, nft_batch, rules
-from swarm_agent.core.network.kernel.gate_rules import Gate
+from swarm_agent.core.network.kernel.gate_rules import GateSettings
 from swarm_agent.core.network.kernel.nft import NftError
 from swarm_agent.core.network.model.plan import Guards, HostIPv6, NodePlan, PortPlan
 
@@ -115,7 +115,7 @@ def test_ports_stay_closed_if_the_kernel_cannot_copy(host):
 
 
 def test_both_families_gate_the_ports_that_have_a_backend():
-    text = rules.host_table(NODE, PORTS, Gate(("swarm0",), ()))
+    text = rules.host_table(NODE, PORTS, GateSettings(("swarm0",), ()))
     assert text.count("set served { type inet_proto . inet_service; elements = { tcp . 80 }; }") == 2
     assert text.count('@served iifname != { "lo", "swarm0" }') == 4
 

@@ -23,12 +23,12 @@ from devtools.hosts.ssh_calls import SshRecorder
 
 HOSTS = (1, 2, 3)
 REGISTRY = f"{REGISTRY_NAME}:{registry.OPEN_PORT}"
-# What the docs require of a host: the example inventory's sudo user, and open ports.
+# What the docs require of a host: the example inventory's sudo user, and open ports, also the published ones.
 _PROVISION = """set -e
 id admin || useradd --create-home admin
 install -D --owner=admin /root/.ssh/authorized_keys /home/admin/.ssh/authorized_keys
 echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
-if command -v ufw; then ufw allow 2377,2378,7946/tcp; ufw allow 4789,7947/udp; fi
+if command -v ufw; then ufw allow 80,2377,2378,7946,8080/tcp; ufw allow 4789,7947/udp; fi
 """
 
 

@@ -65,6 +65,8 @@ def test_faults_of_hosts_appear_and_clear_unasked():
         assert found["PATH_BLOCKED"].hosts == ("m1", "w1")
         assert "On w2, it listens only on 127.0.0.1:80, [::]:8000" in found["PORT_NOT_LISTENING"].what
         assert get_doctor(cluster).counts()["PATH_NARROW"] == 1
+        why = await cluster.api("GET", "/swarm-agent/services/web/why")
+        assert "overlay packets (UDP 7947) are dropped between m1 and w1" in why["Notes"]
 
         listed = (await cluster.api("GET", "/swarm-agent/findings"))["Findings"]
         assert listed == (await cluster.api("GET", "/swarm-agent/doctor"))["Findings"]

@@ -10,6 +10,7 @@ services, beside Docker's (``api``), ``./run bench dashboard`` what open pages c
 ``./run bench images`` compares uploaded images with a registry (``images``).
 ``./run bench https`` compares the reverse proxy with Traefik (``https``).
 ``./run bench streams`` compares ``port-forward`` with ``ssh -L``, and ``cp`` and ``logs`` with Docker's (``streams``).
+``./run bench encryption`` measures what the encryption between nodes costs (``encryption``).
 ``./run bench scale`` compares thirty hosts, and one with 200 tasks (``scale``).
 ``./run bench releases`` compares this checkout with the last two releases (``against_releases``).
 ``./run bench distant`` measures the daily commands over a slow link, and ``site.yml`` (``distant``).
@@ -38,6 +39,7 @@ from tests.bench import (
     dashboard,
     dispatcher,
     distant,
+    encryption,
     https,
     images,
     loop,
@@ -293,6 +295,7 @@ def main() -> None:
         "volumes": volumes.main,
         "silent": silent.main,
         "https": https.main,
+        "encryption": encryption.main,
         "streams": streams.main,
     }.get("".join(sys.argv[1:2]))
     if alone is not None:

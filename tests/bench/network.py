@@ -154,7 +154,7 @@ def measure(rounds: int, seconds: int) -> tuple[list[Way], Values]:
 METHOD = """## Network throughput
 
 `./run bench network`, on {machine}.
-Two hosts, with the task on the second. iperf3 sends one TCP stream. wrk keeps {connections} connections to HAProxy busy,
+Two hosts without [encryption](#encryption), with the task on the second. iperf3 sends one TCP stream. wrk keeps {connections} connections to HAProxy busy,
 or opens one for each request. Client and server have a core each. Medians of {rounds} alternating rounds of {seconds} s.
 Bold figures are median ratios to the baseline, with their range; higher is better.
 

@@ -76,6 +76,20 @@ def test_migration_check_runs_on_python_3_9(acceptance):
 
 
 @on_one_host
+def test_host_without_wireguard_needs_the_opt_out(acceptance):
+    """No mirror of this family has wireguard-go."""
+    if acceptance.ssh(1, "unshare --net ip link add probe type wireguard && echo found", check=False):
+        pytest.skip("not applicable: this machine's kernel has WireGuard")
+    acceptance.ssh(1, "rm /usr/bin/wireguard-go")
+    with pytest.raises(Failure, match="cannot encrypt"):
+        acceptance.install()
+    acceptance.variables["swarm_encrypt_networks"] = False
+    acceptance.install()
+    request = "curl -s --unix-socket /run/swarm-agent/docker.sock http://swarm/swarm-agent/encryption"
+    assert json.loads(acceptance.ssh(1, request))["State"] == "off"
+
+
+@on_one_host
 def test_sudo_rs_works_or_is_explained(acceptance):
     acceptance.ssh(1, ADD_USER)
     acceptance.variables.update(ansible_user="admin", ansible_become=True, ansible_become_exe="sudo-rs")

@@ -86,7 +86,9 @@ def install(swarm):
         timeout=120,
         every=1,
     )
-    swarm.hosts.ssh(CLIENT, f"touch /root/requests; systemd-run sh -c {shlex.quote(TASK_REQUESTS.replace('$', '$$'))}")
+    swarm.hosts.ssh(
+        CLIENT, f"touch /root/requests; systemd-run sh -c {shlex.quote(TASK_REQUESTS.replace('$', '$$'))}"
+    )
 
 
 def list_task_results(swarm):
@@ -133,7 +135,9 @@ def check_blocked_port_stops_the_upgrade(swarm):
     # The blocked host is also checked from outside the limit.
     for words in (["--check"], ["--limit", swarm.hosts.name(SERVER)]):
         output = run_playbook(swarm, *UPGRADE, *words, fails=True)
-        assert f"cannot reach {swarm.hosts.name(CLIENT)} ({swarm.hosts.address(CLIENT)}) on 7947/udp" in output
+        assert (
+            f"cannot reach {swarm.hosts.name(CLIENT)} ({swarm.hosts.address(CLIENT)}) on 7947/udp" in output
+        )
         assert "swarm_encrypt_networks: false" in output
         assert "changed: [" not in output
     assert list_versions(swarm) == versions
@@ -152,7 +156,9 @@ def test_upgrade_encrypts_all_traffic_and_restarts_no_task():
             readable = capture_secrets(swarm, port, route)
         results = list_task_results(swarm)
         lost = {"port": len(port.lost), "route": len(route.lost), "task": len(results) - results.count("0")}
-        print(f"answered: {port.answered} port, {route.answered} route, {results.count('0')} task; lost: {lost}")
+        print(
+            f"answered: {port.answered} port, {route.answered} route, {results.count('0')} task; lost: {lost}"
+        )
         assert readable == set()
         assert list_containers(swarm) == containers
         assert swarm.get(1, "/swarm")["Spec"]["Labels"] == {}

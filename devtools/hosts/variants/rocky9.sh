@@ -8,7 +8,7 @@ repackage containerd.io containerd
 repackage conntrack-tools conntrack
 repackage rsync rsync
 repackage restic restic
-repackage wireguard-go wireguard-go # which no mirror of this family has
+# wireguard-go stays. It stands in for the kernel module, which Rocky Linux has and this machine may lack.
 mkdir -p /tmp/trees/python3.12/usr/bin /etc/rpm /etc/yum.repos.d /etc/dnf/vars
 ln -s "${imitation:?}/python3.12/bin/python3.12" /tmp/trees/python3.12/usr/bin/
 mv /usr/sbin/update-ca-certificates /usr/bin/update-ca-trust

@@ -42,7 +42,7 @@ def test_blocked_host_joins_once_the_ports_are_open(hosts, run):
     refused = run("site", *only_worker, code=2)
     text = " ".join(refused.said.split())
     assert not refused.changed
-    assert f"{worker} cannot reach {manager} on 2377/tcp, 2378/tcp: the firewall" in text
+    assert f"{worker} cannot reach {manager} on 2377/tcp, 2378/tcp, 7947/udp: the firewall" in text
     assert f"{manager} cannot reach {worker} on 4789/udp: the firewall" in text
     rule = f"iptables -I INPUT -s {hosts.address(MANAGER)} -p udp -m multiport --dports 4789 -j ACCEPT"
     assert rule in text

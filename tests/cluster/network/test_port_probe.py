@@ -152,10 +152,9 @@ def test_first_installation_is_refused_until_the_named_rules_are_added(network):
     result = network.play("--check")
     assert result.failed == {"h1", "h2", "h3"}
     assert (
-        "h2 (10.92.0.2) cannot reach h1 (10.92.0.1) on 2377/tcp, 2378/tcp, 4789/udp: the firewall"
+        "h2 (10.92.0.2) cannot reach h1 (10.92.0.1) on 2377/tcp, 2378/tcp, 4789/udp, 7947/udp: the firewall"
         in result.text
     )
-    assert "encrypted networks will not work" in result.text
     assert "cannot reach h2" not in result.text
     assert not network.play(swarm_agent_probe_ports="false").failed
 

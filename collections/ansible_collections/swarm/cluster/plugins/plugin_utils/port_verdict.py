@@ -106,7 +106,7 @@ def judge(planned: Json, observed: Json, sent: Json, collected: Json, *, pending
 
 def _describe_problem(probes: list[BlockedProbe], hosts: Json) -> str:
     text = _describe(probes, hosts)
-    return f"{text} {OPT_OUT}." if any(probe.encrypted for probe in probes) else text
+    return f"{text} {OPT_OUT}." if all(probe.encrypted for probe in probes) else text
 
 
 def _judge_tunnels(

@@ -1,0 +1,178 @@
+"""What the playbooks decide about encryption. ``tests/upgrade/test_encryption.py`` runs them on hosts."""
+
+import socket
+from types import SimpleNamespace
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.action.swarm_encryption_plan import plan
+from ansible_collections.swarm.cluster.plugins.module_utils import _encryption
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.modules import swarm_encryption_info
+from ansible_collections.swarm.cluster.plugins.plugin_utils import port_plan, port_verdict
+
+from swarm_agent.core.objects import features
+from swarm_agent.core.objects.labels.options import ENCRYPTED
+from tests.ansible import test_port_plan
+from tests.ansible.fake_hosts import run_playbook
+
+OLD = {"state": "unsupported", "level": 14, "reason": ""}
+ON, OFF = ({"state": state, "level": 15, "reason": ""} for state in ("on", "off"))
+PENDING = {"state": "pending", "level": 15, "reason": "waiting for w1"}
+HOSTS = ["m1", "w1", "w2", "w3", "w4", "w5"]
+
+
+def test_constants_are_the_daemons():
+    assert (_encryption.LABEL, _encryption.DEFAULT_LEVEL) == (ENCRYPTED, features.LEVEL_15)
+
+
+@pytest.mark.parametrize(
+    ("swarm", "playbook", "stated", "pinned", "expected", "warning"),
+    [
+        ({}, "site", None, False, "is_required", ""),
+        ({}, "site", False, False, "", ""),
+        (ON, "site", None, False, "is_required", ""),
+        (ON, "site", True, False, "is_required", ""),
+        (ON, "site", False, False, "opts_out", "turns the encryption between the nodes off"),
+        (ON, "upgrade", None, False, "is_required verifies", ""),
+        (OFF, "upgrade", None, False, "", "has opted out"),
+        (OFF, "site", False, False, "", ""),
+        (OFF, "site", True, False, "is_required checks_nodes opts_in verifies", ""),
+        (OLD, "upgrade", None, False, "is_required checks_nodes verifies", ""),
+        (OLD, "site", None, False, "is_required checks_nodes verifies", ""),
+        (OLD, "scale", None, False, "is_required checks_nodes", ""),
+        (OLD, "upgrade", False, False, "opts_out", ""),
+        (OLD, "readdress", False, False, "opts_out", ""),
+        (OLD, "readdress", None, False, "is_required", ""),
+        (OLD, "upgrade", None, True, "", "encryption waits for feature level 15"),
+        (OLD, "upgrade", True, True, "is_required checks_nodes opts_in verifies", ""),
+        (PENDING, "upgrade", None, False, "is_required checks_nodes verifies", ""),
+        (PENDING, "site", None, False, "is_required", "waiting for w1"),
+    ],
+)
+def test_plan(swarm, playbook, stated, pinned, expected, warning):
+    planned = plan(swarm, playbook, stated=stated, is_pinned=pinned)
+    assert {key for key, value in planned.items() if value is True} == set(expected.split())
+    assert [warning in text for text in planned["warnings"]] == [True] * bool(warning)
+
+
+def check_nodes(*, dropped=(), failed=(), strangers=None, removes_nodes=False, **results):
+    """Return the refusal for six members. ``dropped``: pairs whose probe does not arrive."""
+    present = [host for host in HOSTS if host not in failed]
+    planned = test_port_plan.plan([], present[1:], playing=["w1"], tunnels=True)
+    planned |= {"failed": list(failed), "removes_nodes": removes_nodes}
+    observed = {
+        host: test_port_plan.observe(f"10.0.0.{n}", node_id=host) for n, host in enumerate(present, 1)
+    }
+    observed["m1"]["host"]["node_states"] = {host: [host, "ready"] for host in HOSTS} | (strangers or {})
+    observed |= {
+        host: observed[host] | more if "obstacle" in more else more for host, more in results.items()
+    }
+    sends = port_plan.assign(planned, observed, complete=True)["sends"]
+    collected = {host: {"seen": []} for host in sends}
+    for source, job in sends.items():
+        assert [(one["target"], one["port"]) for one in job["probes"]] == [
+            (host, 7947) for host in sorted(sends) if host != source
+        ]
+        for probe in job["probes"]:
+            if (source, probe["target"]) not in dropped:
+                collected[probe["target"]]["seen"].append(
+                    ["accepted", "udp", 7947, job["source"], job["sender"]]
+                )
+    return port_verdict.judge(planned, observed, sends, collected, pending=set()).get("refusal", "")
+
+
+@pytest.mark.parametrize(
+    ("fault", "text"),
+    [
+        ({"dropped": [("w5", "w2")]}, "w5 (10.0.0.6) cannot reach w2 (10.0.0.3) on 7947/udp"),
+        ({"w3": {"obstacle": "no module"}}, "w3 cannot run WireGuard: no module."),
+        ({"w3": {"error": "unreachable"}}, "w3 could not be checked"),
+        ({"failed": ["w4"]}, "w4 could not be checked"),
+        ({"strangers": {"n9": ["old", "down"]}}, "The node old has no present host"),
+        ({"strangers": {"n9": ["old", "ready"]}, "removes_nodes": True}, "The node old has no present host"),
+    ],
+)
+def test_any_node_without_evidence_stops_the_run(fault, text):
+    refusal = check_nodes(**fault)
+    assert text in refusal
+    assert refusal.endswith("swarm_encrypt_networks: false")
+
+
+def test_fit_nodes_pass_and_site_may_remove_a_down_one():
+    assert check_nodes() == ""
+    assert check_nodes(strangers={"n9": ["old", "down"]}, removes_nodes=True) == ""
+
+
+def test_new_host_needs_the_tunnel_port_unless_the_swarm_has_opted_out():
+    def list_optional(ports):
+        return [port["default"] for port in ports if "optional_for" in port]
+
+    assert 7947 not in list_optional(test_port_plan.PORTS)
+    assert 7947 in list_optional(port_plan.relax_wireguard(test_port_plan.PORTS))
+    probe = {"protocol": "udp", "port": 7947, "encrypted": True}
+    assert "swarm_encrypt_networks: false" in test_port_plan.judge({"seen": []}, **probe)["problems"]["w1"]
+
+
+def test_obstacles_of_a_host(tmp_path, monkeypatch):
+    kernel = SimpleNamespace(returncode=1)
+    monkeypatch.setattr(_encryption._commands, "run", lambda *_arguments: kernel)
+    for name in ("PROGRAM", "TUN", "NAMESPACE"):
+        monkeypatch.setattr(_encryption, name, tmp_path / name)
+    with socket.socket(type=socket.SOCK_DGRAM) as holder:
+        holder.bind(("127.0.0.1", 0))
+        port = holder.getsockname()[1]
+        assert "another program uses" in _encryption.find_obstacle(port)
+        _encryption.NAMESPACE.touch()  # the agent's own device has the port
+        assert "PROGRAM is missing" in _encryption.find_obstacle(port)
+    _encryption.PROGRAM.touch(0o755)
+    assert "cannot open" in _encryption.find_obstacle(port)
+    _encryption.TUN.touch()
+    assert _encryption.find_obstacle(port) == ""
+    _encryption.PROGRAM.unlink()
+    kernel.returncode = 0
+    assert _encryption.find_obstacle(port) == ""
+
+
+def wait_for_tunnels(state, versions=("new", "new"), latency=0.2, examined=2):
+    nodes = [
+        {"Status": {"State": "ready"}, "Description": {"Hostname": name, "AgentVersion": version}}
+        for name, version in zip("ab", versions, strict=True)
+    ]
+    paths = [{"From": "a", "To": "b", "LatencyMs": latency}, {"From": "a", "To": "down", "LatencyMs": None}]
+    responses = {
+        "/nodes": nodes,
+        "/swarm-agent/encryption": {"State": state, "Reason": "no handshake"},
+        "/swarm-agent/doctor": {"Paths": paths, "Examined": examined, "Measured": 2},
+    }
+    client = SimpleNamespace(manager_info={"Swarm": {"ControlAvailable": True}}, get=responses.get)
+    return swarm_encryption_info.inspect(client, 1e-9)["summary"]
+
+
+def test_success_needs_working_tunnels_or_an_unfinished_upgrade():
+    assert wait_for_tunnels("on") == "All traffic between the nodes is encrypted."
+    assert "when all nodes are upgraded" in wait_for_tunnels("pending", ("old", "new"))
+    with pytest.raises(ApiError, match=r"has not begun: no handshake.*swarm_encrypt_networks: false"):
+        wait_for_tunnels("pending")
+    with pytest.raises(ApiError, match="lost in the encrypted tunnels from a to b"):
+        wait_for_tunnels("on", latency=None)
+    with pytest.raises(ApiError, match="not all nodes have tested"):
+        wait_for_tunnels("on", examined=1)
+
+
+@pytest.mark.part("unit-long")
+@pytest.mark.parametrize(("variable", "code"), [("", 2), ("swarm_encrypt_networks=false", 0)])
+def test_host_without_wireguard_is_refused_unless_the_inventory_opts_out(tmp_path, variable, code):
+    (tmp_path / "results.json").write_text('{"swarm_packages": {"failed": true, "msg": "no mirror"}}')
+    (tmp_path / "play.yml").write_text(
+        """
+- hosts: m1
+  gather_facts: false
+  vars: {ansible_pipelining: true}
+  tasks:
+    - ansible.builtin.set_fact: {ansible_facts: {cluster_host: {platform: {wireguard: {}}}}}
+    - ansible.builtin.include_role: {name: swarm.cluster.swarm_agent, tasks_from: wireguard.yml}
+"""
+    )
+    run = run_playbook(tmp_path, f"m1 {variable}", "play.yml")
+    assert (run.code, "set swarm_encrypt_networks: false" in run.output) == (code, bool(code))
+    assert "no mirror" in run.output

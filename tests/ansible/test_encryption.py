@@ -1,6 +1,7 @@
 """What the playbooks decide about encryption. ``tests/upgrade/test_encryption.py`` runs them on hosts."""
 
 import socket
+import subprocess
 from types import SimpleNamespace
 
 import pytest
@@ -113,17 +114,21 @@ def test_new_host_needs_the_tunnel_port_unless_the_swarm_has_opted_out():
     assert "swarm_encrypt_networks: false" in test_port_plan.judge({"seen": []}, **probe)["problems"]["w1"]
 
 
-def test_obstacles_of_a_host(tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("name", "text"), [("other", "uses its UDP port"), ("swarm-wg", "PROGRAM is missing")]
+)
+def test_obstacles_of_a_host(tmp_path, monkeypatch, name, text):
+    """The port's holder has this name. wireguard-go keeps the port after encryption is turned off."""
     kernel = SimpleNamespace(returncode=1)
     monkeypatch.setattr(_encryption._commands, "run", lambda *_arguments: kernel)
-    for name in ("PROGRAM", "TUN", "NAMESPACE"):
-        monkeypatch.setattr(_encryption, name, tmp_path / name)
-    with socket.socket(type=socket.SOCK_DGRAM) as holder:
-        holder.bind(("127.0.0.1", 0))
-        port = holder.getsockname()[1]
-        assert "another program uses" in _encryption.find_obstacle(port)
-        _encryption.NAMESPACE.touch()  # the agent's own device has the port
-        assert "PROGRAM is missing" in _encryption.find_obstacle(port)
+    for constant in ("PROGRAM", "TUN"):
+        monkeypatch.setattr(_encryption, constant, tmp_path / constant)
+    with socket.socket(type=socket.SOCK_DGRAM) as held:
+        held.bind(("127.0.0.1", 0))
+        port = held.getsockname()[1]
+        holder = subprocess.Popen([name], executable="cat", stdin=subprocess.PIPE, pass_fds=[held.fileno()])
+    with holder:
+        assert text in _encryption.find_obstacle(port)
     _encryption.PROGRAM.touch(0o755)
     assert "cannot open" in _encryption.find_obstacle(port)
     _encryption.TUN.touch()

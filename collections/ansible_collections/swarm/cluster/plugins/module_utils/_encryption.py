@@ -8,7 +8,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _commands
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _listeners
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
 
 LABEL = "swarm-agent.encrypted"
@@ -19,8 +19,6 @@ KERNEL_TEST = "ip link add probe0 type wireguard"
 KERNEL_TEST_TIMEOUT_S = 60
 PROGRAM = Path("/usr/bin/wireguard-go")
 TUN = Path("/dev/net/tun")
-NAMESPACE = Path("/run/netns/ov-wg")  # exists while the agent has its WireGuard device
-SOCKET_TABLES = (Path("/proc/net/udp"), Path("/proc/net/udp6"))
 
 
 def read_state(client: Client, swarm: dict[str, Any]) -> dict[str, Any]:
@@ -45,9 +43,9 @@ def read_state(client: Client, swarm: dict[str, Any]) -> dict[str, Any]:
 
 def find_obstacle(port: int) -> str:
     """Return why this host cannot run WireGuard on a UDP port, with the remedy; "" if it can."""
-    if not NAMESPACE.exists() and _is_bound(port):
+    if user := next((one for one in _listeners.list_listeners([], [port]) if not one["own"]), None):
         return (
-            f"another program uses its UDP port {port}. Stop that program, or set "
+            f"process {user['pid']} uses its UDP port {port}. Stop that process, or set "
             "swarm_agent_wireguard_port to a free port"
         )
     if not _commands.run(["unshare", "--net", *KERNEL_TEST.split()], KERNEL_TEST_TIMEOUT_S).returncode:
@@ -65,8 +63,3 @@ def find_obstacle(port: int) -> str:
             "kernel module wireguard or tun there"
         )
     return ""
-
-
-def _is_bound(port: int) -> bool:
-    lines = [line for table in SOCKET_TABLES if table.exists() for line in table.read_text().splitlines()[1:]]
-    return any(int(line.split()[1].rpartition(":")[2], 16) == port for line in lines)

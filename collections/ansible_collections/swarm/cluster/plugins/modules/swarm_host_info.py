@@ -121,7 +121,6 @@ ansible_facts:
       type: dict
 """
 
-import glob
 import hashlib
 import json
 import os
@@ -137,7 +136,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _programs, _python
-from ansible_collections.swarm.cluster.plugins.module_utils import _encryption, _engine_flags, _firewalls, _forwarding, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _encryption, _engine_flags, _firewalls, _forwarding, _listeners, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 
@@ -189,39 +188,6 @@ def kernel(module):
     return found
 
 
-def listeners(tcp, udp):
-    """The processes that use the ports. The kernel's own sockets do not count."""
-    wanted = {}
-    for kind, ports in (("tcp", tcp), ("udp", udp)):
-        for suffix in ("", "6"):
-            try:
-                with open("/proc/net/" + kind + suffix) as file:
-                    lines = file.read().splitlines()[1:]
-            except OSError:
-                continue
-            for line in lines:
-                fields = line.split()
-                port, state, inode = int(fields[1].rpartition(":")[2], 16), fields[3], fields[9]
-                if port in ports and inode != "0" and (kind == "udp" or state == "0A"):
-                    address = _ports.decode_address(fields[1])
-                    wanted["socket:[%s]" % inode] = {"protocol": kind, "port": port, "address": address}
-    found = []
-    if wanted:
-        for link in glob.glob("/proc/[0-9]*/fd/*"):
-            try:
-                at = wanted.get(os.readlink(link))
-                if at is None:
-                    continue
-                pid = link.split("/")[2]
-                with open("/proc/%s/cmdline" % pid, "rb") as file:
-                    command = file.read().replace(b"\0", b" ").decode("utf-8", "replace").strip()
-            except OSError:
-                continue
-            own = any(name in command for name in ("swarm-agent", "swarm-wg"))
-            found.append(dict(at, pid=int(pid), command=command, own=own))
-    return found
-
-
 def read_text(path):
     """The file's text; "" if it cannot be read."""
     try:
@@ -238,7 +204,7 @@ def inspect_metrics(desired, settings, process):
     of_engine = flag.group(1) if flag else str(settings.get("metrics-addr") or "")
     ports = [_ports.parse_port(one) for one in (desired, of_engine, _ports.FALLBACK_METRICS_ADDR)]
     # An engine whose setting is about to change releases its present port when it restarts.
-    found = [one for one in listeners(ports, []) if not process or one["pid"] != process["pid"]]
+    found = [one for one in _listeners.list_listeners(ports, []) if not process or one["pid"] != process["pid"]]
     return _ports.plan_metrics(desired, of_engine, found)
 
 
@@ -523,9 +489,9 @@ def main():
         "kernel": kernel(module) if "agent" in params["checks"] else {},
         "confinement": _confinement.inspect() if "agent" in params["checks"] else {},
         "units": {name: units[name] for name in UNITS},
-        "ports": [one for one in listeners(params["tcp_ports"], params["udp_ports"]) if not one["own"]],
+        "ports": [one for one in _listeners.list_listeners(params["tcp_ports"], params["udp_ports"]) if not one["own"]],
         "metrics": inspect_metrics(params["metrics_addr"], planned, units[ENGINE_UNIT]["process"]),
-        "proxy": _haproxy.inspect(distribution, listeners(_haproxy.PORTS, [])) if "proxy" in params["checks"] else _haproxy.read_state(),
+        "proxy": _haproxy.inspect(distribution, _listeners.list_listeners(_haproxy.PORTS, [])) if "proxy" in params["checks"] else _haproxy.read_state(),
         "unrouted": _forwarding.list_unrouted(),
         "firewall": inspect_firewall(answering),
         "ufw_closed": inspect_ufw(module),

@@ -21,6 +21,7 @@ from swarm_agent.core.objects.wildcards import translate_path, translate_segment
 
 MAX_ENTRIES = 50_000
 MAX_BYTES = 256 << 20  # every deployment reads them
+_CHUNK_BYTES = 1 << 16
 _UNSUPPORTED = re.compile(r"[\[\]\\^]|[^/]\*\*|\*\*[^/]")
 
 
@@ -46,7 +47,8 @@ def compute_context_digest(context: Path, dockerfile: Path | None) -> str:
         return ""
     hashed = hashlib.sha256()
     for path, status in sorted(found.items()):
-        hashed.update(f"{path!a} {status.st_mode} {_read(context / path, status.st_mode)!a}\n".encode())
+        content = _read(f"{context}/{path}", status.st_mode)  # a Path costs as much as a small file's hash
+        hashed.update(f"{path!a} {status.st_mode} {content!a}\n".encode())
     return hashed.hexdigest()
 
 
@@ -63,13 +65,16 @@ def _list_entries(context: Path, dockerfile: Path | None, limit: float) -> dict[
     return found
 
 
-def _read(path: Path, mode: int) -> bytes:
+def _read(path: str, mode: int) -> bytes:
     if stat.S_ISLNK(mode):
         return os.fsencode(os.readlink(path))  # noqa: PTH115 - a Path would normalize it
     if not stat.S_ISREG(mode):
         return b""
-    with path.open("rb") as file:
-        digest = hashlib.file_digest(file, "sha256").digest()
+    hashed = hashlib.sha256()  # file_digest() would clear a buffer of 256 KiB for each file
+    with open(path, "rb", buffering=0) as file:
+        while chunk := file.read(_CHUNK_BYTES):
+            hashed.update(chunk)
+    digest = hashed.digest()
     with contextlib.suppress(OSError, AttributeError):  # COPY keeps them; only Linux has any
         digest += os.getxattr(path, "security.capability")
     return digest
@@ -105,10 +110,10 @@ def _walk(context: Path, rules: Sequence[_Rule], limit: float) -> Iterator[tuple
     pending, count = [("", rules, False)], 0
     while pending and count <= limit:
         folder, rules, is_folder_excluded = pending.pop()
-        if limit == math.inf and not os.access(context / folder, os.R_OK | os.X_OK):
+        if limit == math.inf and not os.access(f"{context}/{folder}", os.R_OK | os.X_OK):
             continue  # the listing goes on, because BuildKit reads only what a Dockerfile uses
-        for entry in list(os.scandir(context / folder)):
-            path, inner, is_excluded = posixpath.join(folder, entry.name), rules, is_folder_excluded
+        for entry in list(os.scandir(f"{context}/{folder}")):
+            path, inner, is_excluded = folder + entry.name, rules, is_folder_excluded
             for index, rule in enumerate(rules):
                 if rule.pattern.fullmatch(f"{path}/"):
                     is_excluded = not rule.is_exception
@@ -117,7 +122,7 @@ def _walk(context: Path, rules: Sequence[_Rule], limit: float) -> Iterator[tuple
                 not is_excluded or any(one.is_exception and one.may_match_below(path) for one in inner)
             )
             if is_entered:
-                pending.append((path, inner, is_excluded))
+                pending.append((f"{path}/", inner, is_excluded))
             if is_entered or not is_excluded:
                 count += 1
                 yield path, entry.stat(follow_symlinks=False)

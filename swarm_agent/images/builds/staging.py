@@ -77,20 +77,13 @@ def _stage(
     """Return the copy, or None if the context needs none or is not a local directory."""
     if not context.is_dir():
         return None
-    kept: dict[Path, int] = {}
-    omitted: dict[Path, str] = {}
-    for name, status in sorted(list_context(context, dockerfile).items()):
-        if omitted.keys().isdisjoint(Path(name).parents):
-            if kind := own.classify(context / name, status.st_mode):
-                omitted[Path(name)] = kind
-            else:
-                kept[Path(name)] = status.st_mode
+    kept, omitted = _classify_entries(context, dockerfile, own)
     if not omitted:
         return None
-    for path, mode in list(kept.items()):
-        if not stat.S_ISLNK(mode) and not os.access(context / path, os.R_OK):
-            omitted[path] = "unreadable"
-            del kept[path]
+    for name, mode in list(kept.items()):
+        if not stat.S_ISLNK(mode) and not os.access(f"{context}/{name}", os.R_OK):
+            omitted[name] = "unreadable"
+            del kept[name]
     report(", ".join(f"{context / name} ({kind})" for name, kind in omitted.items()))
     copy = scratch / context.name  # BuildKit finds the files of an earlier build by this name
     copy.mkdir(parents=True)
@@ -101,17 +94,39 @@ def _stage(
     return copy
 
 
-def _copy_entries(context: Path, copy: Path, modes: dict[Path, int]) -> None:
+def _classify_entries(
+    context: Path, dockerfile: Path | None, own: OwnFiles
+) -> tuple[dict[str, int], dict[str, str]]:
+    """Return the modes of the paths to keep, and the kinds of those to omit.
+
+    Paths are strings, because a ``Path`` for each file would cost more than its system calls.
+    """
+    kept: dict[str, int] = {}
+    omitted: dict[str, str] = {}
+    for name, status in sorted(list_context(context, dockerfile).items()):  # a folder precedes its contents
+        folder = name.rpartition("/")[0]
+        if folder and folder not in kept:
+            continue
+        if kind := own.classify(f"{context}/{name}", status.st_mode):
+            omitted[name] = kind
+        else:
+            kept[name] = status.st_mode
+    return kept, omitted
+
+
+def _copy_entries(context: Path, copy: Path, modes: dict[str, int]) -> None:
+    folders = [""]
     for name, mode in modes.items():
+        source, target = f"{context}/{name}", f"{copy}/{name}"
         if stat.S_ISDIR(mode):
-            (copy / name).mkdir()
+            Path(target).mkdir()
+            folders.append(name)
         elif stat.S_ISLNK(mode):
-            shutil.copy2(context / name, copy / name, follow_symlinks=False)
+            shutil.copy2(source, target, follow_symlinks=False)
         elif stat.S_ISREG(mode):
             try:
-                os.link(context / name, copy / name)
+                os.link(source, target)
             except OSError:  # another file system or owner
-                shutil.copy2(context / name, copy / name)
-    for name in (*reversed(modes), Path()):  # last, because a directory may be read-only
-        if (copy / name).is_dir() and not (copy / name).is_symlink():
-            shutil.copystat(context / name, copy / name)
+                shutil.copy2(source, target)
+    for name in reversed(folders):  # last, because a directory may be read-only
+        shutil.copystat(f"{context}/{name}", f"{copy}/{name}")

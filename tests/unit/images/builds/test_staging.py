@@ -98,3 +98,19 @@ def test_mount_omits_them_unless_it_names_one(tmp_path):
     assert set(folder["Omitted"]) == OMITTED
     assert {one["Path"] for one in folder["Entries"] if one["Kind"] == "file"} == set(THEIRS)
     assert (len(file["Entries"]), file["Omitted"]) == (1, {})
+
+
+def test_variables_behind_a_link_are_omitted(tmp_path):
+    write(tmp_path, {"settings/all/main.yml": b"password: x\n", "settings.txt": b"", "app/settings/a": b""})
+    (tmp_path / "group_vars").symlink_to("settings")
+    own = OwnFiles(playbooks=str(tmp_path))
+    with stage_contexts({"Context": str(tmp_path)}, own, lambda _names: None) as staged:
+        assert list_files(staged["Context"]) == {"settings.txt", "app/settings/a"}
+
+
+def test_digest_covers_the_end_of_a_large_file(tmp_path):
+    digests = set()
+    for end in (b"a", b"b"):
+        (tmp_path / "large").write_bytes(bytes(1 << 20) + end)
+        digests.add(compute_context_digest(tmp_path, None))
+    assert len(digests) == 2

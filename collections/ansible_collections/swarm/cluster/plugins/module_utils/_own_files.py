@@ -30,7 +30,7 @@ _SIGNATURES = (
     (re.compile(rb'PK\x03\x04.{26}meta\.json\{.*"swarm-agent identity ', re.DOTALL), "identity archive"),
 )
 _VARIABLE_FOLDERS = ("group_vars", "host_vars")
-_INVENTORY_SUFFIXES = ("", ".ini", ".yml", ".yaml")
+_INVENTORY_SUFFIXES = ("", ".", ".ini", ".yml", ".yaml")
 _MANAGERS = re.compile(
     rb"^\[(swarm_)?managers(:children)?\]|^ *(swarm_)?managers:[ \r]*\n +(hosts|children):", re.MULTILINE
 )
@@ -54,60 +54,71 @@ class OwnFiles:
         bases = [one if one.is_dir() else one.parent for one in sources]
         bases += [Path(playbooks)] if playbooks else []
         self._variables = {os.path.realpath(base / name) for base in bases for name in _VARIABLE_FOLDERS}
+        self._names = {Path(one).name for one in self._inventories | self._variables}
 
-    def classify(self, path: Path, mode: int) -> str:
-        """Return what a file or directory is, or "" if it is the user's. ``mode`` is that of ``lstat``."""
+    def classify(self, path: str | Path, mode: int) -> str:
+        """Return what a file or directory is, or "" if it is the user's. ``mode`` is that of ``lstat``.
+
+        It runs for every file of a build's context, for which a ``Path`` would cost more than reading it.
+        """
         if stat.S_ISDIR(mode):
-            if os.path.lexists(path / "sha256") and _has_backup_images(path):
+            if os.path.lexists(f"{path}/sha256") and _has_backup_images(Path(path)):
                 return "backup of images"
-            if self._has_variables(path):
+            if self._is_among(path, self._variables) or self._has_variables(Path(path)):
                 return "inventory variables"
-            return "inventory" if self._is_known(path) else ""
+            return "inventory" if self._is_among(path, self._inventories) else ""
         if not stat.S_ISREG(mode):
             return ""
-        return _recognize(path) or ("inventory" if self._is_inventory(path) else "")
+        text = _read(path, _MAX_TEXT_BYTES if _has_inventory_suffix(path) else _HEAD_BYTES)
+        return _recognize(text) or ("inventory" if self._is_inventory(path, text) else "")
 
-    def _is_known(self, path: Path) -> bool:
-        names = (os.path.basename(one) for one in self._inventories)  # noqa: PTH119 - runs for every file
-        return path.name in names and os.path.realpath(path) in self._inventories
+    def _is_among(self, path: str | Path, real_paths: set[str]) -> bool:
+        return os.path.basename(path) in self._names and os.path.realpath(path) in real_paths  # noqa: PTH119
 
-    def _is_inventory(self, path: Path) -> bool:
-        if self._is_known(path):
+    def _is_inventory(self, path: str | Path, text: bytes) -> bool:
+        if self._is_among(path, self._inventories):
             return True
-        text = _read(path, _MAX_TEXT_BYTES) if path.suffix in _INVENTORY_SUFFIXES else b""
-        if b"managers" not in text or not _MANAGERS.search(text):
+        if b"managers" not in text or not _has_inventory_suffix(path) or not _MANAGERS.search(text):
             return False
         return bool(_HOST_VARIABLE.search(text)) or any(
-            os.path.lexists(path.with_name(name)) for name in _VARIABLE_FOLDERS
+            os.path.lexists(Path(path).with_name(name)) for name in _VARIABLE_FOLDERS
         )
 
     def _has_variables(self, folder: Path) -> bool:
-        if self._variables and os.path.realpath(folder) in self._variables:
-            return True
         if folder.name not in _VARIABLE_FOLDERS:
             return False
         files = (file for name in _VARIABLE_FOLDERS for file in folder.with_name(name).rglob("*"))
-        return any(map(self._is_inventory, folder.parent.glob("*"))) or any(
-            _SWARM_VARIABLE.search(_read(file, _MAX_TEXT_BYTES)) for file in files
+        return any(self._is_inventory(one, _read_if_file(one)) for one in folder.parent.glob("*")) or any(
+            _SWARM_VARIABLE.search(_read_if_file(file)) for file in files
         )
 
 
-def _recognize(path: Path) -> str:
-    head = _read(path, _HEAD_BYTES)
-    return next((kind for pattern, kind in _SIGNATURES if pattern.match(head)), "")
+def _has_inventory_suffix(path: str | Path) -> bool:
+    return os.path.splitext(path)[1] in _INVENTORY_SUFFIXES  # noqa: PTH122
+
+
+def _recognize(text: bytes) -> str:
+    head = text[:_HEAD_BYTES]
+    for pattern, kind in _SIGNATURES:
+        if pattern.match(head):
+            return kind
+    return ""
 
 
 def _has_backup_images(folder: Path) -> bool:
     has_only_blobs = all(one.name == "sha256" or one.name.startswith(".") for one in folder.glob("*"))
-    return has_only_blobs and "swarm backup" in map(_recognize, folder.parent.glob("*"))
+    heads = (_read_if_file(one, _HEAD_BYTES) for one in folder.parent.glob("*"))
+    return has_only_blobs and "swarm backup" in map(_recognize, heads)
 
 
-def _read(path: Path, max_bytes: int) -> bytes:
-    """Return b"" for anything but a readable file. Whoever sends an unreadable one reports it."""
+def _read_if_file(path: Path, max_bytes: int = _MAX_TEXT_BYTES) -> bytes:
+    return _read(path, max_bytes) if os.path.isfile(path) else b""  # noqa: PTH113 - never raises
+
+
+def _read(path: str | Path, max_bytes: int) -> bytes:
+    """Return the start of a regular file; b"" if it is unreadable, which whoever sends it reports."""
     try:
-        if not path.is_file():
-            return b""
-        with path.open("rb") as file:
+        with open(path, "rb", buffering=_HEAD_BYTES) as file:
             return file.read(max_bytes)
     except OSError:
         return b""

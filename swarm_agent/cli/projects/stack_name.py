@@ -8,14 +8,12 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-import yaml
-
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.projects.project_file import VARIABLE, read_small_file
 from swarm_agent.stacks.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.stacks.compose.env_file import parse_env_file
 from swarm_agent.stacks.compose.interpolation import VariableScope, substitute
-from swarm_agent.stacks.compose.nodes import YAML_ERRORS, ComposeError, Place
+from swarm_agent.stacks.compose.nodes import YAML_ERRORS, ComposeError, Place, list_top_level_texts
 
 
 def find_declared_name(files: Iterable[bytes | str]) -> str:
@@ -23,10 +21,8 @@ def find_declared_name(files: Iterable[bytes | str]) -> str:
     name = ""
     for content in files:
         with contextlib.suppress(*YAML_ERRORS):
-            for root in yaml.compose_all(content, yaml.SafeLoader):
-                for key, value in root.value if isinstance(root, yaml.MappingNode) else ():
-                    if key.value == "name" and isinstance(value, yaml.ScalarNode):
-                        name = value.value
+            for text in list_top_level_texts(content, "name"):
+                name = text
     return name
 
 

@@ -98,6 +98,36 @@ def parse_documents(text: str, file: str, budget: ExpansionBudget) -> list[YamlN
         raise ComposeError(Place(file, 1), f"not valid YAML: {err}") from err
 
 
+def list_top_level_texts(content: bytes | str, key: str) -> Iterator[str]:
+    """Yield the scalars at a top-level key of each valid document, without building a tree.
+
+    Raises:
+        YAML_ERRORS: the rest is not YAML, or nests too deeply.
+    """
+    anchors: dict[str, str | None] = {}
+    items: list[str | None] = []  # the root's keys and values in turn; None for a collection
+    depth, is_mapping = 0, False
+    for event in yaml.parse(content, Loader=_LOADER):
+        if isinstance(event, yaml.NodeEvent):
+            text = event.value if isinstance(event, yaml.ScalarEvent) else None
+            if event.anchor and isinstance(event, yaml.AliasEvent):
+                text = anchors.get(event.anchor)
+            elif event.anchor:
+                anchors[event.anchor] = text
+            if depth == 0:
+                anchors, items, is_mapping = {}, [], isinstance(event, yaml.MappingStartEvent)
+            elif depth == 1:
+                items.append(text)
+            depth += isinstance(event, yaml.CollectionStartEvent)
+            if depth > MAX_DEPTH:  # libyaml's time grows with the square of the depth
+                raise RecursionError
+        elif isinstance(event, yaml.CollectionEndEvent):
+            depth -= 1
+        elif isinstance(event, yaml.DocumentEndEvent) and is_mapping:
+            pairs = zip(items[::2], items[1::2], strict=True)
+            yield from (value for name, value in pairs if name == key and value is not None)
+
+
 def _measure(file: str, events: Iterator[Any], budget: ExpansionBudget) -> None:
     """Charge a file's expanded size and check its depth, at a fraction of the cost of building the tree."""
     anchors: dict[str, tuple[int, int, int]] = {}  # values, bytes and height

@@ -4,6 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.core.dispatcher import claims
+from swarm_agent.core.objects.spec.specs import NodeSpec
+from swarm_agent.core.objects.stored.records import FirewallRule, HostFirewall, Node, NodeDescription
 from swarm_agent.diagnostics.node import firewall_watch
 from swarm_agent.status.firewall_rules import (
     CLOSED,
@@ -48,6 +51,14 @@ def test_first_rule_for_all_clients_decides(name, expected):
     for access, numbers in expected.items():
         assert {number: judge(firewall, number) for number in numbers} == dict.fromkeys(numbers, access)
     assert judge(firewall, 80, "udp") == CLOSED
+
+
+@pytest.mark.parametrize("name", ["ufw", "firewalld"])
+def test_leader_accepts_the_rules_of_a_real_firewall(name):
+    firewall = read(name)
+    rules = tuple(FirewallRule(**rule._asdict()) for rule in firewall.rules)
+    reported = NodeDescription(firewall=HostFirewall(name=name, rules=rules, zones=firewall.zones))
+    assert claims.description(reported, Node(id="n1", spec=NodeSpec()), ()).firewall == reported.firewall
 
 
 @pytest.mark.parametrize("name", ["ufw", "firewalld"])

@@ -127,7 +127,8 @@ def _parse_ufw_rule(line: str, outside: Collection[str]) -> Iterator[InputRule]:
         return
     else:
         action = DENIED
-    origin = f"{fields[2].lower()} {fields[1]}" if is_plain else ""
+    # The rule of an application, as in "22/tcp (OpenSSH)", cannot be changed by naming its ports.
+    origin = f"{fields[2].lower()} {fields[1]}" if is_plain and "(" not in fields[1] else ""
     # A rule for all that arrives from outside is a decision about every port.
     ports = target["ports"] or ("1:65535" if target["interface"] in outside and not has_source else "")
     protocol = target["protocol"] or source["protocol"]

@@ -17,24 +17,25 @@ from devtools.hosts.shell import Failure, run, wait_for
 from devtools.hosts.swarm import Swarm
 from tests.bench import playbook
 from tests.bench.distant_install import measure_installation
-from tests.bench.distant_laptop import Sample, measure_link
+from tests.bench.distant_laptop import Sample, measure_link, measure_unchanged
 from tests.bench.machine import describe_machine
 from tests.bench.sections import write_section
 
 BEGIN = "<!-- from here on: written by ./run bench distant -->"
 BEGIN_FIRST = "<!-- from here on: written by ./run bench distant --only first -->"
-GROUPS = ("link", "first", "services", "worker")
+BEGIN_UNCHANGED = "<!-- from here on: written by ./run bench distant --only unchanged -->"
+GROUPS = ("link", "unchanged", "first", "services", "worker")
 FEW, MANY, SERVICES = 3, 10, 100
 # What is measured, its baseline, and their unit.
 ROWS = {
     "logins": ("SSH logins for a deployment", "", ""),
     "logs": ("`swarmctl logs`", "`ssh HOST true`", "s"),
-    "unchanged": ("an unchanged deployment", "`ssh HOST true`", "s"),
     "change": ("a one-line change", "`docker compose up --build`", "s"),
     "bytes": ("bytes sent by a first deployment", "its own layers", "MB"),
     "worker": ("adding a worker to ten hosts", "`ansible -m ping`", "s"),
     "services": (f"unchanged `site.yml` with {SERVICES} services", "one without the list", "s"),
 }
+UNCHANGED_ROWS = {"unchanged": ("an unchanged deployment", "`ssh HOST true`", "s")}
 FIRST_ROWS = {
     "program": ("program sent to a host that reaches an index", "", "MB"),
     "upload": ("program sent to a host without an index", "", "MB"),
@@ -54,7 +55,7 @@ Hosts are systemd containers that have an engine. Each ratio is taken within a r
 
 {table}
 
-The first five rows go through a relay with a round trip of 80 ms and an uplink of 20 Mbit/s, which models
+The first four rows go through a relay with a round trip of 80 ms and an uplink of 20 Mbit/s, which models
 neither packet loss nor TCP's slow start. SSH has its default settings, so commands share no login.
 
 - The server has the inventory of `swarmctl init`. The project has one replica of a Python program with a
@@ -68,6 +69,17 @@ neither packet loss nor TCP's slow start. SSH has its default settings, so comma
 
 The playbooks run without the relay, and with cached wheels. *Ping* reaches the same ten hosts, over
 open SSH connections. The services have one replica each, and keep running during the run without the list.
+"""
+METHOD_UNCHANGED = """\
+### An unchanged deployment
+
+`./run bench distant --only unchanged`, on {machine}.
+Figures are medians of {runs} runs, with the range.
+
+{table}
+
+Each deployment has `build:`, with every step in the cache. The project, the server and the link are those of
+[a distant laptop](#a-distant-laptop-and-larger-inventories), and each run logs in again.
 """
 METHOD_FIRST = """\
 ## Installation from a distant controller
@@ -118,6 +130,9 @@ def measure_worker(hosts: HostSet, checkout: Path, runs: int) -> Iterator[Sample
 def measure(hosts: HostSet, checkout: Path, groups: set[str], runs: int) -> Iterator[Sample]:
     if "link" in groups:
         yield from measure_link(hosts, checkout, runs)
+    if "unchanged" in groups:
+        hosts.down()
+        yield from measure_unchanged(hosts, checkout, runs)
     if "first" in groups:
         yield from measure_installation(hosts, checkout, runs)
     if groups & {"services", "worker"}:
@@ -135,7 +150,7 @@ def format_spread(values: list[float], digits: int, unit: str = "") -> str:
 
 
 def format_row(samples: list[Sample]) -> str:
-    what, baseline, unit = (ROWS | FIRST_ROWS)[samples[0].row]
+    what, baseline, unit = (ROWS | UNCHANGED_ROWS | FIRST_ROWS)[samples[0].row]
     values = [one.value for one in samples]
     digits = 2 if unit else 0
     if not baseline:
@@ -182,7 +197,11 @@ def main(words: list[str]) -> None:
                 print(format_row(found), flush=True)
     finally:
         hosts.down()
-    for rows, begin, method in ((ROWS, BEGIN, METHOD), (FIRST_ROWS, BEGIN_FIRST, METHOD_FIRST)):
+    for rows, begin, method in (
+        (ROWS, BEGIN, METHOD),
+        (UNCHANGED_ROWS, BEGIN_UNCHANGED, METHOD_UNCHANGED),
+        (FIRST_ROWS, BEGIN_FIRST, METHOD_FIRST),
+    ):
         if measured := [format_row(samples[row]) for row in rows if row in samples]:
             table = "\n".join([HEAD, *measured])
             print(f"\n{table}")

@@ -259,7 +259,6 @@ def measure_project(project: Project, *, compose_first: bool) -> Iterator[Sample
     starts = f"the programs started after {change.started_after:.1f} and {compose.started_after:.1f} s"
     yield Sample("change", change.seconds, compose.seconds, f"{starts}; Compose made {compose.logins} logins")
     unchanged, login, logs = project.deploy_unchanged(), project.time_login(), project.read_logs()
-    yield Sample("unchanged", unchanged.seconds, login)
     yield Sample("logs", logs.seconds, login, f"with {logs.logins} logins")
     logins = [cost.logins for cost in (first, change, unchanged)]
     yield Sample("logins", max(logins), remark=f"first, changed and unchanged: {logins}")
@@ -272,3 +271,12 @@ def measure_link(hosts: HostSet, checkout: Path, runs: int) -> Iterator[Sample]:
             if not number:
                 install(project)
             yield from measure_project(project, compose_first=bool(number % 2))
+
+
+def measure_unchanged(hosts: HostSet, checkout: Path, runs: int) -> Iterator[Sample]:
+    with open_laptop(hosts, checkout) as laptop:
+        project = Project(laptop, 0)
+        install(project)
+        project.deploy()
+        for _ in range(runs):
+            yield Sample("unchanged", project.deploy_unchanged().seconds, project.time_login())

@@ -23,6 +23,7 @@ from tests.cluster.swarm_lab import CLIENT, swarm_lab
 from tests.cluster.swarms import wait_until_ready
 
 BEGIN = "<!-- from here on: written by ./run bench images -->"
+BEGIN_FIRST = "<!-- from here on: written by ./run bench images --only first -->"
 REGISTRY = f"{CLIENT}:5000"
 MANAGERS = (1, 2, 3)
 STORES = {"containerd": 4, "classic": 5}  # the hosts that build
@@ -31,6 +32,34 @@ TARGETS = {"first": 1.0, "after a one-line change": 0.9, "unchanged": 1.0}
 SUBJECTS = ("upload", "registry")
 CHANGES = 3  # after each first deployment
 SERVICE = {"stop_grace_period": "0s", "deploy": {"mode": "global", "update_config": {"parallelism": 0}}}
+HEAD = "| image store of the builder | deployment | upload, s | registry, s | ratio |\n|---|---|---|---|---|"
+METHOD = """\
+## Images
+
+`./run bench images --runs {runs}`, on {machine}.
+Engine 28 builds, and three managers with {engine} run one task each.
+The image has 500 MB of programs and
+libraries in five layers, which are built beforehand.
+
+*Upload* is `swarmctl stack deploy` with `build:`, over the local socket. *Registry* is `docker build`,
+`docker push` to Debian's `docker-registry` over HTTP, and the same deployment with `image:`. They alternate,
+and each is timed until all hosts run the image. Figures are medians and ranges of {later} later deployments.
+
+{table}
+
+Later uploads [read only the new layer](design/images.md#reading-a-build). The classic store compresses the
+other layers once for that; here, the push to the registry has already done so.
+"""
+METHOD_FIRST = """\
+### A first deployment
+
+`./run bench images --only first --runs {runs}`, on {machine}.
+
+{table}
+
+The image, the hosts and both ways are those of [Images](#images), but neither the swarm nor the registry has
+any layer. Managers store and send layers uncompressed, so a registry gains on a slow network between nodes.
+"""
 
 
 def write_layers(folder):
@@ -130,15 +159,16 @@ class Deployments:
         side_by_side(lambda number: self.lab[number].docker("image", "prune", "-af"), MANAGERS)
 
 
-def measure(deployments, number):
+def measure(deployments, number, changes):
     """Yield the case, subject and seconds of each deployment. The subjects take turns to go first."""
     order = SUBJECTS[:: -1 if number % 2 else 1]
     deployments.prepare()
     for subject in order:
         deployments.clear_nodes()
         yield "first", subject, deployments.deploy(subject)
-    deployments.deploy(order[0])  # its stack was removed
-    for _ in range(CHANGES):
+    if changes:
+        deployments.deploy(order[0])  # its stack was removed
+    for _ in range(changes):
         order = order[::-1]
         for subject in order:
             deployments.change()
@@ -146,7 +176,7 @@ def measure(deployments, number):
             yield "unchanged", subject, deployments.deploy(subject)
 
 
-def collect(folder, runs):
+def collect(folder, runs, changes):
     seconds = defaultdict(list)
     write_layers(folder / "base")
     engines = dict.fromkeys(STORES.values(), "28")
@@ -170,7 +200,7 @@ def collect(folder, runs):
         for store, number in STORES.items():
             deployments = Deployments(lab, Workstation(lab[number]), folder)
             for turn in range(runs):
-                for case, subject, took in measure(deployments, number + turn):
+                for case, subject, took in measure(deployments, number + turn, changes):
                     print(f"{store} store, {case}, {subject}: {took:.2f} s", flush=True)
                     seconds[store, case, subject].append(took)
     return seconds
@@ -181,48 +211,43 @@ def describe(values):
     return f"{statistics.median(values):.1f}{spread}"
 
 
+def format_table(seconds, cases):
+    """Return the table of these cases, and the targets that they miss."""
+    rows, misses = [HEAD], []
+    for store in STORES:
+        for case in cases:
+            ours, theirs = (seconds[store, case, subject] for subject in SUBJECTS)
+            ratio = statistics.median(ours) / statistics.median(theirs)
+            rows.append(f"| {store} | {case} | {describe(ours)} | {describe(theirs)} | {ratio:.2f} |")
+            if ratio > TARGETS[case]:
+                misses.append(f"{store} store, {case}: {ratio:.2f} exceeds the target of {TARGETS[case]}")
+    return "\n".join(rows), misses
+
+
 def main(argv):
     parser = argparse.ArgumentParser(prog="./run bench images", allow_abbrev=False)
     parser.add_argument("--runs", type=int, default=3, help="first deployments for each store (default 3)")
+    parser.add_argument("--only", choices=["first"], help="skip the later deployments")
     arguments = parser.parse_args(argv)
     if arguments.runs < 1:
         parser.error("--runs must be at least 1")
     if os.geteuid():
         sys.exit("./run bench images needs root: it makes hosts and engines")
+    runs, changes = arguments.runs, 0 if arguments.only else CHANGES
     with tempfile.TemporaryDirectory(prefix="swarm-bench-") as folder:
-        seconds = collect(Path(folder), arguments.runs)
-    rows, misses = [], []
-    for store in STORES:
-        for case, target in TARGETS.items():
-            ours, theirs = (seconds[store, case, subject] for subject in SUBJECTS)
-            ratio = statistics.median(ours) / statistics.median(theirs)
-            rows.append(f"| {store} | {case} | {describe(ours)} | {describe(theirs)} | {ratio:.2f} |")
-            if ratio > target:
-                misses.append(f"{store} store, {case}: {ratio:.2f} exceeds the target of {target}")
-    table = "\n".join(rows)
-    runs, load = arguments.runs, os.getloadavg()[1]
-    text = f"""## Images
-
-`./run bench images --runs {runs}`, on {os.cpu_count()} cores at a load average of {load:.0f}:
-Linux {platform.release()}, swarm-agent {compute_version()}.
-Engine 28 builds, and three managers with {describe_engine()} run one task each.
-The image has 500 MB of programs and
-libraries in five layers, which are built beforehand.
-
-*Upload* is `swarmctl stack deploy` with `build:`, over the local socket. *Registry* is `docker build`,
-`docker push` to Debian's `docker-registry` over HTTP, and the same deployment with `image:`. They alternate,
-and each is timed until all hosts run the image. Figures are medians and ranges of {runs} first and
-{CHANGES * runs} later deployments.
-
-| image store of the builder | deployment | upload, s | registry, s | ratio |
-|---|---|---|---|---|
-{table}
-
-Later uploads [read only the new layer](design/images.md#reading-a-build). The classic store compresses the
-other layers once for that; here, the push to the registry has already done so. Managers store and send
-layers uncompressed, so a registry gains further on a slow network between nodes.
-"""
-    print(text)
-    write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
+        seconds = collect(Path(folder), runs, changes)
+    machine = (
+        f"{os.cpu_count()} cores at a load average of {os.getloadavg()[1]:.0f}:\n"
+        f"Linux {platform.release()}, swarm-agent {compute_version()}"
+    )
+    facts = {"machine": machine, "engine": describe_engine(), "runs": runs, "later": changes * runs}
+    first, *later = TARGETS
+    sections, misses = [(BEGIN, METHOD, later)] if changes else [], []
+    for begin, method, cases in (*sections, (BEGIN_FIRST, METHOD_FIRST, [first])):
+        table, missed = format_table(seconds, cases)
+        misses += missed
+        text = method.format(table=table, **facts)
+        print(text)
+        write_section(ROOT / "docs" / "benchmarks.md", begin, text)
     if misses:
         sys.exit("\n".join(misses))

@@ -30,7 +30,7 @@ _MODULES = {
     "copying.command": "cp",
     "port_forward": "port-forward",
     "backups": "backup fetch-backup restore recover",
-    "stacks": "deploy ps restart stop start scale stack",
+    "stacks.commands": "deploy ps restart stop start scale stack",
     "images.commands": "image",
     "secrets": "secret config",
     "volumes.commands": "volume",
@@ -52,7 +52,9 @@ _MODULES = {
 }
 # Importing all modules takes longer than several round trips, so a command imports only its own.
 _MODULE_OF = {command: module for module, commands in _MODULES.items() for command in commands.split()}
-_DAILY_MODULES = ("stacks", "tasks", "one_off", "copying.command")  # their usage omits --version
+_DEPLOY_MODULE = "stacks.deploy_commands"  # the part of stacks.commands that a deployment needs
+# Their usage omits --version.
+_DAILY_MODULES = (_DEPLOY_MODULE, "stacks.commands", "tasks", "one_off", "copying.command")
 _MANUAL_TOPIC = re.compile(r"[A-Z]+|\w+_\w+|.+\.md(#.*)?")  # a finding's code or a page, but no command
 
 
@@ -103,10 +105,10 @@ class _PrintVersion(argparse.Action):
         parser.exit()
 
 
-def arguments_parser(command_name: str = "") -> CommandParser:
+def arguments_parser(command_name: str = "", verb: str = "") -> CommandParser:
     """All commands and their options. ``run`` of the parsed arguments carries out the command.
 
-    ``command_name``: the only command that is needed.
+    ``command_name``: the only command that is needed. ``verb``: the word that follows it.
     """
     parser = CommandParser(
         prog="swarmctl",
@@ -134,7 +136,8 @@ def arguments_parser(command_name: str = "") -> CommandParser:
         help=f"the local agent's socket (default {AGENT_SOCKET}, or SWARM_AGENT_SOCKET if set)",
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND", title="commands")
-    module = _MODULE_OF.get(command_name)
+    is_deploying = command_name == "deploy" or (command_name == "stack" and verb in ("deploy", "plan"))
+    module = _DEPLOY_MODULE if is_deploying else _MODULE_OF.get(command_name)
     if module not in _DAILY_MODULES:
         parser.add_argument(
             "--version",
@@ -201,7 +204,7 @@ def main(argv: list[str] | None = None) -> None:
 
 
 def _run(words: list[str]) -> None:
-    arguments = arguments_parser(next(iter(skip_endpoint_options(words)), "")).parse_args(words)
+    arguments = arguments_parser(*skip_endpoint_options(words)[:2]).parse_args(words)
     if new := DEPRECATED.get(arguments.command):
         print(f"warning: swarmctl {arguments.command} is deprecated; use swarmctl {new}", file=sys.stderr)
     path = ""

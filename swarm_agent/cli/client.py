@@ -167,6 +167,13 @@ def _find_link(url: str) -> AgentLink:
         return _links[url]
 
 
+def start_login(path: str) -> None:
+    """Log in to a remote host in the background. The first request waits for that, and reports a failure."""
+    if path.startswith(SSH):
+        with contextlib.suppress(Failed, LinkError):
+            _find_link(get_manager(path)).start_login()
+
+
 def get_link(url: str) -> AgentLink | None:
     return _links.get(url)
 

@@ -20,6 +20,7 @@ from swarm_agent.cli.progress import (
     wait_for_services,
     wait_until_empty,
 )
+from swarm_agent.cli.shared_options import add_show_values
 from swarm_agent.cli.tasks import find_tasks
 from swarm_agent.cli.terminal import escape_controls, is_terminal, print_table, wrap
 from swarm_agent.cli.watching import add_wait, patience
@@ -112,14 +113,6 @@ def print_fields(change: Json, *, show_values: bool) -> None:
             lines = [f"{path}: {_shown(before)} -> {_shown(after)}"]
         for line in lines:
             print(wrap(f"  {line}", "  "))
-
-
-def add_show_values(command: argparse.ArgumentParser) -> None:
-    command.add_argument(
-        "--show-values",
-        action="store_true",
-        help="show the values of changed variables, commands and driver options, which may be secret",
-    )
 
 
 def _shown(value: Any) -> str:

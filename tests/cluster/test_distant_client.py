@@ -171,6 +171,24 @@ def test_deployment_needs_one_session(laptop, manager, sshd):
     assert (laptop.link.logins, count_sessions(sshd)) == (1, 1)
 
 
+def test_login_begins_before_the_files_are_read(laptop):
+    os.mkfifo(laptop.folder / "variables")
+    process = laptop.start(
+        "stack", "plan", "--resolve-image=never", "--env-file=variables", "-c", "compose.yaml", "shop"
+    )
+    wait_until(lambda: laptop.link.logins)
+    (laptop.folder / "variables").write_text("A=1")
+    output, errors = process.communicate(timeout=60)
+    assert (process.returncode, "shop_app" in output, laptop.link.logins) == (0, True, 1), errors
+
+
+def test_local_error_ends_the_login_that_has_begun(laptop):
+    laptop.link.rtt_s = 60
+    code, _, errors = laptop.run("deploy", "--env-file=absent", "shop")
+    assert (code, errors.splitlines()[-1]) == (2, "swarmctl: there is no file absent")
+    assert_nothing_is_left(laptop)
+
+
 def test_upload_resumes_after_a_lost_connection(laptop):
     layer = make_tar({"noise": os.urandom(10 << 20)})
     (laptop.folder / "web.tar").write_bytes(
@@ -401,10 +419,11 @@ def test_no_ssh_outlives_a_command_that_is_killed_during_the_login(laptop):
         ("remote/docker", "#!/bin/sh\necho no such socket >&2; exit 1", "no such socket. Is it running"),
     ],
 )
-def test_error_names_its_cause_after_one_login(laptop, file, content, cause):
+@pytest.mark.parametrize("words", [("logs", "web"), ("deploy", "shop")], ids=" ".join)
+def test_error_names_its_cause_after_one_login(laptop, file, content, cause, words):
     laptop.configure("LogLevel QUIET")
     (laptop.folder / file).write_text(content)
-    code, _, errors = laptop.run("logs", "web")
+    code, _, errors = laptop.run(*words)
     assert (code, cause in errors, laptop.link.logins) == (2, True, 1), errors
 
 

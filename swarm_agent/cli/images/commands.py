@@ -13,8 +13,8 @@ from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.images import restore
-from swarm_agent.cli.images.stack_builds import add_engine_option
 from swarm_agent.cli.images.transport import find_engine, open_store
+from swarm_agent.cli.shared_options import add_engine_option
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.core.objects.images import UPLOAD_DOMAIN, complete_image
 from swarm_agent.images.builds.archive import SavedImage, read_archive

@@ -10,7 +10,8 @@ import shutil
 import sys
 import tempfile
 import threading
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import IO, Any
 
 from swarm_agent.cli.client import Failed
@@ -19,32 +20,16 @@ from swarm_agent.cli.projects.project_file import find_own_files
 from swarm_agent.cli.terminal import draw, escape_controls, plain
 from swarm_agent.images.builds.errors import BuildFailed, ImageRequestFailed
 from swarm_agent.images.builds.project import ProjectBuilder, check_deployable
+from swarm_agent.images.builds.store_client import ImageStoreClient, NamedImage
 
 _STDERR = 2  # standard output stays free for the plan
 
 _INTERVAL_S = 0.1
+_FRESH_S = 5.0  # after a longer build, another deployment may have moved a name
+_EXIT_WAIT_S = 1.0
 _TAIL_BYTES = 4096
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _ROUTINE = re.compile(r"\S+: (unchanged$|uploaded 0 of )")
-
-
-def add_engine_option(command: argparse.ArgumentParser) -> None:
-    command.add_argument(
-        "--engine",
-        metavar="CONTEXT",
-        help="the Docker context or URL of the engine that has or builds the images (default: your local "
-        "engine, even if DOCKER_HOST or the current context names a swarm)",
-    )
-
-
-def add_build_options(command: argparse.ArgumentParser) -> None:
-    command.add_argument(
-        "--build",
-        action="store_true",
-        help="also build the services that have both the fields build and image; later deployments keep "
-        "building them",
-    )
-    add_engine_option(command)
 
 
 def build_images(
@@ -61,13 +46,49 @@ def build_images(
                 raise Failed(str(err)) from err  # keeps one line for each violation
             engine = find_engine(path, arguments.engine, progress)
             is_folded = progress.redraws and not arguments.verbose
-            with fold_builds() if is_folded else contextlib.nullcontext() as display:
+            with (
+                prefetch_stored(store, [build["Image"] for build in project["Builds"]]) as list_named,
+                fold_builds() if is_folded else contextlib.nullcontext() as display,
+            ):
                 output = display.log if display else _STDERR
                 builder = ProjectBuilder(
                     store, engine, display or progress, variables, output, own=find_own_files()
                 )
-                compares_inputs = arguments.resolve_image != "always"
-                builder.run(project, dry_run=arguments.verb != "deploy", compares_inputs=compares_inputs)
+                builder.run(
+                    project,
+                    dry_run=arguments.verb != "deploy",
+                    compares_inputs=arguments.resolve_image != "always",
+                    list_named=list_named,
+                )
+
+
+@contextlib.contextmanager
+def prefetch_stored(
+    store: ImageStoreClient, names: Iterable[str]
+) -> Iterator[Callable[[], dict[str, NamedImage]]]:
+    """Read the stored images with these names during the block, and yield a replacement of ``list_named``.
+
+    The store's client keeps their documents. A request that fails is repeated when its result is needed.
+    """
+    began, named = time.monotonic(), None
+
+    def read() -> None:
+        nonlocal named
+        with contextlib.suppress(ImageRequestFailed, Failed):
+            named = store.list_named()
+            for stored in filter(None, map(named.get, names)):
+                store.summarise(stored.digest)
+
+    def list_named() -> dict[str, NamedImage]:
+        thread.join()
+        return store.list_named() if named is None or time.monotonic() - began > _FRESH_S else named
+
+    thread = threading.Thread(target=read, daemon=True)
+    thread.start()
+    try:
+        yield list_named
+    finally:
+        thread.join(_EXIT_WAIT_S)  # a request that the exit cuts off would log in again
 
 
 class BuildDisplay(TerminalProgress):

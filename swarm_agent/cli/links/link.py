@@ -140,6 +140,9 @@ class AgentLink:
         self._is_retired = True
         self._cut("swarmctl has stopped using this host", kept)
 
+    def start_login(self) -> None:
+        """Begin the login that the channels will share, if the link has one, without waiting for it."""
+
     def is_logging_in(self) -> bool:
         return False
 

@@ -102,6 +102,20 @@ class SshLink(AgentLink):
         self._failure: LinkError | None = None  # of the last login
         self._login_log = ""  # of the login in progress
 
+    def start_login(self) -> None:
+        def log_in() -> None:
+            with self._logging_in, contextlib.suppress(OSError):  # the first channel gets the failure
+                if settings := self._read_settings():
+                    self._wait_for_master(settings)
+
+        if self._settings is None:
+            threading.Thread(target=log_in, daemon=True).start()
+
+    def _read_settings(self) -> ssh_options.SshSettings:
+        if self._settings is None:
+            self._settings = ssh_options.parse_settings(self._query("-G") or "")
+        return self._settings
+
     def is_logging_in(self) -> bool:
         return bool(self._login_log)
 
@@ -187,9 +201,7 @@ class SshLink(AgentLink):
         with self._logging_in:
             if self._failure is not None and self._failure is not earlier:
                 raise self._failure  # another thread has just tried
-            if self._settings is None:
-                self._settings = ssh_options.parse_settings(self._query("-G") or "")
-            options = ssh_options.list_options(self._settings)
+            options = ssh_options.list_options(self._read_settings())
             if self._settings:
                 control_path = self._wait_for_master(self._settings)
                 options += [*_SESSION_OPTIONS, "-S", control_path]

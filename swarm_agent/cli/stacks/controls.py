@@ -11,8 +11,9 @@ from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.progress import wait_for_change
 from swarm_agent.cli.projects.project_file import FILE
 from swarm_agent.cli.projects.short_names import find_stack, warn_of_outsiders
+from swarm_agent.cli.shared_options import add_waiting_options
 from swarm_agent.cli.terminal import ProgressRow, plain, wrap
-from swarm_agent.cli.watching import TIMEOUT_S, Sight, watch
+from swarm_agent.cli.watching import Sight, watch
 from swarm_agent.core.objects.json_types import Json
 
 _TARGET = "/swarm-agent/services/control"
@@ -50,17 +51,6 @@ def register(commands: Any, *, is_short: bool) -> None:
         add_stack_option(command)
         command.add_argument("--dry-run", action="store_true", help="show the effect, and change nothing")
         add_waiting_options(command)
-
-
-def add_waiting_options(command: argparse.ArgumentParser) -> None:
-    command.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
-    command.add_argument(
-        "--timeout",
-        type=float,
-        default=TIMEOUT_S,
-        metavar="SECONDS",
-        help="how long to wait for the result (default %(default)g)",
-    )
 
 
 def add_stack_option(command: argparse.ArgumentParser) -> None:

@@ -16,7 +16,7 @@ from __future__ import annotations
 import copy
 import json
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
 from typing import IO, NamedTuple
 from urllib.parse import quote
@@ -120,14 +120,24 @@ class ProjectBuilder:
         self._reader = InputReader(engine, variables)
         self._inputs: dict[tuple[str, ...], str] = {}  # by the tags of an image's platforms
 
-    def run(self, project: Json, *, dry_run: bool, compares_inputs: bool = True) -> None:
-        """Add digests to the services in a response of ``POST /swarm-agent/compose``. Raises ImageError."""
+    def run(
+        self,
+        project: Json,
+        *,
+        dry_run: bool,
+        compares_inputs: bool = True,
+        list_named: Callable[[], Mapping[str, NamedImage]] | None = None,
+    ) -> None:
+        """Add digests to the services in a response of ``POST /swarm-agent/compose``. Raises ImageError.
+
+        ``list_named`` replaces the store's method, which is the first request after the builds.
+        """
         try:
             images = {
                 build["Service"]: (build["Image"], [self._build(build, each) for each in build["Platforms"]])
                 for build in project["Builds"]
             }
-            known = self._store.list_named()
+            known = (list_named or self._store.list_named)()
             digests, changed = {}, {}
             for service, (name, built) in images.items():
                 stored = known.get(name)

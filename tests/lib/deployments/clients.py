@@ -50,7 +50,7 @@ def _list_clock_defaults() -> list[tuple[Any, str, Any]]:
     """Return the clients' functions that have the real clock as a default, with their new defaults."""
     if COLLECTIONS not in sys.path:
         sys.path.insert(0, COLLECTIONS)
-    for name in ("swarm_agent.cli.stacks", f"{PLUGINS}.modules.swarm_workloads"):
+    for name in ("swarm_agent.cli.stacks.commands", f"{PLUGINS}.modules.swarm_workloads"):
         importlib.import_module(name)
     virtual = {id(_MONOTONIC): _monotonic, id(_SLEEP): _sleep}
     modules = [one for name, one in sys.modules.items() if name.startswith(("swarm_agent.cli", PLUGINS))]

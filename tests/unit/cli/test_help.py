@@ -112,9 +112,19 @@ def test_command_that_is_loaded_alone_is_the_same():
     commands = list_commands(arguments_parser())
     assert set(commands) - set(cli._MODULE_OF) == {"status", "log-level", "completion", "help"}
     for module, names in cli._MODULES.items():
-        alone = list_commands(arguments_parser(names.split()[0]))
+        alone = list_commands(arguments_parser(names.split()[-1]))
         assert set(alone) == {"status", *names.split()}, module
         assert all(describe(alone[name]) == describe(commands[name]) for name in alone), module
+
+
+def test_deployment_is_parsed_by_the_same_commands_without_slow_imports():
+    commands, alone = list_commands(arguments_parser()), list_commands(arguments_parser("stack", "plan"))
+    assert describe(alone["deploy"]) == describe(commands["deploy"])
+    verbs, verbs_alone = list_commands(commands["stack"]), list_commands(alone["stack"])
+    assert all(describe(verbs_alone[verb]) == describe(verbs[verb]) for verb in ("plan", "deploy"))
+    program = "import sys; from swarm_agent import cli; cli.arguments_parser('deploy'); print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert {"msgspec", "yaml", "swarm_agent.images"}.isdisjoint(loaded)
 
 
 @pytest.mark.parametrize("command", ["status", "doctor"])

@@ -2,12 +2,15 @@
 
 import asyncio
 import gzip
+import threading
 from pathlib import Path
 
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.cli.images import transport
+from swarm_agent.cli.images import stack_builds, transport
+from swarm_agent.core.api.router import Api
+from swarm_agent.core.http.server import Response
 from swarm_agent.images.builds import project
 from tests.lib.fake_docker import LAYER, FakeDocker
 from tests.lib.saved_images import list_members, make_config, make_tar
@@ -143,6 +146,45 @@ def test_stack_is_planned_deployed_and_left_alone(run, docker):
         assert "ContainerSpec.Image: swarm.internal/shop/web:latest@" in swarmctl("stack", "plan")
 
     run(story)
+
+
+@pytest.mark.parametrize(
+    ("case", "during", "repeated"),
+    [
+        ("cached", ["GET images", "GET sha256", "GET sha256"], []),
+        ("long", ["GET images", "GET sha256", "GET sha256"], ["GET images"]),
+        ("failed request", ["GET images"], ["GET images", "GET sha256", "GET sha256"]),
+    ],
+)
+def test_stored_image_is_read_during_the_build(run, monkeypatch, case, during, repeated):
+    steps, has_deployed, has_read = [], threading.Event(), threading.Event()
+    handle, build = Api.handle, project.ImageBuilder.build
+
+    async def record(api, request):
+        steps.append(f"{request.method} {request.path.rpartition('/')[2].partition(':')[0]}")
+        if has_deployed.is_set() and len(steps) == 2 + len(during):
+            has_read.set()
+            if case == "failed request":
+                return Response(503)
+        return await handle(api, request)
+
+    def build_slowly(*arguments):
+        assert has_read.wait(60)
+        build(*arguments)
+        steps.append("built")
+
+    def story(swarmctl, _store):
+        Path("compose.yaml").write_text("{name: shop, services: {web: {build: .}}}")
+        swarmctl("deploy", "-d")
+        steps.clear()
+        has_deployed.set()
+        monkeypatch.setattr(project.ImageBuilder, "build", build_slowly)
+        assert "nothing has changed" in swarmctl("deploy", "-d")
+
+    monkeypatch.setattr(Api, "handle", record)
+    monkeypatch.setattr(stack_builds, "_FRESH_S", 0 if case == "long" else 3600)
+    run(story)
+    assert steps == ["POST compose", "POST plan", *during, "built", *repeated, "POST images", "POST deploy"]
 
 
 def test_swarm_records_the_inputs_of_a_build(run, docker):

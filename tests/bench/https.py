@@ -12,7 +12,6 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from devtools.hosts import packages
 from devtools.hosts.images.tutorial import TRAEFIK
 from tests.bench.machine import describe_engine
 from tests.bench.sections import write_section
@@ -34,9 +33,7 @@ POST_SCRIPT = 'wrk.method, wrk.body = "POST", string.rep("x", 200)\n'
 @contextlib.contextmanager
 def run_traefik(host, folder):
     """Start Traefik with HAProxy's certificate and servers, and yield its process id."""
-    program = (
-        packages.build_once("programs/traefik", partial(packages.unpack_conda, *TRAEFIK)) / "bin/traefik"
-    )
+    program = programs.download_traefik()
 
     def list_servers():
         return re.findall(r"server \w+ (\S+:8000)", host.space.run("cat", f"{DIRECTORY}/haproxy.cfg"))

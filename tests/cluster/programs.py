@@ -8,7 +8,8 @@ from functools import partial
 
 import pytest
 
-from devtools.hosts.packages import CACHE, build_once, unpack_debian
+from devtools.hosts.images.tutorial import TRAEFIK
+from devtools.hosts.packages import CACHE, build_once, unpack_conda, unpack_debian
 from devtools.hosts.prepare import prepare
 from devtools.hosts.releases import fetch_compose
 from devtools.hosts.shell import run
@@ -21,6 +22,8 @@ PACKAGES = {
     "haproxy-3.0": "haproxy liblua5.4-0 libopentracing-c-wrapper0t64 libopentracing1 libjemalloc2 libc6 "
     "libssl3t64 libcrypt1 libpcre2-8-0 libstdc++6 libgcc-s1 libzstd1 zlib1g",
     "nginx": "nginx",
+    "python-servers": "python3-gunicorn python3-uvicorn python3-h11 python3-click python3-asgiref "
+    "python3-pkg-resources",
     "htpasswd": "apache2-utils libapr1 libaprutil1",
     "websockets": "python3-websockets",
     "wrk": "wrk libluajit-5.1-2",
@@ -61,6 +64,11 @@ def _unpack(name, root):
         run(["cp", "-a", f"{root}/lib/.", f"{root}/usr/lib"])
 
 
+def download_traefik():
+    """Return the path of the program."""
+    return build_once("programs/traefik", partial(unpack_conda, *TRAEFIK)) / "bin/traefik"
+
+
 def download(*names):
     for name in names or PACKAGES:
         build_once(f"programs/{name}", partial(_unpack, name))
@@ -71,3 +79,4 @@ if __name__ == "__main__":
     download(*sys.argv[1:])
     if not sys.argv[1:]:
         fetch_compose()
+        download_traefik()

@@ -1,8 +1,8 @@
-"""Removes the failures that HAProxy has counted twice from its statistics. Pure.
+"""Makes HAProxy's statistics count each failed attempt of a request once, as ``eresp`` of its task. Pure.
 
-When a task's connection breaks before the response, HAProxy can add two to ``eresp``. A release of which a
-third of the requests fail would then look as if half of them did. Between two readings, a server therefore
-keeps at most one error for each request that has no response, as its route does.
+An attempt that is repeated is only in ``wretr``, so a release that crashes on GET would look healthy.
+HAProxy can also add two to either counter for one failure. Between two readings, a server therefore keeps
+their sum, but at most one error for each request that has no response.
 A request that is still running, or whose client has left, can hide a double count.
 """
 
@@ -13,7 +13,7 @@ from typing import NamedTuple
 from swarm_agent.https.proxy.configuration import ServerKey
 from swarm_agent.https.proxy.traffic import parse_rows
 
-_COLUMNS = ("stot", "scur", "eresp", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx")
+_COLUMNS = ("stot", "scur", "eresp", "wretr", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx")
 
 
 class _Reading(NamedTuple):
@@ -33,15 +33,16 @@ class DoubleCountFilter:
         """Return the response of the process ``pid`` with corrected rows of servers."""
         last = self._last if pid == self._pid else {}
         self._pid, self._last = pid, {}
-        for key, (requests, running, errors, *responses) in parse_rows(statistics, _COLUMNS):
+        counts: dict[str, int] = {}
+        for key, (requests, running, failed, repeated, *responses) in parse_rows(statistics, _COLUMNS):
+            errors = failed + repeated
             before = last[key] if key in last and last[key].requests <= requests else _Reading()
             now = _Reading(requests, running, errors, sum(responses))
             possible = before.running + now.requests - before.requests - (now.responses - before.responses)
-            surplus = max(0, errors - before.errors - max(0, possible))
-            self._last[key] = now._replace(surplus=before.surplus + surplus)
-        counts = {
-            f"{k.backend},{k.task_id}": r.errors - r.surplus for k, r in self._last.items() if r.surplus
-        }
+            surplus = before.surplus + max(0, errors - before.errors - max(0, possible))
+            self._last[key] = now._replace(surplus=surplus)
+            if errors - surplus != failed:
+                counts[f"{key.backend},{key.task_id}"] = errors - surplus
         return _replace_errors(statistics, counts) if counts else statistics
 
 

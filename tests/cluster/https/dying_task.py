@@ -6,12 +6,13 @@ import socketserver
 import ssl
 import struct
 import threading
+import time
 
 PROTOCOLS = {"http": "http", "https": "https", "h2c": "h2c", "h2": "https"}
 """The route's protocol for each kind of task. Over TLS, a task chooses between HTTP/1.1 and HTTP/2."""
 _DATA, _HEADERS, _SETTINGS = 0, 1, 4  # types of frames
 _END_STREAM, _END_HEADERS = 1, 4
-_STATUS_200 = b"\x88"
+_STATUS_200, _STATUS_103 = b"\x88", b"\x08\x03103"
 
 
 class DyingTask(socketserver.ThreadingTCPServer):
@@ -21,6 +22,10 @@ class DyingTask(socketserver.ThreadingTCPServer):
     /reset   resets it then
     /early   closes it before the body
     /hang    waits until the proxy closes it
+    /once    closes it only at the first request for this path
+    /cut     closes it in the middle of a response
+
+    A path that contains "hints" gets status 103 first.
     """
 
     daemon_threads, request_queue_size = True, 128
@@ -51,6 +56,9 @@ class DyingTask(socketserver.ThreadingTCPServer):
                 elif path.startswith("/hang"):
                     reader.read()
 
+    def _responds(self, path):
+        return path.startswith("/ok") or (path.startswith("/once") and self.paths.count(path) > 1)
+
     def _serve_http1(self, connection, reader):
         """Return the path of the request that gets no response."""
         while line := reader.readline():
@@ -58,7 +66,13 @@ class DyingTask(socketserver.ThreadingTCPServer):
             headers = dict(one.lower().split(b":", 1) for one in iter(reader.readline, b"\r\n"))
             if not path.startswith("/early"):
                 reader.read(int(headers.get(b"content-length", 0)))
-            if not path.startswith("/ok"):
+            if "hints" in path:
+                connection.sendall(b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n")
+                time.sleep(0.05)
+            if path.startswith("/cut"):
+                connection.sendall(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n")
+                time.sleep(0.3)
+            if not self._responds(path):
                 return path
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
         return ""
@@ -77,7 +91,14 @@ class DyingTask(socketserver.ThreadingTCPServer):
                 start = data.index(b"/")
                 self.paths.append(path := data[start : start + data[start - 1]].decode())
             has_ended = kind in (_DATA, _HEADERS) and flags & _END_STREAM
-            if path.startswith("/early") or (has_ended and not path.startswith("/ok")):
+            if has_ended and "hints" in path:
+                send(_HEADERS, _END_HEADERS, stream, _STATUS_103)
+                time.sleep(0.05)
+            if has_ended and path.startswith("/cut"):
+                send(_HEADERS, _END_HEADERS, stream, _STATUS_200)
+                send(_DATA, 0, stream, b"half")
+                time.sleep(0.3)
+            if path.startswith("/early") or (has_ended and not self._responds(path)):
                 return path
             if has_ended:
                 send(_HEADERS, _END_STREAM | _END_HEADERS, stream, _STATUS_200)

@@ -86,9 +86,10 @@ def test_route_is_failing_while_nearly_all_requests_fail(readings, expected):
 
 
 def test_failure_that_haproxy_counts_twice_counts_once():
-    def correct(pid, row):
-        header = "# pxname,svname,eresp,stot,scur,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,"
-        return int(errors.correct(f"{header}\nb0,a,{row},0,0,0,", pid).splitlines()[1].split(",")[2])
+    def correct(pid, row, repeated=0):
+        header = "# pxname,svname,eresp,stot,scur,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,wretr,"
+        corrected = errors.correct(f"{header}\nb0,a,{row},0,0,0,{repeated},", pid)
+        return int(corrected.splitlines()[1].split(",")[2])
 
     errors = DoubleCountFilter()
     assert correct("1", "6,10,0,7") == 3
@@ -96,6 +97,7 @@ def test_failure_that_haproxy_counts_twice_counts_once():
     assert correct("1", "16,15,0,7") == 8  # and fail
     assert correct("1", "17,16,0,8") == 8  # a connection is reset after its response
     assert correct("2", "1,20,0,19") == 1
+    assert correct("2", "1,22,0,20", repeated=2) == 2  # a GET succeeds at its second attempt
 
 
 def test_latency_of_several_hosts_is_weighted_by_their_requests():

@@ -302,7 +302,7 @@ _FEATURES = (
         "https",
         "long",
         10,
-        f"{HOSTS} rsync",
+        f"{HOSTS} rsync node",
         UNPACK,
         env=_PREINSTALLED,
         split="loadfile",

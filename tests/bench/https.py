@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from devtools.hosts.images.tutorial import TRAEFIK
+from swarm_agent.https.proxy.configuration import DROPPING, SOCKET
 from tests.bench.machine import describe_engine
 from tests.bench.sections import write_section
 from tests.bench.subjects import cpu_seconds, pss_mb
@@ -26,7 +27,8 @@ BEGIN = "<!-- from here on: written by ./run bench https -->"
 HOST = "bench.internal"
 PORTS = {"HAProxy": 443, "Traefik": 8443}
 CONNECTIONS = 32
-TARGET_RATIOS = {"GET": 1.0, "POST": 0.75}  # of Traefik's requests per second
+METHODS = ("GET", "POST")
+TARGET_RATE, TARGET_EFFICIENCY = 1.6, 2.0  # times Traefik's requests per second, and per CPU second
 POST_SCRIPT = 'wrk.method, wrk.body = "POST", string.rep("x", 200)\n'
 
 
@@ -82,6 +84,15 @@ def measure(client, port, pids, *options):
     return float(re.search(r"Requests/sec: +(\S+)", report)[1]), 1e6 * (cpu_seconds(pids) - before) / requests
 
 
+def mark_as_dropping(host):
+    """Make the only route repeat its safe requests, as after a dropped one."""
+    script = "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect(sys.argv[1]); "
+    script += "s.sendall(sys.argv[2].encode()); assert s.recv(99) == b'\\n'"
+    host.space.run(
+        sys.executable, "-c", script, f"{DIRECTORY}/{SOCKET}", f"add map {DIRECTORY}/{DROPPING} b0 -\n"
+    )
+
+
 def compare(lab, folder, runs, seconds):
     """Return the rounds, each by method and proxy, and the memory of each proxy."""
     proxy = lab[1]
@@ -106,6 +117,9 @@ def compare(lab, folder, runs, seconds):
             {(m, n): measure(client, PORTS[n], pids[n], *options[m]) for m in options for n in PORTS}
             for _ in range(runs)
         ]
+        mark_as_dropping(proxy)
+        for one in rounds:
+            one["GET, repeatable", "HAProxy"] = measure(client, 443, pids["HAProxy"], *options["GET"])
         return rounds, {name: pss_mb(pids[name]) for name in PORTS}
 
 
@@ -126,15 +140,14 @@ def main(argv):
         join_managers(lab)
         with run_proxies(lab, Path(name), [1]):
             rounds, memory = compare(lab, Path(name), arguments.runs, arguments.seconds)
-    rates, rows = {}, []
+    rates, costs, rows = {}, {}, []
     for method, proxy in rounds[0]:
         each, cpu = zip(*(one[method, proxy] for one in rounds), strict=True)
-        rates[method, proxy] = statistics.median(each)
+        rates[method, proxy], costs[method, proxy] = statistics.median(each), statistics.median(cpu)
         spread = f"{rates[method, proxy]:,.0f} ({min(each):,.0f} to {max(each):,.0f})"
-        rows.append(
-            f"| {method} | {proxy} | {spread} | {statistics.median(cpu):.0f} | {memory[proxy]:.0f} |\n"
-        )
-    ratios = {method: rates[method, "HAProxy"] / rates[method, "Traefik"] for method in TARGET_RATIOS}
+        rows.append(f"| {method} | {proxy} | {spread} | {costs[method, proxy]:.0f} | {memory[proxy]:.0f} |\n")
+    ratios = {method: rates[method, "HAProxy"] / rates[method, "Traefik"] for method in METHODS}
+    efficiency = {method: costs[method, "Traefik"] / costs[method, "HAProxy"] for method in METHODS}
     text = f"""## HTTPS
 
 `./run bench https`, on {os.cpu_count()} shared cores at a load average of {os.getloadavg()[1]:.0f}:
@@ -142,15 +155,19 @@ Linux {platform.release()}, {describe_engine()}, Debian 12's HAProxy, Traefik {T
 Both run on one host, with the same certificate and three tasks on three hosts. wrk keeps
 {CONNECTIONS} HTTP/1.1 connections busy, on the same cores. A POST has 200 bytes.
 Median of {arguments.runs} alternating rounds of {arguments.seconds} s.
-The reverse proxy serves {ratios["GET"]:.2f} times Traefik's rate with GET,
-and {ratios["POST"]:.2f} times with POST.
-Unlike Traefik, it [opens a connection for each request](design/reverse-proxy.md#each-request-runs-once).
+For each CPU second, the reverse proxy serves {efficiency["GET"]:.2f} times Traefik's requests with GET,
+and {efficiency["POST"]:.2f} times with POST. Its rates are {ratios["GET"]:.2f} and {ratios["POST"]:.2f} times Traefik's.
+A GET costs more on a route that [may repeat it](reference/https-rules.md#requests-without-a-response),
+as the last row shows.
 
 | method | proxy | requests per second | its CPU per request, µs | PSS after the load, MB |
 |---|---|---|---|---|
 {"".join(rows)}"""
     print(text)
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
-    if any(ratios[m] < TARGET_RATIOS[m] for m in ratios) or memory["HAProxy"] >= memory["Traefik"]:
-        targets = " and ".join(f"{ratio:g} with {method}" for method, ratio in TARGET_RATIOS.items())
-        sys.exit(f"the target is a ratio to Traefik's rate of {targets}, with less memory")
+    is_slow = min(ratios.values()) < TARGET_RATE or min(efficiency.values()) < TARGET_EFFICIENCY
+    if is_slow or memory["HAProxy"] >= memory["Traefik"]:
+        sys.exit(
+            f"the targets are {TARGET_RATE:g} times Traefik's rate, {TARGET_EFFICIENCY:g} times its requests "
+            "per CPU second, and less memory"
+        )

@@ -156,7 +156,8 @@ Both run on one host, with the same certificate and three tasks on three hosts. 
 {CONNECTIONS} HTTP/1.1 connections busy, on the same cores. A POST has 200 bytes.
 Median of {arguments.runs} alternating rounds of {arguments.seconds} s.
 For each CPU second, the reverse proxy serves {efficiency["GET"]:.2f} times Traefik's requests with GET,
-and {efficiency["POST"]:.2f} times with POST. Its rates are {ratios["GET"]:.2f} and {ratios["POST"]:.2f} times Traefik's.
+and {efficiency["POST"]:.2f} times with POST.
+Its rates are {ratios["GET"]:.2f} and {ratios["POST"]:.2f} times Traefik's.
 A GET costs more on a route that [may repeat it](reference/https-rules.md#requests-without-a-response),
 as the last row shows.
 

@@ -2,6 +2,7 @@ import concurrent.futures
 
 import pytest
 
+from swarm_agent.https.proxy import configuration
 from tests.cluster.https.loopback import Task, run_proxy_host
 from tests.cluster.programs import require
 
@@ -17,6 +18,12 @@ def haproxy_release(request, monkeypatch, tmp_path):
         script.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         script.chmod(0o755)
         monkeypatch.setenv("SWARM_TEST_HAPROXY", str(script))
+
+
+@pytest.fixture
+def http2_on_every_release(monkeypatch):
+    """Lets curl stand for a client that offers only HTTP/2, which it cannot do itself."""
+    monkeypatch.setattr(configuration, "_HTTP1_FIRST", configuration._HTTP2_FIRST)
 
 
 @pytest.fixture

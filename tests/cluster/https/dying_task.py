@@ -8,6 +8,9 @@ import struct
 import threading
 import time
 
+from tests.cluster.https.loopback import HOST, issue_once, route, serve
+from tests.cluster.network.lab import until
+
 PROTOCOLS = {"http": "http", "https": "https", "h2c": "h2c", "h2": "https"}
 """The route's protocol for each kind of task. Over TLS, a task chooses between HTTP/1.1 and HTTP/2."""
 _DATA, _HEADERS, _SETTINGS = 0, 1, 4  # types of frames
@@ -103,3 +106,12 @@ class DyingTask(socketserver.ThreadingTCPServer):
             if has_ended:
                 send(_HEADERS, _END_STREAM | _END_HEADERS, stream, _STATUS_200)
         return ""
+
+
+@contextlib.contextmanager
+def serve_dying_task(host, folder, kind):
+    (folder / "pem").write_bytes(issue_once(HOST).pem)
+    with DyingTask(kind, folder / "pem") as task:
+        serve(host, route(task, protocol=PROTOCOLS[kind]))
+        until(lambda: host.agent.meter.totals, "the first reading")
+        yield task

@@ -230,6 +230,7 @@ def test_hung_password_check_delays_no_known_user(host, tasks, pool, monkeypatch
         release.set()
 
 
+@pytest.mark.usefixtures("http2_on_every_release")
 @pytest.mark.parametrize("protocol", ["--http1.1", "--http2"])
 def test_no_spelling_gets_past_a_restricted_path(host, tasks, protocol):
     task, names = tasks[0], (HOST, "*.apps.test")

@@ -14,6 +14,7 @@ ORDINARY = """a%2Fb a..b ..a a../b ... v1...v2 .well-known/x ./a a//b a;b=.. a?b
     %C3%A4%20b"""
 
 
+@pytest.mark.usefixtures("http2_on_every_release")
 @pytest.mark.parametrize("protocol", ["--http1.1", "--http2"])
 @pytest.mark.parametrize("kind", ["plain", "stripped", "fronted", "restricted"])
 def test_no_spelling_leaves_the_path_of_a_route(host, tasks, protocol, kind):

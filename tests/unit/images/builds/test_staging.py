@@ -19,6 +19,8 @@ HEAD = backup.BackupHeader(
 OURS = {
     "old/state": next(backup.seal(HEAD, bytes(32), None, ())),
     "old/images/sha256/00": b"layer",
+    "vault/swarm-2027-01-05T120000Z.backup": b"$ANSIBLE_VAULT;1.1;AES256\n",
+    "vault/swarm.key": b"$ANSIBLE_VAULT;1.1;AES256\n",
     "renamed.txt": f"{shown(bytes(32))}\n".encode(),
     "ci.zip": _pack({"meta.json": '{"Name": "ci", "Metadata": {"Description": "swarm-agent identity ci"}}'}),
     "hosts.ini": b"[managers]\nm1 ansible_host=192.0.2.1\n",
@@ -31,6 +33,7 @@ OURS = {
 OMITTED = {
     *("old/state", "old/images", "renamed.txt", "ci.zip", "hosts.ini", "group_vars"),
     *("prod/hosts.yml", "prod/host_vars", "stated", "deploy/group_vars"),
+    *("vault/swarm-2027-01-05T120000Z.backup", "vault/swarm.key"),
 }
 THEIRS = {
     "Dockerfile": b"FROM scratch\nCOPY . .\n",

@@ -2,6 +2,7 @@
 """PRIVATE to this collection and swarmctl: recognize the files that give access to a swarm.
 
 1. Backups, keys, join tokens and identity archives are recognized by their content, under any name.
+   A backup and its key are also recognized by the names that the playbook gave them, e.g. after Vault.
 2. A directory of blobs beside a backup holds that backup's images.
 3. An inventory is one that the caller knows, or a file with the group of managers and Ansible's variables.
 4. ``group_vars`` and ``host_vars`` count beside an inventory or the playbook, or with a ``swarm_`` variable.
@@ -29,6 +30,7 @@ _SIGNATURES = (
     (re.compile(rb"\s*SWMTKN-[12]-[0-9a-z-]{50,}\s*\Z"), "join token"),
     (re.compile(rb'PK\x03\x04.{26}meta\.json\{.*"swarm-agent identity ', re.DOTALL), "identity archive"),
 )
+_BACKUP_NAME = re.compile(r"swarm-\d{4}-\d\d-\d\dT\d{6}Z\.backup")
 _VARIABLE_FOLDERS = ("group_vars", "host_vars")
 _INVENTORY_SUFFIXES = ("", ".", ".ini", ".yml", ".yaml")
 _MANAGERS = re.compile(
@@ -70,7 +72,8 @@ class OwnFiles:
         if not stat.S_ISREG(mode):
             return ""
         text = _read(path, _MAX_TEXT_BYTES if _has_inventory_suffix(path) else _HEAD_BYTES)
-        return _recognize(text) or ("inventory" if self._is_inventory(path, text) else "")
+        kind = _recognize(text) or _recognize_name(str(path))
+        return kind or ("inventory" if self._is_inventory(path, text) else "")
 
     def _is_among(self, path: str | Path, real_paths: set[str]) -> bool:
         return os.path.basename(path) in self._names and os.path.realpath(path) in real_paths  # noqa: PTH119
@@ -102,6 +105,16 @@ def _recognize(text: bytes) -> str:
     for pattern, kind in _SIGNATURES:
         if pattern.match(head):
             return kind
+    return ""
+
+
+def _recognize_name(path: str) -> str:
+    """Other programs have a ``swarm.key`` too, so it counts only beside a backup."""
+    if path.endswith("Z.backup") and _BACKUP_NAME.fullmatch(Path(path).name):
+        return "swarm backup"
+    if path.endswith("swarm.key") and Path(path).name == "swarm.key":
+        is_ours = any(_BACKUP_NAME.fullmatch(one.name) for one in Path(path).parent.glob("*.backup"))
+        return "backup key" if is_ours else ""
     return ""
 
 

@@ -10,7 +10,7 @@
       {{ ansible_play_hosts | map('extract', hostvars) | selectattr('ansible_facts.cluster_host.swarm.manager')
          | map(attribute='inventory_hostname') }}
     swarm_agent_active_managers: >-
-      {{ swarm_agent_manager_hosts | map('extract', hostvars)
+      {{ swarm_agent_manager_hosts | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | selectattr('ansible_facts.cluster_host.swarm.state', 'equalto', 'active') | map(attribute='inventory_hostname') }}
   when: inventory_hostname in swarm_agent_active_managers[:1]
 

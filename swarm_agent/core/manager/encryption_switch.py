@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Container, Sequence
 
 import msgspec
 
 from swarm_agent.core.control.loop import Propose
+from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.stored.records import Cluster, Node
@@ -20,7 +21,10 @@ INTERVAL_S = 1.0  # between two checks, which read all nodes
 
 
 class EncryptionSwitch:
-    def __init__(self, store: Store, propose: Propose) -> None:
+    """``get_former``: ids of the nodes of a restored backup. They are lost, so it waits for none of them."""
+
+    def __init__(self, store: Store, propose: Propose, get_former: Callable[[], Container[str]]) -> None:
+        self._get_former = get_former
         self._store = store
         self._propose = propose
         self._wake = asyncio.Event()
@@ -49,7 +53,11 @@ class EncryptionSwitch:
         cluster = self._store.cluster
         if cluster is None or not encryption.is_pending(cluster):
             return
-        if encryption.find_obstacle(list(self._store.nodes.all())):
+        former = self._get_former()
+        nodes = [
+            n for n in self._store.nodes.all() if n.id not in former or n.status.state == NodeState.READY
+        ]
+        if not nodes or encryption.find_obstacle(nodes):
             return
         write = Put(msgspec.structs.replace(cluster, encrypted=True), cluster.version)
         if (await self._propose((Group("encryption", (write,)),))).accepted[0]:

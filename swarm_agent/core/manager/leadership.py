@@ -78,7 +78,7 @@ class Leadership:
         optional = (
             *self.manager.extensions.leader_loops,
             LeaderLoop("manager reachability", Leadership._create_monitor),
-            LeaderLoop("encryption", lambda leader: EncryptionSwitch(leader.store, leader.propose)),
+            LeaderLoop("encryption", Leadership._create_switch),
             LeaderLoop("autoscaling", Leadership._create_autoscaler),
         )
         async with asyncio.TaskGroup() as group:
@@ -91,6 +91,9 @@ class Leadership:
         """Create the loop's object at each start, so that the supervisor covers its constructor, too."""
         created = self._loops[loop.name] = loop.create(self)
         await created.run()
+
+    def _create_switch(self) -> EncryptionSwitch:
+        return EncryptionSwitch(self.store, self.propose, lambda: self.manager.former_nodes)
 
     def _create_monitor(self) -> ReachabilityMonitor:
         dispatcher, port = self.dispatcher, self.manager.settings.raft_port

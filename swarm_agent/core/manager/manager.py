@@ -99,6 +99,7 @@ class Manager:
         self._disk: Disk | None = None
         self.contact = LeaderContact(replica, environment.now)
         self.backed_up_at = 0  # time of the last backup made here; 0: none since the start
+        self.former_nodes: frozenset[str] = frozenset()  # ids from the backup that this start has restored
         issuer = CertificateIssuer(
             self.store, replica.propose, new_id, environment.certificates, ExternalSigner(identity)
         )
@@ -211,6 +212,7 @@ class Manager:
                 )
         if recovery is not None:
             await self._wait_to_lead("of the recovered cluster")
+            self.former_nodes = frozenset(node.id for node in self.store.nodes.all()) - {recovery.node.id}
             await unconfirm_keys(self.store, replica.propose)
             await replace_join_tokens(self.store, replica.propose, self.environment.certificates.bits)
             await extend_lineage(self.store, replica.propose, recovery, replica.now())

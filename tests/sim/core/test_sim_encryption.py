@@ -6,6 +6,7 @@ import pytest
 
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import ENCRYPTED
+from swarm_agent.core.objects.spec.specs import RecoverOptions
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
 
@@ -120,6 +121,24 @@ def test_node_that_is_down_holds_the_switch():
         await asyncio.sleep(60)
         await set_labels(c, {})
         assert "not ready (w1)" in (await c.api("GET", "/swarm-agent/encryption"))["Reason"]
+
+    play(story)
+
+
+def test_restore_of_an_earlier_release_encrypts_without_its_former_nodes():
+    async def story(c):
+        c.feature_level = features.LEVEL_14
+        await c.start(1, 1)
+        key = bytes(32)
+        archive = b"".join(await c["m1"].process.run(c["m1"].daemon.host.backup(key)))
+        for host in c.hosts.values():
+            await host.power_cut()
+        c.feature_level = None
+        new = c.add_host("new")
+        await new.process.run(new.daemon.host.recover(RecoverOptions(advertise_addr=new.addr), archive, key))
+        await asyncio.sleep(5)
+        assert await new.api("GET", "/swarm-agent/encryption") == {"State": "on", "Reason": ""}
+        assert (new.network.plan.node.encrypted, len(await new.api("GET", "/nodes"))) == (True, 3)
 
     play(story)
 

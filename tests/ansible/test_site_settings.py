@@ -30,6 +30,7 @@ CALLS = [
 def test_settings_are_declared_in_order_until_one_fails(tmp_path, result, code, expected):
     variables = {f"swarm_{key}": value for call in CALLS for key, value in call.items() if key != "acme"}
     variables |= {f"swarm_acme_{key}": value for key, value in ACME.items()}
+    variables["swarm_encrypt_networks"] = None  # no opt-out
     (tmp_path / "vars.json").write_text(json.dumps(variables))
     write_members(tmp_path, [build_node(name, "manager") for name in ("m1", "m2")], swarm_settings=result)
     run = run_playbook(tmp_path, "[managers]\nm[1:2]", "swarm.cluster.site", "--extra-vars=@vars.json", "-v")

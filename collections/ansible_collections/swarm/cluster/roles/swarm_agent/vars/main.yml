@@ -210,7 +210,7 @@ swarm_agent_stated_addresses:
   # hostvars lack the one that readdress.yml passes.
   - "{{ hostvars[inventory_hostname].swarm_agent_advertise_addr | default('') }}"
 # The collection's playbooks have compared the variable with the swarm's stored choice.
-swarm_agent_needs_wireguard: "{{ cluster_encryption.is_required | default(swarm_encrypt_networks | default(true) | bool) }}"
+swarm_agent_needs_wireguard: "{{ cluster_encryption.is_required | default(swarm_encrypt_networks | default(none) is none or swarm_encrypt_networks | bool) }}"
 # Whether wireguard-go does what the kernel cannot.
 swarm_agent_wireguard_go: "{{ ansible_facts.cluster_host.kernel.wireguard is false }}"
 # Without its program the unit stays inactive, and every run would start it again.

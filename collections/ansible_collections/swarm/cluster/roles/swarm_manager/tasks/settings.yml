@@ -35,7 +35,8 @@
       trusted_fronts: "{{ swarm_trusted_fronts is defined or swarm_trusted_fronts_proxy_protocol is defined }}"
       acme: "{{ swarm_acme_directory is defined }}"
       # The collection's playbooks declare it themselves, around their check of the nodes.
-      encrypt_networks: "{{ swarm_encrypt_networks is defined and not cluster_encryption.manager | default('') }}"
+      # A variable without a value is no opt-out.
+      encrypt_networks: "{{ swarm_encrypt_networks | default(none) is not none and not cluster_encryption.manager | default('') }}"
       keep_images: "{{ swarm_keep_images is defined }}"
       defaults: "{{ swarm_defaults is defined }}"
       backup_targets: "{{ swarm_backup_targets is defined }}"

@@ -56,7 +56,7 @@ class Agent(http.server.BaseHTTPRequestHandler):
     def _describe(self, name):
         serving = name == "slow" and self.server.polls > 1
         counts = {"Running": int(serving), "Wanted": 1, "Outdated": 0, "Job": None}
-        texts = {"Reason": "", "Message": "update completed", "WaitsFor": ""}
+        texts = {"Reason": "", "Message": "update completed", "WaitsFor": "", "Warnings": [f"{name}: ufw"]}
         return {"Name": name, "Serving": serving, "Tasks": [{"Why": "no such image"}], **counts, **texts}
 
     def log_message(self, *_arguments):
@@ -115,6 +115,7 @@ def test_each_problem_is_named_beside_the_running_services(tmp_path):
     assert problems[3].startswith("The route https://shop.test/ is not ready: no proxy host is up")
     assert "service slow 1 of 1 tasks run" in output
     assert "service broken NOT READY" in output
+    assert "[WARNING]: slow: ufw" in output
 
 
 def test_report_has_the_age_of_backups_and_the_nodes_that_were_not_replaced(tmp_path):

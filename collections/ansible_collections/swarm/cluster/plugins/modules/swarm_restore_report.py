@@ -105,6 +105,7 @@ rehearsal:
 """
 
 import time
+from collections.abc import Iterator
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -143,23 +144,28 @@ def can_replace(item: Json) -> bool:
     return item["Kind"] != "image" and not item["Name"].startswith(SYSTEM_FOLDERS)
 
 
-def check_services(client: Client, excluded: Json) -> list[Check]:
-    """Jobs are left out, and so is an update that was paused before the backup."""
+def fetch_progress(client: Client) -> Iterator[Json]:
+    """Yield the progress of all services but jobs."""
     services = [
         one for one in client.get("/services") or () if not any("Job" in key for key in one["Spec"]["Mode"])
     ]
-    checks = []
     for start in range(0, len(services), BATCH):
         ids = ",".join(one["ID"] for one in services[start : start + BATCH])
-        for progress in client.get("/swarm-agent/progress", {"services": ids}):
-            name, text = progress["Name"], _change.format_count(progress)
-            if name in excluded:
-                text = f"{NOT_STARTED}; {excluded[name]}"
-            elif not progress["Serving"]:
-                errors = (task["Why"] for task in progress["Tasks"] if task.get("Why"))
-                cause = next(errors, "") or progress["WaitsFor"] or progress["Message"]
-                text += f"; {cause or progress['Reason'].replace('_', ' ') or 'a task has only just started'}"
-            checks.append(("service", name, progress["Serving"] or name in excluded, text))
+        yield from client.get("/swarm-agent/progress", {"services": ids})
+
+
+def check_services(services: list[Json], excluded: Json) -> list[Check]:
+    """An update that was paused before the backup does not count."""
+    checks = []
+    for progress in services:
+        name, text = progress["Name"], _change.format_count(progress)
+        if name in excluded:
+            text = f"{NOT_STARTED}; {excluded[name]}"
+        elif not progress["Serving"]:
+            errors = (task["Why"] for task in progress["Tasks"] if task.get("Why"))
+            cause = next(errors, "") or progress["WaitsFor"] or progress["Message"]
+            text += f"; {cause or progress['Reason'].replace('_', ' ') or 'a task has only just started'}"
+        checks.append(("service", name, progress["Serving"] or name in excluded, text))
     return sorted(checks)
 
 
@@ -203,18 +209,19 @@ def wait_for_nodes(client: Client, deadline: float) -> list[str]:
 
 def wait_for_site(
     client: Client, deadline: float, given_up: set[str], *, skips: bool
-) -> tuple[Json, list[Check], list[Json]]:
-    """Return the data, the checks, and the lost data that is a problem. Waiting cannot bring that back."""
+) -> tuple[Json, list[Check], list[Json], list[Json]]:
+    """Return the data, the checks, the lost data that waiting cannot bring back, and the progress."""
     while True:
         data = client.get(PATH)
         lost, excluded = [item for item in data["Items"] if item["State"] in LOST], dict(data["Excluded"])
         for item in [one for one in lost if skips and not can_replace(one)]:
             lost.remove(item)
             excluded.update(dict.fromkeys(item["Services"], f"the {item['Kind']} {item['Name']} is missing"))
-        checks = check_services(client, excluded) + check_routes(client, excluded, deadline)
+        services = list(fetch_progress(client))
+        checks = check_services(services, excluded) + check_routes(client, excluded, deadline)
         is_hopeless = any(item["Name"] not in given_up for item in lost)
         if is_hopeless or (not lost and all(check[2] for check in checks)) or time.monotonic() >= deadline:
-            return data, checks, lost
+            return data, checks, lost, services
         time.sleep(min(POLL_S, max(deadline - time.monotonic(), 0)))
 
 
@@ -230,7 +237,10 @@ def report(module: AnsibleModule) -> Json:
     if names and not module.check_mode:
         client.call("POST", f"{PATH}/give-up", body={"Names": names})
     if module.params["wait_for"] == "services":
-        data, checks, lost = wait_for_site(client, deadline, set(names), skips=skips)
+        data, checks, lost, services = wait_for_site(client, deadline, set(names), skips=skips)
+        # Such as a published port that the firewall of a new host closes.
+        for warning in (text for one in services for text in one["Warnings"]):
+            module.warn(warning)
         known = {item["Name"]: item for item in missing}
         problems += [_restore_report.describe_loss(known.get(item["Name"], item)) for item in lost]
         failed = [

@@ -56,11 +56,11 @@ def test_plan(swarm, playbook, stated, pinned, expected, warning):
     assert [warning in text for text in planned["warnings"]] == [True] * bool(warning)
 
 
-def check_nodes(*, dropped=(), failed=(), strangers=None, removes_nodes=False, **results):
+def check_nodes(*, dropped=(), failed=(), strangers=None, removes_nodes=False, removing=(), **results):
     """Return the refusal for six members. ``dropped``: pairs whose probe does not arrive."""
     present = [host for host in HOSTS if host not in failed]
     planned = test_port_plan.plan([], present[1:], playing=["w1"], tunnels=True)
-    planned |= {"failed": list(failed), "removes_nodes": removes_nodes}
+    planned |= {"failed": list(failed), "removes_nodes": removes_nodes, "removing": removing}
     observed = {
         host: test_port_plan.observe(f"10.0.0.{n}", node_id=host) for n, host in enumerate(present, 1)
     }
@@ -102,6 +102,13 @@ def test_any_node_without_evidence_stops_the_run(fault, text):
 def test_fit_nodes_pass_and_site_may_remove_a_down_one():
     assert check_nodes() == ""
     assert check_nodes(strangers={"n9": ["old", "down"]}, removes_nodes=True) == ""
+
+
+@pytest.mark.parametrize("name", ["old", "n9"])
+def test_advised_removal_of_an_unlisted_node_is_not_refused(name):
+    run = {"strangers": {"n9": ["old", "ready"]}, "removes_nodes": True}
+    assert "swarm.cluster.scale with --extra-vars cluster_remove=old." in check_nodes(**run)
+    assert check_nodes(**run, removing=[name]) == ""
 
 
 def test_new_host_needs_the_tunnel_port_unless_the_swarm_has_opted_out():

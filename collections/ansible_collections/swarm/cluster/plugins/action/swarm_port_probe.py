@@ -14,6 +14,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     node_states,
     port_plan,
     port_verdict,
+    site_run,
 )
 
 Json = dict[str, Any]
@@ -94,7 +95,8 @@ class ActionModule(ActionBase):
             leaving = node_states.read_leaving(
                 self._templar, variables, names.list_members(variables["groups"])
             )
-            return {**result, **plan(job, variables, names, list_omitted(leaving, variables))}
+            planned = plan(job, variables, names, list_omitted(leaving, variables))
+            return {**result, **planned, "removing": site_run.SiteRun(self._templar, variables).named_nodes}
         planned = job["plan"]
         results = {name: gather(planned, variables, register) for name, register in job["registers"].items()}
         if step == "assign":

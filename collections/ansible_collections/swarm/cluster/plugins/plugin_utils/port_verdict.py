@@ -125,7 +125,7 @@ def _judge_tunnels(
         if name in hosts and hosts[name]["node_id"]
     ]
     missed = sorted({*planned["failed"], *errors}.difference(hosts))
-    if unchecked := _describe_unchecked(hosts, missed, removes_nodes=planned["removes_nodes"]):
+    if unchecked := _describe_unchecked(planned, hosts, missed):
         found.append(unchecked)
     if blocked:
         found.append(_describe(blocked, hosts))
@@ -135,20 +135,23 @@ def _judge_tunnels(
     return {"problems": {}, "refusal": " ".join([heading, *found, OPT_OUT])}
 
 
-def _describe_unchecked(hosts: Json, missed: list[str], *, removes_nodes: bool) -> str:
+def _describe_unchecked(planned: Json, hosts: Json, missed: list[str]) -> str:
     """Describe the nodes without a checked host. ``missed``: the failed and unreachable hosts."""
     nodes = {node: one for host in hosts.values() for node, one in host.get("node_states", {}).items()}
     checked = {host["node_id"] for host in hosts.values()}
-    unchecked = [one for node, one in nodes.items() if node not in checked]
+    removing = set(planned["removing"])  # scale.yml removes these before it restarts an agent
+    unchecked = [
+        one for node, one in nodes.items() if node not in checked and removing.isdisjoint((node, one[0]))
+    ]
     if missed and (unchecked or not nodes):
         return (
             f"{_shorten(missed)} could not be checked. Make it reachable and correct any error above, or set "
             "its swarm_node_state to lost and run swarm.cluster.site."
         )
-    if names := sorted(name for name, state in unchecked if state != "down" or not removes_nodes):
+    if names := sorted(name for name, state in unchecked if state != "down" or not planned["removes_nodes"]):
         return (
             f"The node {_shorten(names)} has no present host in the inventory. Add its host, or remove the "
-            "node with swarm.cluster.site or swarm.cluster.scale."
+            f"node: run swarm.cluster.scale with --extra-vars cluster_remove={','.join(names)}."
         )
     return ""
 

@@ -48,6 +48,30 @@ def _start_loop() -> asyncio.AbstractEventLoop:
     return loop
 
 
+class PendingStream:
+    """A connection to a task that has been requested. Call one of its methods."""
+
+    def __init__(self, opening: Future[MultiplexedStream]) -> None:
+        self._opening = opening
+
+    def wait(self) -> Callable[[socket.socket], None]:
+        """Return a function that carries a local connection, or raises OSError. Raises Failed."""
+        stream = self._opening.result()
+
+        async def carry(local: socket.socket) -> None:
+            with stream:
+                await stream.attach(local)
+
+        return lambda local: asyncio.run_coroutine_threadsafe(carry(local), _start_loop()).result()
+
+    def abandon(self) -> None:
+        def close(opened: Future[MultiplexedStream]) -> None:
+            if opened.exception() is None:
+                _start_loop().call_soon_threadsafe(opened.result().close, "")
+
+        self._opening.add_done_callback(close)
+
+
 class ForwardCarrier:
     """Opens the connection, or raises Failed. Any thread may call its methods."""
 
@@ -62,15 +86,8 @@ class ForwardCarrier:
     def close(self) -> None:
         disconnect(self._sock)
 
-    def connect(self, task_id: str, port: int) -> Callable[[socket.socket], None]:
-        """Return a function that carries a local connection, or raises OSError. Raises Failed."""
-        stream = asyncio.run_coroutine_threadsafe(self._open(f"{port} {task_id}"), self._loop).result()
-
-        async def carry(local: socket.socket) -> None:
-            with stream:
-                await stream.attach(local)
-
-        return lambda local: asyncio.run_coroutine_threadsafe(carry(local), self._loop).result()
+    def connect(self, task_id: str, port: int) -> PendingStream:
+        return PendingStream(asyncio.run_coroutine_threadsafe(self._open(f"{port} {task_id}"), self._loop))
 
     async def _open(self, request: str) -> MultiplexedStream:
         if self.loss:

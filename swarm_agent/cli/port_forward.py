@@ -108,6 +108,7 @@ class ServiceForwarder:
         self._carriers: dict[str, ForwardCarrier] = {}  # by manager
         self._opening = threading.Lock()
         self._failure: Failed | None = None  # of the last attempt to open a carrier
+        self._last: tuple[ForwardCarrier, str] | None = None  # with the id of the task that has worked
         self._has_ended = False
 
     def __enter__(self) -> Self:
@@ -121,13 +122,14 @@ class ServiceForwarder:
     def prepare(self, port: int) -> None:
         """Check that the port may be forwarded, and connect to the manager. Raises Failed."""
         try:
-            self._try_tasks(lambda task_id: self._open_carrier(task_id, port))
+            carrier, task_id = self._try_tasks(lambda id_: (self._open_carrier(id_, port), id_))
         except Failed as err:
             if err.cause_code == Cause.UNKNOWN_ROUTE:
                 raise Failed(
                     "this manager cannot forward ports: upgrade the swarm to swarm-agent 0.12"
                 ) from err
             raise
+        self._last = (carrier, task_id) if carrier else None
         self._list_running()  # the carrier has taken the idle SSH session, and a new one is slow
 
     def serve(self, port: int, local: socket.socket) -> None:
@@ -136,7 +138,7 @@ class ServiceForwarder:
             reset_on_close(local, enabled=True)
             try:
                 local.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                self._try_tasks(lambda task_id: self._connect(task_id, port))(local)
+                self._connect(port)(local)
             except (Failed, OSError) as err:
                 has_client_left = isinstance(err, BrokenPipeError | ConnectionResetError)
                 if not (self._has_ended or has_client_left):
@@ -169,12 +171,24 @@ class ServiceForwarder:
             else Failed(f"no task of {service} is running: see swarmctl why {service}")
         )
 
-    def _connect(self, task_id: str, port: int) -> Callable[[socket.socket], None]:
-        if carrier := self._open_carrier(task_id, port):
-            return carrier.connect(task_id, port)
-        return partial(
-            _relay, *open_stream(self._path, _locate(task_id, port), None, failure="cannot connect")
-        )
+    def _connect(self, port: int) -> Callable[[socket.socket], None]:
+        """Connect to the last task while the tasks are listed, which usually saves a round trip."""
+        early = {last: last[0].connect(last[1], port)} if (last := self._last) else {}
+
+        def connect(task_id: str) -> Callable[[socket.socket], None]:
+            if (carrier := self._open_carrier(task_id, port)) is None:
+                target = _locate(task_id, port)
+                return partial(_relay, *open_stream(self._path, target, None, failure="cannot connect"))
+            carry = (early.pop((carrier, task_id), None) or carrier.connect(task_id, port)).wait()
+            self._last = carrier, task_id
+            return carry
+
+        try:
+            return self._try_tasks(connect)
+        finally:
+            for unused in early.values():
+                self._last = None if self._last is last else self._last
+                unused.abandon()
 
     def _open_carrier(self, task_id: str, port: int) -> ForwardCarrier | None:
         """Return the current manager's carrier, or None if it runs 0.12, which has none."""

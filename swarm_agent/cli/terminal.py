@@ -52,7 +52,7 @@ def print_warning(text: str) -> None:
     """Print one line on standard error, in place of any rows that are being redrawn."""
     for rows in list(_live_rows):
         rows.draw([])
-    print(f"warning: {plain(text)}", file=sys.stderr, flush=True)
+    print(f"warning: {plain(text)}\n", end="", file=sys.stderr, flush=True)  # one write, for threads
 
 
 def plain(text: str) -> str:

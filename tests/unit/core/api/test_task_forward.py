@@ -48,7 +48,7 @@ def servers(monkeypatch):
     broken = set()
 
     def respond(sock, target):
-        with sock, sock.makefile("rb") as reader:
+        with sock, sock.makefile("rb") as reader, contextlib.suppress(BrokenPipeError):
             sock.sendall(f"{target.container_id}:{target.port} ".encode() + reader.read())
 
     async def connect(_engine, target):
@@ -142,6 +142,27 @@ def test_many_connections_share_one_to_the_manager(tmp_path, monkeypatch, server
         assert len(upgraded) == 1
 
     play_client(tmp_path, monkeypatch, client)
+
+
+def test_early_connection_to_a_replaced_task_is_dropped(tmp_path, monkeypatch, servers):
+    def ask(forwarder):
+        with connect(forwarder) as sock:
+            sock.shutdown(socket.SHUT_WR)
+            return read_all(sock)
+
+    async def story(home):
+        allow(home)
+        put_task(home, "t2")
+        with open_forwarder(home, monkeypatch) as forwarder:
+            await asyncio.to_thread(forwarder.prepare, 5432)
+            assert await asyncio.to_thread(ask, forwarder) == b"of-t2:5432 "
+            put_task(home, "t1")
+            for _ in range(2):
+                assert await asyncio.to_thread(ask, forwarder) == b"of-t1:5432 "
+            (carrier,) = forwarder._carriers.values()
+            assert not carrier._multiplexer.streams
+
+    play(tmp_path, story)
 
 
 def test_stalled_reader_slows_only_its_own_sender(tmp_path, monkeypatch, accepted):

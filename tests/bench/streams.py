@@ -29,7 +29,8 @@ BEGIN = "<!-- from here on: written by ./run bench streams -->"
 CONNECTIONS, MEGABYTES, LINES = 40, 200, 200_000
 FORWARD_TARGET, CPU_TARGET = 3.0, 2.0
 PORT = 7000
-LOG = f"busybox seq -f 'GET /api/items/%g HTTP/1.1 200 1234 in 5 ms from 10.0.0.7' {LINES}; exec sleep 9999"
+LINE = "GET /api/items/& HTTP/1.1 200 1234 in 5 ms from 10.0.0.7"
+LOG = f"busybox seq {LINES} | busybox sed 's|.*|{LINE}|'; exec sleep 9999"
 
 
 @contextlib.contextmanager
@@ -113,23 +114,29 @@ def compare_cpu(lab, folder, runs):
         for name, (words, is_complete) in works.items():
             pair = []
             for client, subject in clients:
+                copy.write_bytes(
+                    bytes(MEGABYTES * 10**6)
+                )  # a virtual machine pays for the first use of a page
+                copy.unlink()
                 pair.append(measure_cpu(lab, [*client, *words.format(subject).split()], output))
                 assert is_complete(), name
-                copy.unlink(missing_ok=True)
+            ours, (client, _, engine) = pair  # our daemons are no part of the baseline
             print(name, *(" + ".join(f"{part:.2f}" for part in one) for one in pair), sep="; ", flush=True)
-            rounds[name].append(tuple(map(sum, pair)))
+            rounds[name].append((sum(ours), client + engine))
     return rounds
 
 
 def time_slowest(port):
-    """Open all connections at once, and return the seconds until the last has the task's greeting."""
+    """Open all connections at once, and return the seconds until the last has its response."""
     ready = threading.Barrier(CONNECTIONS)
 
     def connect(_):
         ready.wait()
         began = time.monotonic()
         sock = socket.create_connection(("127.0.0.1", port), 60)
-        assert sock.recv(100).startswith(b"hello")
+        sock.sendall(b"request\n")
+        with sock.makefile("rb") as reader:
+            assert all(reader.readline().startswith(b"hello") for _ in ("greeting", "response"))
         return sock, time.monotonic() - began
 
     with ThreadPoolExecutor(CONNECTIONS) as pool:
@@ -206,8 +213,9 @@ def main(argv):
 `./run bench streams`, on {describe_machine()}, at a load average of {os.getloadavg()[1]:.0f}.
 The task runs on a worker. Median of {runs} alternating rounds, with the range.
 
-- **Connections** go through `swarmctl port-forward` and the manager's sshd, with a round trip of 80 ms, until
-  the task's greeting arrives. The baseline is `ssh -L` to a published port. Logins of `swarmctl`: {logins}.
+- **Connections** go through `swarmctl port-forward` and the manager's sshd, with a round trip of 80 ms,
+  until a first request has its response. The baseline is `ssh -L` to a published port.
+  Logins of `swarmctl`: {logins}.
 - **CPU time** is that of the client, both agents, and the worker's engine and container. `swarmctl` runs on
   the manager. The baseline is `docker cp` or `docker logs` on the worker, so its data crosses no network.
 

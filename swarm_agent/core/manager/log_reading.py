@@ -11,6 +11,8 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import NamedTuple
 
+import msgspec
+
 from swarm_agent.core.agent.tasks.container import container_name
 from swarm_agent.core.control.stack_members import list_services
 from swarm_agent.core.control.tasks import lost_node
@@ -58,7 +60,7 @@ class LogQuery(NamedTuple):
     merged: bool = True  # False: pass lines on as they arrive, so that a slow node delays no other
 
 
-class LogLine(NamedTuple):
+class LogLine(msgspec.Struct, frozen=True):  # five times as fast to create as a NamedTuple
     task: Task
     stream: int  # 1: standard output, 2: standard error
     stamp: bytes  # its time, as the engine writes it; "" of a terminal, unless the client wants it
@@ -341,7 +343,7 @@ class LogReading:
         if node is None:
             # Like the logs of forgotten tasks, these never return, so the service's log is still complete.
             warning = self._gap(first, request.node_id, len(request.sources), "it was removed from the swarm")
-            return [warning._replace(gap=bool(self._query.task_id))]
+            return [msgspec.structs.replace(warning, gap=bool(self._query.task_id))]
         waits = patient and not lost_node(node) and now - request.failing_since < PATIENCE_S
         if waits or self._query.follow:
             self._ask(request, min(request.attempts, LONGEST_PAUSE_S))

@@ -13,7 +13,7 @@ from swarm_agent.core.objects.causes.codes import Cause
 from swarm_agent.core.objects.errors import Unavailable
 from swarm_agent.core.rpc.messages import ContainerPort, TunnelPiece, TunnelWanted
 from swarm_agent.core.system import slowness
-from swarm_agent.core.system.sockets import TunnelSocket, read_batches
+from swarm_agent.core.system.sockets import TunnelSocket, enlarge_buffer, read_batches
 from swarm_agent.core.system.waiting import await_shielded
 
 OPEN_S = 10.0  # how long a node may take to connect its engine
@@ -54,6 +54,8 @@ class NodeTunnels:
         ours, other = socket.socketpair()
         theirs = TunnelSocket(fileno=other.detach())
         ours.setblocking(False)
+        for sock in (ours, theirs):
+            enlarge_buffer(sock, PIECE)
         request_id = self._new_id()
         request = self._requests[request_id] = _Request(node_id, ours, theirs, target)
         try:

@@ -11,7 +11,8 @@ from collections.abc import AsyncIterator
 BULK = 16 << 10  # a smaller read is passed on at once
 PAUSE_S = 0.001
 MAX_PAUSES = 8
-_READ = 256 << 10  # more than a unix socket holds
+_SO_SNDBUFFORCE = 32
+_READ = 256 << 10  # more than a unix socket holds by default
 
 
 class TunnelSocket(socket.socket):
@@ -30,6 +31,12 @@ def reset_on_close(sock: socket.socket, *, enabled: bool) -> None:
         sock.resets = enabled
     with contextlib.suppress(OSError):  # the connection has ended already
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", enabled, 0))
+
+
+def enlarge_buffer(sock: socket.socket, size: int) -> None:
+    """Let a unix socket accept a write of this size at once, if this process may exceed the usual limit."""
+    with contextlib.suppress(OSError):
+        sock.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, size)
 
 
 async def read_batches(sock: socket.socket, most: int) -> AsyncIterator[bytes]:

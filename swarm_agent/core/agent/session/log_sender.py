@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 AHEAD = 16  # pieces read ahead of the manager, up to 64 KiB each
 MAX_JOINED = 64 * 1024
 JOINS_PER_TURN = 100  # of the event loop
-GATHER_S = 0.005  # after a small piece, so that the next message has many lines
+GATHER_S = 0.02  # after a small piece, so that the next message has many lines
 LOOK_S = 0.5  # how often to look whether a container has been started
 ENDED = ("exited", "dead", "removing")
 

@@ -123,12 +123,11 @@ async def _shown(
 
 def _format_lines(lines: list[LogLine], options: dict[str, str]) -> list[bytes]:
     if "details" in options:
-        tasks = {line.task.id: line.task for line in lines}
-        about = {id_: _describe(task) for id_, task in tasks.items()}
-        texts = [
-            b"".join((about[task.id], b"," if details else b"", details, b" ", text))
-            for task, _, _, details, text, _, _ in lines
-        ]
+        texts, task, about = [], None, b""
+        for line in lines:
+            if line.task is not task:
+                task, about = line.task, _describe(line.task)
+            texts.append(about + (b"," + line.details + b" " if line.details else b" ") + line.text)
     else:
         texts = [line.text for line in lines]
     if "timestamps" in options:

@@ -3,6 +3,7 @@
 import asyncio
 import sys
 
+import msgspec
 import pytest
 
 from swarm_agent import cli
@@ -110,7 +111,9 @@ def test_failure_quotes_both_ends_of_the_log_once(tmp_path, capsys, count):
     async def scenario(home):
         await crash_repeatedly(home)
         lines = home.backend.lines
-        lines[:] = [line._replace(text=b"%d\n" % number) for line in lines for number in range(count)]
+        lines[:] = [
+            msgspec.structs.replace(line, text=b"%d\n" % number) for line in lines for number in range(count)
+        ]
         output = (await swarmctl(home, capsys, "why", "web")).splitlines()
         quoted = [int(line[6:]) for line in output if line.startswith("    | ")]
         assert quoted == [number for number in range(count) if number < 20 or number >= count - 10]

@@ -43,7 +43,9 @@ def test_records_are_sorted_and_stay_text(tmp_path, capsys):
             query = home.backend.asked_logs
             assert (query.service_id, query.engine) == (service, {"errors": "1", "tail": "5"})
         assert "shop.test/&lt;b&gt;" in (await raw(home, f"{PAGES}/logs/web?access=1"))[2]
-        home.backend.lines = [build_line(_stand_in(NODE_ID), 3, "host2 is missing", True)._replace(stream=2)]
+        home.backend.lines = [
+            msgspec.structs.replace(build_line(_stand_in(NODE_ID), 3, "host2 is missing", True), stream=2)
+        ]
         with pytest.raises(SystemExit):
             await swarmctl(home, capsys, "route", "logs", "web")
         assert "warning: host2 is missing" in capsys.readouterr().err

@@ -34,6 +34,7 @@ def test_boolean_is_converted_wherever_it_is_used(name, all_tasks):
     assert uses
     # With default(omit) it is a module's argument, which the module converts. NAME=true is advice.
     converted = r"( \| default\([\w .]+\))? \| (bool|default\(omit\))| is defined|=true"
+    converted += r"| \| default\(none\) is (not )?none"  # like "is defined", it ignores the value
     unconverted = rf"(?<!\.)\b{name}\b(?!{converted})"
     assert [use for use in uses if re.search(unconverted, use)] == []
 

@@ -35,7 +35,7 @@
     published: "{{ (swarm_agent_listed.results | selectattr('published', 'defined') | first).published }}"
     node_ids: "{{ ansible_facts.cluster_host.firewall.node_ids }}"
     accepted: "{{ swarm_agent_closed_ports }}"
-    ipv6: "{{ swarm_agent_forward_ipv6 }}"
+    ipv6: "{{ swarm_agent_forward_ipv6 | bool }}"
   any_errors_fatal: true
   register: swarm_agent_closing
   when: not swarm_agent_keeps_bypass

@@ -21,7 +21,7 @@ ADD_IPV6 = """set -e
 cat >/etc/systemd/system/test-ipv6.service <<END
 [Service]
 Type=oneshot
-ExecStart=sh -c 'echo 0 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6; ip addr add {address}/64 dev eth0 nodad'
+ExecStart=sh -c 'echo 0 >/proc/sys/net/ipv6/conf/all/disable_ipv6; ip addr add {address}/64 dev eth0 nodad'
 [Install]
 WantedBy=multi-user.target
 END

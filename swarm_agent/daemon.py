@@ -31,6 +31,7 @@ from swarm_agent.core.config import (
 )
 from swarm_agent.core.daemon import Daemon
 from swarm_agent.core.extensions import Extensions
+from swarm_agent.core.network.host.firewall_gate import close_for_shutdown
 from swarm_agent.core.network.host.reconciler import HostNetwork
 from swarm_agent.core.network.model.contract import NodeNetwork
 from swarm_agent.core.network.state_files import StateFiles
@@ -142,7 +143,11 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     else:
         log.info("stopping; containers keep running")
     watchdog.cancel()
-    await daemon.stop(pausing=not host_stops)
+    try:
+        await daemon.stop(pausing=not host_stops)
+    finally:
+        if host_stops:  # last, or a repair would undo it
+            await asyncio.to_thread(close_for_shutdown)
 
 
 def keep_firewall_bypass(config: AgentConfig, text: str) -> AgentConfig:

@@ -1,6 +1,7 @@
 """Published ports obey real ufw and firewalld: the firewall decides as it does for a program of the host."""
 
 import socket
+import sys
 from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
@@ -9,7 +10,7 @@ import pytest
 
 from swarm_agent.core.network.kernel import namespaces
 from tests.cluster.network.firewalls import Firewalld, Legacy, Ufw
-from tests.cluster.network.lab import CLIENT, IMAGE, Listener, lab, probe, until
+from tests.cluster.network.lab import CLIENT, IMAGE, ROOT, Listener, lab, probe, until
 
 pytestmark = pytest.mark.engine
 
@@ -242,6 +243,19 @@ def test_a_restarted_agent_and_a_repair_keep_the_port_closed(cluster, n):
 def test_the_port_is_closed_right_after_a_reload(cluster, n):
     FIREWALLS[n].reload(cluster.hosts[n])
     assert ask_both(cluster.client, n, CLOSED) == ["", ""]
+
+
+def test_a_shutdown_closes_allowed_ports_until_the_agent_starts(cluster):
+    host = cluster.hosts[FIREWALLD]
+    close = "from swarm_agent.core.network.host.firewall_gate import close_for_shutdown as close; close()"
+    with allow(cluster, FIREWALLD, f"{INGRESS}/tcp"):
+        host.kill_daemon()
+        assert all(ask_both(cluster.client, FIREWALLD, INGRESS, seconds=5))
+        host.space.run("env", f"PYTHONPATH={ROOT}", sys.executable, "-c", close)
+        assert ask_both(cluster.client, FIREWALLD, INGRESS) == ["", ""]
+        host.start_daemon()
+        cluster.apply(FIREWALLD)
+        assert all(ask_both(cluster.client, FIREWALLD, INGRESS, seconds=5))
 
 
 def test_disabling_and_enabling_take_effect_at_once(cluster):

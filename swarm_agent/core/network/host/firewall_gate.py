@@ -99,7 +99,24 @@ class FirewallGate:
             log.info("published ports obey this host's firewall")
         elif gate is None and self.loaded is not None:
             log.info("neither ufw nor firewalld is active: published ports are open to all clients")
+        if gate is not None and node.ipv6 is not None and node.ipv6.outside and not node.ipv6.loopback:
+            log.warning(
+                "published ports are closed to outside IPv6 clients, because lo has no IPv6: "
+                "set net.ipv6.conf.lo.disable_ipv6=0"
+            )
         self.loaded = gate
+
+
+def close_for_shutdown() -> None:
+    """Refuse new outside connections if the host has a gate.
+
+    firewalld removes its rules during a shutdown, while published ports still lead to other nodes.
+    """
+    try:
+        gated = [ip for ip in ("ip", "ip6") if active_firewall.has_chain(ip, "swarm", gate_rules.COPY_CHAIN)]
+        Nft().run("".join(map(gate_rules.build_closing, gated)))
+    except (OSError, NftError) as error:
+        log.warning("cannot close the published ports before the firewall stops: %s", error)
 
 
 def _test_copying(*, ipv6: bool) -> bool:

@@ -20,7 +20,7 @@ from swarm_agent.core.network.kernel.netlink_format import (
 
 _GET_CHAIN: Final = 0xA04
 _CHAIN_TABLE, _CHAIN_NAME = 1, 3
-_FAMILIES: Final = {"inet": 1, "ip": 2}
+_FAMILIES: Final = {"inet": 1, "ip": 2, "ip6": 10}
 # `ufw status` tests for the same chain. firewalld has this one with FirewallBackend=iptables.
 _IPTABLES_CHAINS: Final = {"ufw": "ufw-user-input", "firewalld": "INPUT_direct"}
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 CHAIN: Final = "gate_input"
+COPY_CHAIN: Final = "gate_copy"
 # The mark of a copy, until it has arrived on lo. It avoids the bits of kube-proxy, Calico and Tailscale.
 _COPY: Final = 0x1352
 _LOOPBACK: Final = {"ip": "127.0.0.1", "ip6": "::1"}
@@ -35,26 +36,32 @@ def build_chains(ip: str, gate: GateSettings) -> str:
         outside += " ip6 saddr != fe80::/10"
     elif gate.members:
         outside += f" ip saddr != {{ {', '.join(gate.members)} }}"
+    verdict = f"goto {COPY_CHAIN}" if gate.can_copy else "drop"
     # Translating to the same address ends the hook's NAT, also the engine's. It does not set the status
     # `dnat`, which firewalld would accept. Only accepted packets reach the end of the input hook.
     return f"""chain gate_prerouting {{ type nat hook prerouting priority -106; policy accept;
     {outside} dnat to {ip} daddr
   }}
   chain {CHAIN} {{ type filter hook input priority 2147483646; policy accept;
-    ct status & (confirmed | dnat) == 0 {outside} {"goto gate_copy" if gate.can_copy else "drop"}
+    ct status & (confirmed | dnat) == 0 {outside} {verdict}
   }}
   {_build_copying(ip) if gate.can_copy else ""}"""
 
 
 def _build_copying(ip: str) -> str:
     """``dup`` disables tracking of the copy. Setting a zone undoes that, and must precede defragmentation."""
-    return f"""chain gate_copy {{
+    return f"""chain {COPY_CHAIN} {{
     meta mark set {_COPY:#x} dup to {_LOOPBACK[ip]} device "lo"
     drop
   }}
   chain gate_return {{ type filter hook prerouting priority -450; policy accept;
     iif "lo" meta mark {_COPY:#x} ct zone set 0 meta mark set 0
   }}"""
+
+
+def build_closing(ip: str) -> str:
+    """Return the commands after which the gate admits no outside client."""
+    return f"flush chain {ip} swarm {COPY_CHAIN}\nadd rule {ip} swarm {COPY_CHAIN} drop\n"
 
 
 def build_test(*, ipv6: bool) -> str:

@@ -98,8 +98,10 @@ def parse_options(name, options):
     module = importlib.import_module(f"ansible_collections.swarm.cluster.plugins.modules.{name}")
     documented = reference.documentation(Path(module.__file__))["options"]
     mappings = {key for key, option in documented.items() if option.get("type") == "dict"}
-    # A template stands for a mapping that is known only during a run.
-    options = {key: {} if key in mappings and str(v).startswith("{{") else v for key, v in options.items()}
+    lists = {key for key, option in documented.items() if option.get("elements") == "dict"}
+    # A template stands for a mapping, or a list of them, that is known only during a run.
+    empty = {key: {} for key in mappings} | {key: [] for key in lists}
+    options = {key: empty.get(key, v) if str(v).startswith("{{") else v for key, v in options.items()}
     if not hasattr(module, "main"):  # an action plugin does the work
         checked = ArgumentSpecValidator(documented).validate(options)
         assert not checked.error_messages

@@ -123,13 +123,14 @@
   strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
   roles: [pipelining]
   tasks:
+    - name: End the play if the encryption does not change
+      tags: [always]
+      ansible.builtin.meta: end_play
+      when: not cluster_encryption.verifies | default(false)
+
     - name: Verify the encrypted tunnels
       tags: [always]
-      ansible.builtin.include_tasks:
-        file: tasks/verify_encryption.yml
-        apply:
-          tags: [always]
-      when: cluster_encryption.verifies | default(false)
+      ansible.builtin.import_tasks: tasks/verify_encryption.yml
 
 - name: Find a manager for a run that selects only the workloads
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"

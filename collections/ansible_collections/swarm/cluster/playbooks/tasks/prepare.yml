@@ -25,12 +25,6 @@
     name: swarm.cluster.swarm_agent
     tasks_from: drift.yml
 
-- name: Check that no reachable port closes
-  tags: [agent]
-  ansible.builtin.import_role:
-    name: swarm.cluster.swarm_agent
-    tasks_from: firewall.yml
-
 - name: List the parts of this playbook that each host can skip
   tags: [always]
   swarm.cluster.swarm_skip_plan:
@@ -45,6 +39,12 @@
   tags: [always]
   ansible.builtin.meta: end_play
   when: not (cluster_comparison.has_work or cluster_encryption.checks_nodes or cluster_encryption.opts_out)
+
+- name: Check that no reachable port closes
+  tags: [agent]
+  ansible.builtin.import_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: firewall.yml
 
 - name: Check that a new swarm gets all its settings
   tags: [always]

@@ -6,11 +6,9 @@
     source: "{{ swarm_agent_found }}"
   register: swarm_agent_preview
   vars:
-    swarm_agent_manager_hosts: >-
-      {{ ansible_play_hosts | map('extract', hostvars) | selectattr('ansible_facts.cluster_host.swarm.manager')
-         | map(attribute='inventory_hostname') }}
+    swarm_agent_inspected: "{{ ansible_play_hosts | map('extract', hostvars) | swarm.cluster.swarm_inspected }}"
     swarm_agent_active_managers: >-
-      {{ swarm_agent_manager_hosts | map('extract', hostvars) | swarm.cluster.swarm_inspected
+      {{ swarm_agent_inspected | selectattr('ansible_facts.cluster_host.swarm.manager')
          | selectattr('ansible_facts.cluster_host.swarm.state', 'equalto', 'active') | map(attribute='inventory_hostname') }}
   when: inventory_hostname in swarm_agent_active_managers[:1]
 

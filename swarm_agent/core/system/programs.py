@@ -11,7 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from swarm_agent.core.system.waiting import defer_cancellation, wait_for_exit, wait_until_ready
+from swarm_agent.core.system import syscalls
+from swarm_agent.core.system.waiting import defer_cancellation, wait_until_ready
 
 CHUNK = 64 * 1024
 MAX_ERROR_LINE = CHUNK  # ``on_error`` gets no more of a line; a user's command may never end it
@@ -92,3 +93,11 @@ async def _read(pipe: IO[bytes] | None, on_line: OnLine | None, max_line: int | 
         if not data:
             break
     return bytes(kept)
+
+
+async def wait_for_exit(pid: int) -> None:
+    descriptor = syscalls.pidfd_open(pid)
+    try:
+        await wait_until_ready(descriptor)
+    finally:
+        os.close(descriptor)

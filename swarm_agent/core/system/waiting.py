@@ -1,14 +1,11 @@
-"""Waits on the event loop: for events, file descriptors, child processes and other tasks."""
+"""Waits on the event loop: for events, file descriptors and other tasks."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import AsyncIterator, Awaitable, Collection, Coroutine
 from typing import Any, TypeVar
-
-from swarm_agent.core.system import syscalls
 
 T = TypeVar("T")
 
@@ -36,14 +33,6 @@ async def wait_until_ready(descriptor: int, *, write: bool = False) -> None:
         await ready.wait()
     finally:
         (loop.remove_writer if write else loop.remove_reader)(descriptor)
-
-
-async def wait_for_exit(pid: int) -> None:
-    descriptor = syscalls.pidfd_open(pid)
-    try:
-        await wait_until_ready(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def retrieve_error(task: asyncio.Task[None]) -> None:

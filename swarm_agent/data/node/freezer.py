@@ -24,7 +24,8 @@ from typing import Any, NamedTuple
 from swarm_agent.core.agent.engine.engine_client import Engine
 from swarm_agent.core.agent.usage.cgroups import CgroupReader
 from swarm_agent.core.objects.stored.records import ContainerStatus
-from swarm_agent.core.system.waiting import defer_cancellation, wait_for_exit
+from swarm_agent.core.system.programs import wait_for_exit
+from swarm_agent.core.system.waiting import defer_cancellation
 from swarm_agent.data.node.processes import VolumeError, lock, require
 from swarm_agent.data.node.volume_support import FREEZER_STATES, thaw
 

@@ -13,6 +13,7 @@ from urllib.parse import parse_qs, quote, urlsplit
 import pytest
 
 from swarm_agent.core.api import cluster_events
+from swarm_agent.core.http.client import EngineConnection
 from tests.unit.core.api.backend_double import House, play
 from tests.unit.core.api.engine_double import Call
 
@@ -145,7 +146,10 @@ def test_filters(tmp_path: Path) -> None:
     play(tmp_path, story)
 
 
-def test_the_present_follows_the_past_without_a_gap(tmp_path: Path) -> None:
+def test_the_present_follows_the_past_without_a_gap(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Each event must be one chunk, because docker-py yields chunks.
+    monkeypatch.setattr(EngineConnection, "stream_body", lambda connection, _: connection.body())
+
     async def story(home: House) -> None:
         engine = EngineEvents(home)
         await create(home)

@@ -21,23 +21,10 @@
     purge: "{{ not swarm_engine_guest | bool }}"
   register: swarm_engine_written
 
-- name: Write the engine's files
-  swarm.cluster.swarm_files:
-    files: "{{ swarm_engine_files }}"
-  register: swarm_engine_written_files
-
-# Adding the table first lets its deletion succeed if it is absent.
-- name: Apply the policy for forwarded packets
-  ansible.builtin.command:
-    argv: >-
-      {{ ['nft', '-f', swarm_engine_forward_rules] if swarm_engine_plan.dropping
-         else ['nft', 'add table inet swarm_forwarding; delete table inet swarm_forwarding'] }}
-  timeout: 60
-  changed_when: true
-  when:
-    - swarm_engine_written_files is changed
-    - swarm_engine_forward_rules in swarm_engine_written_files.paths
-    - "'nft' not in ansible_facts.cluster_host.missing"
+# The state not_empty leaves a file as it is.
+- name: Apply the engine's files, if it needs any or has had them
+  ansible.builtin.include_tasks: files.yml
+  when: swarm_engine_files | map(attribute='state', default='file') | reject('eq', 'not_empty') | length > 0
 
 # This turns live-restore on, so it comes before the packages, whose scripts may restart the engine.
 - name: Reload the engine
@@ -73,8 +60,10 @@
     units: "{{ swarm_engine_units }}"
     state: started
     enabled: true
-  # In check mode, the unit does not exist yet.
-  when: not (ansible_check_mode and swarm_engine_is_absent)
+  when:
+    - not swarm_engine_keeps_running
+    # In check mode, the unit does not exist yet.
+    - not (ansible_check_mode and swarm_engine_is_absent)
 
 - name: Show what is left to do
   ansible.builtin.include_tasks: notes.yml

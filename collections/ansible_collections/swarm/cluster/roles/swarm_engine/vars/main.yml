@@ -98,6 +98,11 @@ swarm_engine_runs_old_program: "{{ ansible_facts.cluster_host.engine.unit.proces
 swarm_engine_replaced: >-
   {{ not swarm_engine_guest | bool and ansible_facts.cluster_host.engine.taken_up is not none
      and (swarm_engine_installed is changed or swarm_engine_runs_old_program) }}
+swarm_engine_unit_facts: "{{ ansible_facts.cluster_host.engine.unit }}"
+# Whether it was running and enabled, and the role neither restarts it nor installs packages, whose scripts may stop it.
+swarm_engine_keeps_running: >-
+  {{ swarm_engine_unit_facts.state == 'active' and swarm_engine_unit_facts.enabled
+     and not (swarm_engine_due.restart or swarm_engine_due.missing_commands or swarm_engine_due.upgrade) }}
 # Whether the role may change a fact that the agent's role reads or checks. A restart may affect a running agent.
 swarm_engine_outdates_facts: >-
   {{ not ansible_facts.cluster_host.engine.answers

@@ -205,7 +205,7 @@ class MemberModule:
             # A join that takes longer than the API waits continues in the background.
             if "will continue in the background" not in str(error):
                 raise
-        return self.result(action, self.settle())
+        return self.result(action, self.settle(is_new=True))
 
     def unlock(self, swarm):
         if not self.params["unlock_key"]:
@@ -244,13 +244,13 @@ class MemberModule:
         for text in (answer or {}).get("Warnings") or []:
             self.module.warn(text)
 
-    def settle(self):
-        """Wait until the host is an active member and, on a manager, lists itself as ready."""
+    def settle(self, is_new=False):
+        """Wait until the host is an active member and, on a manager, lists itself as ready; a new one also as a manager."""
         deadline = time.monotonic() + self.params["wait_timeout"]
         while True:
             swarm = self.client.get("/info")["Swarm"]
             state = swarm.get("LocalNodeState")
-            if state == "active" and (not swarm.get("ControlAvailable") or self.known(swarm["NodeID"])):
+            if state == "active" and (not swarm.get("ControlAvailable") or self.known(swarm["NodeID"], is_new)):
                 return swarm
             if state == "error" or time.monotonic() > deadline:
                 raise ApiError(
@@ -259,11 +259,12 @@ class MemberModule:
                 )
             time.sleep(0.2)
 
-    def known(self, node_id):
+    def known(self, node_id, as_manager):
         try:
-            return self.client.get("/nodes/" + node_id)["Status"]["State"] == "ready"
+            node = self.client.get("/nodes/" + node_id)
         except ApiError:
             return False
+        return node["Status"]["State"] == "ready" and (not as_manager or "ManagerStatus" in node)
 
     def leave(self, swarm, state):
         if state == "inactive":

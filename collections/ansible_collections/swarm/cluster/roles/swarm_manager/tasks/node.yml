@@ -22,9 +22,14 @@
   # Roles of managers change one at a time, because each change affects the majority.
   throttle: "{{ (swarm_manager_role == 'manager') | ternary(1, 0) }}"
   register: swarm_manager_updated
+  vars:
+    swarm_manager_has_joined_in_role: >-
+      {{ swarm_manager_node.action | default('') in ['init', 'join']
+         and swarm_manager_node.manager == (swarm_manager_role == 'manager') }}
   when:
     - swarm_manager_seed != ''
     - not ansible_check_mode or swarm_manager_node is not changed
+    - not swarm_manager_has_joined_in_role or swarm_node_availability is defined or swarm_node_labels is defined
 
 # A node that does not exist yet has no labels and takes tasks.
 - name: Set the node's role, availability and labels

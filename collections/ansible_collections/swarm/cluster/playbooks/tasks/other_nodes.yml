@@ -1,10 +1,10 @@
 ---
 # restore.yml handles these nodes itself, after it has copied their labels.
-- name: End the play if each node belongs to a host without drift
+- name: End the play if the swarm is new, or each node belongs to a host without drift
   ansible.builtin.meta: end_play
   when: >-
     not cluster_comparison.may_have_other_nodes | default(true) or swarm_manager_seed | default('') == ''
-    or cluster_playbook | default('site') == 'restore'
+    or cluster_playbook | default('site') == 'restore' or swarm_manager_begun.action | default('') == 'init'
 
 - name: Handle the other nodes on a manager
   delegate_to: "{{ swarm_manager_seed | default('', true) or inventory_hostname }}"

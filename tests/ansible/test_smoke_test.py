@@ -26,8 +26,10 @@ RESPONSES = {
         ({"/logs": b"10.0.1.20 STREAM alias"}, "did not resolve to 10.0.1.2 "),
     ],
 )
-def test_outcome_is_reported_and_container_and_image_are_removed(responses, error, monkeypatch, capsys):
-    calls = []
+def test_outcome_is_reported_and_container_and_image_are_removed(
+    responses, error, monkeypatch, capsys, tmp_path
+):
+    calls, record = [], tmp_path / "record"
 
     def call(_client, method, path, *_, **__):
         calls.append((method, path))
@@ -37,7 +39,9 @@ def test_outcome_is_reported_and_container_and_image_are_removed(responses, erro
         return response
 
     monkeypatch.setattr(Client, "call", call)
-    result = run_module(capsys, "/unused", "swarm_smoke_test", network="test", wait_timeout=0)
+    options = {"network": "test", "wait_timeout": 0, "record": str(record), "fingerprint": "f"}
+    result = run_module(capsys, "/unused", "swarm_smoke_test", **options)
+    assert [path.read_text() for path in tmp_path.iterdir()] == ([] if error else ["f"])
     assert result.get("address") == (None if error else "10.0.1.2")
     assert error in result.get("msg", "")
     assert calls[-2:] == [("DELETE", f"/containers/{NAME}"), ("DELETE", f"/images/{NAME}")]

@@ -18,6 +18,8 @@
     - name: Start a container on it and resolve a name
       swarm.cluster.swarm_smoke_test:
         network: "{{ cluster_test_network.name }}"
+        record: "{{ ansible_facts.cluster_host.smoke_test.record }}"
+        fingerprint: "{{ ansible_facts.cluster_host.smoke_test.fingerprint }}"
       register: cluster_tested
       failed_when: false
 
@@ -45,11 +47,3 @@
              else 'Until then, keep tasks off the host with swarm.cluster.drain.' }}
           To skip this test, set swarm_agent_smoke_test to false
       when: cluster_tested.address is not defined
-
-    - name: Record that the host has passed
-      swarm.cluster.swarm_files:
-        files:
-          - path: "{{ ansible_facts.cluster_host.smoke_test.record }}"
-            content: "{{ ansible_facts.cluster_host.smoke_test.fingerprint }}"
-      diff: false
-      changed_when: false

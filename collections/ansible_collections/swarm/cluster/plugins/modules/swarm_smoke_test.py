@@ -36,6 +36,17 @@ options:
       - Timeout in seconds for reaching a manager, and again for the DNS lookup.
     type: int
     default: 30
+  record:
+    description:
+      - A file on the host that gets O(fingerprint) if the test passes.
+    type: path
+    version_added: 0.13.0
+  fingerprint:
+    description:
+      - Text that identifies the tested processes.
+        M(swarm.cluster.swarm_host_info) returns it and compares it with the record.
+    type: str
+    version_added: 0.13.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -195,11 +206,15 @@ def main() -> None:
         **_client.ARGUMENTS,
         "network": {"type": "str", "required": True},
         "wait_timeout": {"type": "int", "default": 30},
+        "record": {"type": "path"},
+        "fingerprint": {"type": "str"},
     }
-    module = PrivateOptionsModule(argument_spec=spec)
+    module = PrivateOptionsModule(argument_spec=spec, required_together=[("record", "fingerprint")])
     try:
         with exclude_other_tests():
             result = run(module)
+            if module.params["record"]:
+                Path(module.params["record"]).write_text(module.params["fingerprint"], encoding="utf-8")
         module.exit_json(**result)
     except (ApiError, OSError) as error:
         module.fail_json(msg=f"swarm_smoke_test: {error}")

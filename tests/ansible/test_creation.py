@@ -1,13 +1,16 @@
 """Whichever task fails, at most one swarm exists, and it has the inventory's settings."""
 
 import json
+from collections import Counter
 
 import pytest
 from ansible.errors import AnsibleFilterError
 from ansible_collections.swarm.cluster.plugins.filter.swarm_join_addresses import get_join_addresses
+from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 
 from tests.ansible.fake_hosts import run_playbook
 from tests.ansible.test_site_summary import build_node
+from tests.lib.ansible_modules import run_module
 
 LONG = pytest.mark.part("unit-long")
 POOL = ["172.28.0.0/16"]
@@ -49,6 +52,38 @@ def test_one_manager_creates_the_swarm_and_the_steps_are_complete(tmp_path):
     assert first[: len(STEPS)] == [step.split()[0] for step in STEPS]
 
 
+@LONG
+def test_first_run_has_few_tasks_and_module_runs(tmp_path):
+    """The port probe is off. Only the node with labels and the one in another role need an update."""
+    results = {
+        "swarm_info": SWARM,
+        "swarm_host_info": {"smoke_test": {"passed": False, "record": "/r", "fingerprint": "f"}},
+        "swarm_program": {"wanted": "new"},
+        "swarm_files": {"paths": []},
+        "swarm_member": {"changed": True, "node_id": "id", "action": "join", "manager": True},
+        "blank-1 swarm_member": {"action": "init"},
+        "blank-3 swarm_member": {"manager": False},
+        "blank-4 swarm_member": {"manager": False},
+        "swarm_smoke_network": {"name": "test"},
+        "swarm_smoke_test": {"address": "10.0.1.2"},
+    }
+    (tmp_path / "results.json").write_text(json.dumps(results))
+    run = run_playbook(tmp_path, f"{HOSTS}[managers]\nblank-2 swarm_node_labels={{}}", "swarm.cluster.site")
+    each = [
+        "swarm_host_info",
+        "swarm_engine_settings",
+        "swarm_program",
+        "swarm_files",
+        "lineinfile",
+        "swarm_unit",
+    ]
+    each += ["swarm_host_info", "swarm_member", "swarm_smoke_test"]
+    modules = Counter(each * 4) + Counter(swarm_info=3, swarm_node=2, swarm_smoke_network=4)
+    assert (run.code, Counter(what for _host, what in run.list_calls())) == (0, modules)
+    # Each task costs the controller a process for each host, also if it is skipped.
+    assert sum(line.startswith("TASK [") for line in run.lines) <= 140
+
+
 def test_failed_creation_ends_the_run_with_its_error(tmp_path):
     run, created, joined = create(tmp_path, **{"blank-1 swarm_member": FAULTS["fails"]})
     assert (run.code, len(created), joined) == (2, 1, [])
@@ -77,3 +112,18 @@ def test_join_never_gets_an_empty_list_of_addresses(swarm):
     assert get_join_addresses(swarm, check_mode=True)
     with pytest.raises(AnsibleFilterError, match="was not joined"):
         get_join_addresses(swarm)
+
+
+@pytest.mark.parametrize("listed", [{}, {"ManagerStatus": {"Reachability": "reachable"}}])
+def test_join_of_a_manager_succeeds_only_if_the_swarm_lists_it_as_one(listed, monkeypatch, capsys):
+    swarm = {"LocalNodeState": "inactive"}
+
+    def call(_client, _method, path, *_, **__):
+        if path == "/swarm/join":
+            swarm.update(LocalNodeState="active", ControlAvailable=True, NodeID="id")
+        return {"/info": {"Swarm": swarm}, "/nodes/id": {"Status": {"State": "ready"}, **listed}}.get(path)
+
+    monkeypatch.setattr(Client, "call", call)
+    options = {"remote_addrs": ["192.0.2.1"], "join_token": "SWMTKN-1", "wait_timeout": 0}
+    result = run_module(capsys, "/unused", "swarm_member", **options)
+    assert (result.get("manager"), result.get("failed")) == ((True, None) if listed else (None, True))

@@ -22,6 +22,7 @@ from swarm_agent.core.objects.commands import (
     SetIdentity,
     WithdrawIdentity,
 )
+from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.spec.normalise import parse_json
 from swarm_agent.core.objects.stored.identity_records import Identity, IdentityRole
 
@@ -133,7 +134,13 @@ async def parse_withdraw(backend: Reader, request: Request, wanted: str) -> With
 
 async def parse_confirm(backend: Reader, request: Request, wanted: str) -> ConfirmKey:
     fingerprint = (await _read(backend, request, wanted, ConfirmRequest)).key
-    _require_level_15(backend, "confirming a key")
+    # A recovery leaves keys unconfirmed at any level, and confirming stores nothing new. Only an older
+    # leader would not know the command.
+    managers = (
+        n for n in backend.store.nodes.all() if n.role == "manager" and n.status.state == NodeState.READY
+    )
+    if len({node.description.agent_version for node in managers}) > 1:
+        _require_level_15(backend, "confirming a key while the managers' versions differ")
     return ConfirmKey(wanted, fingerprint)
 
 

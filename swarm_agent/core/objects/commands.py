@@ -342,7 +342,7 @@ class WithdrawIdentity(Command, frozen=True):
 
 
 class ConfirmKey(Command, frozen=True):
-    """Accept a key again after a recovery. Feature level 15."""
+    """Accept a key again after a recovery. Leaders know it since version 0.13.0."""
 
     name: str
     fingerprint: str

@@ -241,7 +241,7 @@ LEVELS: dict[int, Level] = {
             "volumes of images and anonymous volumes that nodes keep without a mount in the spec",
             "replicas that wait for their host directories, and not for volumes that no task has written",
             "encryption of all traffic between nodes by default",
-            "the suspension of identities and keys that leave the inventory, and the confirmation of keys",
+            "the suspension of identities and keys that leave the inventory",
             "the label publish.allow",
         )
     ),

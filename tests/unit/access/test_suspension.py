@@ -10,7 +10,10 @@ from swarm_agent.access.identities.keys import parse_ssh_key
 from swarm_agent.cli.identities import print_unconfirmed
 from swarm_agent.core.ca.ca import make_request
 from swarm_agent.core.objects import features
+from swarm_agent.core.objects.enums import NodeState
+from swarm_agent.core.objects.spec.specs import NodeSpec
 from swarm_agent.core.objects.stored.identity_records import ClientCredential, Identity, IdentityKey
+from swarm_agent.core.objects.stored.records import Node, NodeDescription, NodeStatus
 from tests.lib.ansible_modules import run_module
 from tests.unit.access.test_identities import PATH, VIEWER, make_ssh_key, swarmctl
 from tests.unit.core.api.backend_double import play, replace
@@ -160,7 +163,7 @@ def test_identities_from_before_level_15_are_adopted(run):
         assert "keep their access: bob, because a suspension needs feature level 15" in warning
         row = swarm.rows.get("ann")
         assert not any((row.owners, row.inactive_keys, *(key.by_hand or key.owners for key in row.keys)))
-        for path, body in (("", {"Owner": "a"}), ("/withdraw", {"Owner": "a"}), ("/confirm", {"Key": "a"})):
+        for path, body in (("", {"Owner": "a"}), ("/withdraw", {"Owner": "a"})):
             assert (await swarm.home.refusal("POST", f"{PATH}/ann{path}", body))[0] == 501
 
         swarm.set_level(features.LEVEL_15)
@@ -200,5 +203,29 @@ def test_each_key_is_confirmed_separately(run, by_module, capsys):
             await swarmctl(swarm.home, *advice.split())
         assert swarm.accepts("ann", listed, manual, CERTIFICATE) == [True, False, True]
         assert (await swarm.home.refusal("POST", f"{PATH}/ann/confirm", {"Key": ""}))[0] == 404
+
+    run(story)
+
+
+def test_key_is_confirmed_at_a_pinned_level_unless_the_leader_may_be_older(run):
+    def put_manager(swarm, version):
+        about, status = NodeDescription(agent_version=version), NodeStatus(state=NodeState.READY)
+        swarm.home.backend.put(
+            Node(id=version, spec=NodeSpec(), role="manager", description=about, status=status)
+        )
+
+    async def story(swarm):
+        swarm.set_level(features.LEVEL_14)
+        await swarm.declare(ann=entry())
+        swarm.add_certificate("ann")
+        before = swarm.rows.get("ann")
+        swarm.home.backend.put(before.unconfirm_keys())
+        await swarmctl(
+            swarm.home, *swarm.find_refusal("ann", CERTIFICATE).partition("swarmctl identity ")[2].split()
+        )
+        assert (swarm.rows.get("ann").keys, swarm.rows.get("ann").inactive_keys) == (before.keys, ())
+        put_manager(swarm, "0.12.0")
+        put_manager(swarm, "0.13.0")
+        assert (await swarm.home.refusal("POST", f"{PATH}/ann/confirm", {"Key": CERTIFICATE}))[0] == 501
 
     run(story)

@@ -1,4 +1,4 @@
-"""Finds the ports of a service that a node's firewall closes although the user has not decided so. Pure."""
+"""Finds the ports that a node's firewall closes although the user has not decided so. Pure."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from swarm_agent.core.objects.stored.records import HostFirewall, Node, Service
 from swarm_agent.core.store import View
 from swarm_agent.status import firewall_rules
 from swarm_agent.status.findings import Finding, finding
-from swarm_agent.status.firewall_rules import CLOSED, UNKNOWN, ClosedPorts, Firewall, InputRule
+from swarm_agent.status.firewall_rules import CLOSED, DENIED, UNKNOWN, ClosedPorts, Firewall, InputRule
 
 
 def find_problems(view: View, service: Service) -> Iterator[Finding]:
@@ -65,6 +65,22 @@ def describe_port(node: Node, port: PortKey) -> tuple[str, bool]:
             is_unintended = closed.access in (CLOSED, UNKNOWN)
             return f"{what}; {firewall_rules.advise(closed)}" if is_unintended else what, is_unintended
     return "", False
+
+
+def describe_closed_sessions(view: View) -> str:
+    """Name the managers whose firewall admits no node to the port of the sessions; "" if there are none.
+
+    This only explains a lost node, because rules outside the firewall's listing may open the port.
+    """
+    grouped: dict[str, list[str]] = defaultdict(list)
+    for node in view.nodes.by("has-firewall", key=True):
+        record, port = node.description.firewall, node.rpc_addr.rpartition(":")[2]
+        if record is None or node.role != "manager" or node.status.state != NodeState.READY or not port:
+            continue
+        for closed, what in _find_closed(record, frozenset([("tcp", int(port))]), is_private=True):
+            if closed.access in (CLOSED, DENIED):
+                grouped[what].append(node.description.hostname or node.id)
+    return "; ".join(f"on {', '.join(sorted(grouped[what]))}, {what}" for what in sorted(grouped))
 
 
 def _group_nodes(view: View, service: Service) -> dict[tuple[ClosedPorts, str], list[Node]]:

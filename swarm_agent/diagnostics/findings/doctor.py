@@ -92,7 +92,7 @@ def find_in_nodes(
             continue
         if node.id in silent:
             what = "the node did not respond to the diagnostic check"
-            yield finding("NODE_SILENT", name(node), "agent", what)
+            yield down_nodes.add_firewalls(view, finding("NODE_SILENT", name(node), "agent", what))
         if node.id in clocks:
             yield from _clock(name(node), clocks[node.id] - wall)
         if node.id in examined:

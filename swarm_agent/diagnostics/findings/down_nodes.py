@@ -10,6 +10,7 @@ from swarm_agent.core.objects.stored.departure_records import LOST
 from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.store import View, rehearsal
 from swarm_agent.data.findings import managed_volumes
+from swarm_agent.status import closed_ports
 from swarm_agent.status.findings import CODES, Finding, finding
 
 
@@ -22,7 +23,23 @@ def build_finding(view: View, node: Node, reference: str, now: int) -> Finding:
     remedies = list_remedies(view, node)
     if due and not _may_be_locked(view, node):
         remedies[0] = f"wait: {due}"
-    return replace(finding("NODE_DOWN", host, "node", what, since=node.status.since), do="; ".join(remedies))
+    found = replace(finding("NODE_DOWN", host, "node", what, since=node.status.since), do="; ".join(remedies))
+    is_explained = node.get_condition(conditions.SHUTTING_DOWN) or node.departure
+    return (
+        found if is_explained or rehearsal.is_production_node(view, node.id) else add_firewalls(view, found)
+    )
+
+
+def add_firewalls(view: View, found: Finding) -> Finding:
+    """Add the managers' firewalls to the finding about a lost node, if they refuse its session."""
+    if not (closed := closed_ports.describe_closed_sessions(view)):
+        return found
+    remedy = "to open the ports between the hosts, set swarm_agent_open_ports to true and run the playbook"
+    return replace(
+        found,
+        what=f"{found.what}; {closed}, to which nodes connect",
+        do=f"{remedy} swarm.cluster.site. If the node does not return, {found.do}",
+    )
 
 
 def find_node(view: View, found: Finding) -> Node | None:

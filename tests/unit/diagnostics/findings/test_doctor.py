@@ -31,7 +31,9 @@ from swarm_agent.core.objects.stored.conditions import NETWORK_UNAVAILABLE, Node
 from swarm_agent.core.objects.stored.records import (
     AnyRecord,
     Cluster,
+    FirewallRule,
     HeldPort,
+    HostFirewall,
     HostSubnet,
     JoinTokens,
     Network,
@@ -370,3 +372,17 @@ def test_versions_are_listed_from_the_oldest() -> None:
     (one,) = told(*(node(number, agent_version=text) for number, text in enumerate(versions, 1)))
     assert one.what.endswith("0.8.0 on h3; 0.9.0+ff on h2; 0.10.0+1a on h1")
     assert one.do == "run the playbook swarm.cluster.upgrade", "only it moves leased tasks before a restart"
+
+
+@pytest.mark.parametrize(("second", "code"), [(NODES[1], "NODE_SILENT"), (DOWN, "NODE_DOWN")])
+def test_lost_node_is_explained_by_a_firewall_that_closes_the_sessions(second, code):
+    def find(*rules):
+        first = replace(node(1, firewall=HostFirewall(name="ufw", rules=rules)), rpc_addr="10.0.0.1:2378")
+        examined = {name: EXAMINED[name] for name in ("n1", "n3")}
+        return next(one for one in told(first, second, examined=examined) if one.code == code)
+
+    closed = find(FirewallRule(action="open", protocol="tcp", first=22, last=22))
+    assert "on h1, ufw closes port 2378/tcp" in closed.what
+    assert "swarm_agent_open_ports" in closed.do
+    for ports in ({}, {"protocol": "tcp", "first": 2377, "last": 2378}):
+        assert "ufw" not in find(FirewallRule(action="limited", **ports)).what

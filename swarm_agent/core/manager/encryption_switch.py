@@ -14,6 +14,7 @@ from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels import encryption
 from swarm_agent.core.objects.stored.records import Cluster, Node
 from swarm_agent.core.store import Change, Group, Put, Store
+from swarm_agent.core.system import supervision
 
 log = logging.getLogger(__name__)
 
@@ -35,7 +36,7 @@ class EncryptionSwitch:
 
     async def run(self) -> None:
         """Until cancelled."""
-        unwatch = self._store.watch(self._on_commit, Node, Cluster)
+        unwatch = self._store.watch(supervision.guard(self._on_commit), Node, Cluster)
         try:
             while True:
                 self._wake.clear()

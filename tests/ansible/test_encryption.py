@@ -1,5 +1,6 @@
 """What the playbooks decide about encryption. ``tests/upgrade/test_encryption.py`` runs them on hosts."""
 
+import json
 import socket
 import subprocess
 from types import SimpleNamespace
@@ -14,7 +15,8 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils import port_plan, po
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.labels.options import ENCRYPTED
 from tests.ansible import test_port_plan
-from tests.ansible.fake_hosts import run_playbook
+from tests.ansible.fake_hosts import run_playbook, write_members
+from tests.ansible.test_site_summary import build_node
 
 OLD = {"state": "unsupported", "level": 14, "reason": ""}
 ON, OFF = ({"state": state, "level": 15, "reason": ""} for state in ("on", "off"))
@@ -40,14 +42,15 @@ def test_constants_are_the_daemons():
         (OFF, "site", True, False, "is_required checks_nodes opts_in verifies", ""),
         (OLD, "upgrade", None, False, "is_required checks_nodes verifies", ""),
         (OLD, "site", None, False, "is_required checks_nodes verifies", ""),
-        (OLD, "scale", None, False, "is_required checks_nodes", ""),
+        (OLD, "scale", None, False, "is_required checks_nodes verifies", ""),
         (OLD, "upgrade", False, False, "opts_out", ""),
         (OLD, "readdress", False, False, "opts_out", ""),
-        (OLD, "readdress", None, False, "is_required", ""),
+        (OLD, "readdress", None, False, "is_required verifies", ""),
         (OLD, "upgrade", None, True, "", "encryption waits for feature level 15"),
         (OLD, "upgrade", True, True, "is_required checks_nodes opts_in verifies", ""),
         (PENDING, "upgrade", None, False, "is_required checks_nodes verifies", ""),
-        (PENDING, "site", None, False, "is_required", "waiting for w1"),
+        (PENDING, "site", None, False, "is_required verifies", "waiting for w1"),
+        (PENDING, "restore", None, False, "is_required verifies", "waiting for w1"),
     ],
 )
 def test_plan(swarm, playbook, stated, pinned, expected, warning):
@@ -56,15 +59,17 @@ def test_plan(swarm, playbook, stated, pinned, expected, warning):
     assert [warning in text for text in planned["warnings"]] == [True] * bool(warning)
 
 
-def check_nodes(*, dropped=(), failed=(), strangers=None, removes_nodes=False, removing=(), **results):
+def check_nodes(*, dropped=(), failed=(), strangers=None, is_restore=False, removing=(), **results):
     """Return the refusal for six members. ``dropped``: pairs whose probe does not arrive."""
     present = [host for host in HOSTS if host not in failed]
     planned = test_port_plan.plan([], present[1:], playing=["w1"], tunnels=True)
-    planned |= {"failed": list(failed), "removes_nodes": removes_nodes, "removing": removing}
+    planned |= {"failed": list(failed), "is_restore": is_restore, "removing": removing}
+    planned["hostnames"] = {host: host for host in present}
     observed = {
         host: test_port_plan.observe(f"10.0.0.{n}", node_id=host) for n, host in enumerate(present, 1)
     }
     observed["m1"]["host"]["node_states"] = {host: [host, "ready"] for host in HOSTS} | (strangers or {})
+    observed["m1"]["host"]["nodes"] = {"n9": "10.0.0.2"}
     observed |= {
         host: observed[host] | more if "obstacle" in more else more for host, more in results.items()
     }
@@ -90,7 +95,8 @@ def check_nodes(*, dropped=(), failed=(), strangers=None, removes_nodes=False, r
         ({"w3": {"error": "unreachable"}}, "w3 could not be checked"),
         ({"failed": ["w4"]}, "w4 could not be checked"),
         ({"strangers": {"n9": ["old", "down"]}}, "The node old has no present host"),
-        ({"strangers": {"n9": ["old", "ready"]}, "removes_nodes": True}, "The node old has no present host"),
+        ({"strangers": {"n9": ["old", "ready"]}, "is_restore": True}, "The node old has no present host"),
+        ({"strangers": {"n9": ["w2", "down"]}}, "The node w2 has no present host"),
     ],
 )
 def test_any_node_without_evidence_stops_the_run(fault, text):
@@ -99,14 +105,15 @@ def test_any_node_without_evidence_stops_the_run(fault, text):
     assert refusal.endswith("swarm_encrypt_networks: false")
 
 
-def test_fit_nodes_pass_and_site_may_remove_a_down_one():
+def test_fit_nodes_pass_and_so_do_the_former_nodes_of_a_backup_or_a_rebuilt_host():
     assert check_nodes() == ""
-    assert check_nodes(strangers={"n9": ["old", "down"]}, removes_nodes=True) == ""
+    assert check_nodes(strangers={"n9": ["old", "down"]}, is_restore=True) == ""
+    assert check_nodes(strangers={"n9": ["w1", "down"]}) == ""
 
 
 @pytest.mark.parametrize("name", ["old", "n9"])
 def test_advised_removal_of_an_unlisted_node_is_not_refused(name):
-    run = {"strangers": {"n9": ["old", "ready"]}, "removes_nodes": True}
+    run = {"strangers": {"n9": ["old", "ready"]}}
     assert "swarm.cluster.scale with --extra-vars cluster_remove=old." in check_nodes(**run)
     assert check_nodes(**run, removing=[name]) == ""
 
@@ -145,7 +152,7 @@ def test_obstacles_of_a_host(tmp_path, monkeypatch, name, text):
     assert _encryption.find_obstacle(port) == ""
 
 
-def wait_for_tunnels(state, versions=("new", "new"), latency=0.2, examined=2):
+def wait_for_tunnels(state, versions=("new", "new"), latency=0.2, examined=2, is_partial=False):
     nodes = [
         {"Status": {"State": "ready"}, "Description": {"Hostname": name, "AgentVersion": version}}
         for name, version in zip("ab", versions, strict=True)
@@ -157,12 +164,14 @@ def wait_for_tunnels(state, versions=("new", "new"), latency=0.2, examined=2):
         "/swarm-agent/doctor": {"Paths": paths, "Examined": examined, "Measured": 2},
     }
     client = SimpleNamespace(manager_info={"Swarm": {"ControlAvailable": True}}, get=responses.get)
-    return swarm_encryption_info.inspect(client, 1e-9)["summary"]
+    return swarm_encryption_info.inspect(client, 1e-9, is_partial=is_partial)["summary"]
 
 
 def test_success_needs_working_tunnels_or_an_unfinished_upgrade():
     assert wait_for_tunnels("on") == "All traffic between the nodes is encrypted."
-    assert "when all nodes are upgraded" in wait_for_tunnels("pending", ("old", "new"))
+    assert "when all nodes are upgraded" in wait_for_tunnels("pending", ("old", "new"), is_partial=True)
+    with pytest.raises(ApiError, match="has not begun"):
+        wait_for_tunnels("pending", ("old", "new"))
     with pytest.raises(ApiError, match=r"has not begun: no handshake.*swarm_encrypt_networks: false"):
         wait_for_tunnels("pending")
     with pytest.raises(ApiError, match="lost in the encrypted tunnels from a to b"):
@@ -188,3 +197,31 @@ def test_host_without_wireguard_is_refused_unless_the_inventory_opts_out(tmp_pat
     run = run_playbook(tmp_path, f"m1 {variable}", "play.yml")
     assert (run.code, "set swarm_encrypt_networks: false" in run.output) == (code, bool(code))
     assert "no mirror" in run.output
+
+
+def run_unencrypted(folder, state, playbook, *words, **results):
+    """Run a playbook on the manager m1, whose swarm has the node old, which is down and not listed."""
+    host = test_port_plan.observe("10.0.0.1", node_id="m1")
+    host["host"]["node_states"] = {"m1": ["m1", "ready"], "old": ["old", "down"]}
+    nodes = [build_node("m1", "manager"), build_node("old", State="down")]
+    write_members(folder, nodes, swarm_port_probe=host, **results)
+    written = json.loads((folder / "results.json").read_text())
+    written["m1 swarm_host_info"]["swarm"]["encryption"] = state
+    (folder / "results.json").write_text(json.dumps(written))
+    return run_playbook(folder, "[managers]\nm1", f"swarm.cluster.{playbook}", *words)
+
+
+@pytest.mark.part("unit-long")
+def test_site_stops_before_the_upgrade_for_an_unlisted_node_that_is_down(tmp_path):
+    run = run_unencrypted(tmp_path, OLD, "site")
+    assert (run.code, "cluster_remove=old." in run.output) == (2, True)
+    assert run.list_calls()[-1] == ("m1", "swarm_port_probe")
+
+
+@pytest.mark.part("unit-long")
+@pytest.mark.parametrize("playbook", ["site", "scale"])
+def test_run_fails_while_encryption_is_pending(tmp_path, playbook):
+    run = run_unencrypted(
+        tmp_path, PENDING, playbook, swarm_encryption_info={"failed": True, "msg": "not begun"}
+    )
+    assert (run.code, "not begun" in run.output) == (2, True)

@@ -150,3 +150,8 @@
 
         - name: Wait for the node's record
           ansible.builtin.import_tasks: tasks/readdressed.yml
+
+- name: Finish the change to encryption
+  ansible.builtin.import_playbook: internal/encryption.yml
+  vars:
+    cluster_is_partial: true  # only the hosts that have moved get the new agent

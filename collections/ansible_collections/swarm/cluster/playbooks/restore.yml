@@ -322,3 +322,6 @@
       when: cluster_all_problems | length > 0
       vars:
         cluster_all_problems: "{{ cluster_problems + cluster_moved.problems | default([]) }}"
+
+- name: Finish the change to encryption
+  ansible.builtin.import_playbook: internal/encryption.yml

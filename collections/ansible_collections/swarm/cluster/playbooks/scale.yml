@@ -121,3 +121,6 @@
   vars:
     cluster_playbook: scale
     cluster_remover: scale
+
+- name: Finish the change to encryption
+  ansible.builtin.import_playbook: internal/encryption.yml

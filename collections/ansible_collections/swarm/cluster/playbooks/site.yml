@@ -118,19 +118,10 @@
   ansible.builtin.import_playbook: internal/postponed.yml
 
 - name: Finish the change to encryption
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  roles: [pipelining]
-  tasks:
-    - name: End the play if the encryption does not change
-      tags: [always]
-      ansible.builtin.meta: end_play
-      when: not cluster_encryption.verifies | default(false)
-
-    - name: Verify the encrypted tunnels
-      tags: [always]
-      ansible.builtin.import_tasks: tasks/verify_encryption.yml
+  ansible.builtin.import_playbook: internal/encryption.yml
+  vars:
+    # These go on after this playbook, and remove nodes for which the leader would wait.
+    cluster_encrypts_later: "{{ cluster_playbook | default('site') in ['scale', 'restore'] }}"
 
 - name: Find a manager for a run that selects only the workloads
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"

@@ -184,11 +184,4 @@
           when: cluster_upgrade_failed is defined
 
 - name: Finish the change to encryption
-  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
-  gather_facts: false
-  strategy: "{{ lookup('swarm.cluster.swarm_strategy') }}"
-  roles: [pipelining]
-  tasks:
-    - name: Verify the encrypted tunnels
-      ansible.builtin.include_tasks: tasks/verify_encryption.yml
-      when: cluster_encryption.verifies
+  ansible.builtin.import_playbook: internal/encryption.yml

@@ -18,6 +18,9 @@
     - name: Wait until the encrypted tunnels work
       swarm.cluster.swarm_encryption_info:
         wait_timeout: 120
+        partial: >-
+          {{ cluster_is_partial | default(false)
+             or q('swarm.cluster.swarm_hosts', 'managers', 'workers') | reject('in', ansible_play_hosts_all) | length > 0 }}
       register: cluster_tunnels
       when: not ansible_check_mode
 

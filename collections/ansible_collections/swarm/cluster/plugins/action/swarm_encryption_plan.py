@@ -7,6 +7,7 @@
 3. A swarm that has the level but still waits is checked again only by an upgrade or a migration, because
    ``site.yml`` may be what repairs it. Nor is ``readdress.yml`` held up. The leader itself switches only
    when all tunnels work.
+4. A run that finds the swarm unencrypted although it should encrypt ends by waiting for that, or fails.
 """
 
 from __future__ import annotations
@@ -23,8 +24,6 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.unread_variables imp
 
 VARIABLE = "swarm_encrypt_networks"
 PIN = "swarm_agent_feature_level"
-# These go on after site.yml, and remove nodes for which the leader would wait.
-UNFINISHED = ("scale", "restore")
 
 
 def plan(swarm: Json, playbook: str, *, stated: bool | None, is_pinned: bool) -> Json:
@@ -40,7 +39,7 @@ def plan(swarm: Json, playbook: str, *, stated: bool | None, is_pinned: bool) ->
         "checks_nodes": checks_nodes,
         "opts_out": stated is False and state not in (None, "off"),
         "opts_in": bool(stated) and begins,
-        "verifies": is_required and playbook not in UNFINISHED and (checks_nodes or playbook == "upgrade"),
+        "verifies": begins or (is_required and playbook == "upgrade"),
         "warnings": list(_list_warnings(swarm, stated, is_pinned=is_pinned, checks_nodes=checks_nodes)),
     }
 

@@ -14,6 +14,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils import (
     node_states,
     port_plan,
     port_verdict,
+    run_facts,
     site_run,
 )
 
@@ -59,8 +60,7 @@ def plan(
         shared["tunnel_port"] = next(
             one["number"] for one in planned["ports"] if one["variable"] == port_plan.WIREGUARD
         )
-        # site.yml removes the nodes of lost and rebuilt hosts, so these must not stop it.
-        planned |= {"failed": sorted(failed), "removes_nodes": "cluster_run" in variables}
+        planned["failed"] = sorted(failed)
     return {**planned, "complete": not failed, "job": shared}
 
 
@@ -68,6 +68,17 @@ def list_omitted(leaving: dict[str, str], variables: Json) -> list[str]:
     """Until their removal, absent hosts must admit the new ones, which join them and receive their data."""
     members = () if "cluster_removal" in variables else variables.get("cluster_leaving", {}).get("hosts", ())
     return [host for host, state in leaving.items() if state == node_states.LOST or host not in members]
+
+
+def describe_removals(run: site_run.SiteRun) -> Json:
+    """Describe the nodes for which encryption will not wait, because the run removes or has lost them."""
+    leaving = run.get("cluster_leaving", {})  # site.yml has it if the tags select the membership
+    hosts = run.active_hosts if leaving else ()
+    return {
+        "removing": [*run.named_nodes, *leaving.get("absent", ()), *leaving.get("lost", ())],
+        "hostnames": {host: run_facts.get_facts(run.get_own(host)).get("hostname") for host in hosts},
+        "is_restore": run.playbook == "restore",
+    }
 
 
 def gather(planned: Json, variables: Json, register: str) -> Json:
@@ -96,7 +107,7 @@ class ActionModule(ActionBase):
                 self._templar, variables, names.list_members(variables["groups"])
             )
             planned = plan(job, variables, names, list_omitted(leaving, variables))
-            return {**result, **planned, "removing": site_run.SiteRun(self._templar, variables).named_nodes}
+            return {**result, **planned, **describe_removals(site_run.SiteRun(self._templar, variables))}
         planned = job["plan"]
         results = {name: gather(planned, variables, register) for name, register in job["registers"].items()}
         if step == "assign":

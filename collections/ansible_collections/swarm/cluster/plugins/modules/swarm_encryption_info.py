@@ -20,10 +20,14 @@ options:
   wait_timeout:
     description:
       - Seconds to wait until the swarm encrypts and packets pass between its nodes, before failing.
-      - It does not wait for a swarm that has opted out, or whose nodes run different versions.
+      - It does not wait for a swarm that has opted out.
       - With V(0), it only reports the state.
     type: int
     default: 0
+  partial:
+    description: Whether the run omits hosts. If so, it does not wait while the nodes differ in version.
+    type: bool
+    default: false
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -74,7 +78,7 @@ def describe_lost_paths(report: Json, ready: set[str]) -> str:
     return ""
 
 
-def judge(client: _client.Client, encryption: Json) -> tuple[str, str]:
+def judge(client: _client.Client, encryption: Json, *, is_partial: bool) -> tuple[str, str]:
     """Return either the outcome, or what is still awaited."""
     if encryption["state"] == "off":
         return f"{UNENCRYPTED}, because the swarm has opted out.", ""
@@ -83,19 +87,21 @@ def judge(client: _client.Client, encryption: Json) -> tuple[str, str]:
         awaited = describe_lost_paths(client.get("/swarm-agent/doctor"), {one["Hostname"] for one in ready})
         return "" if awaited else ENCRYPTED, awaited
     if len({one.get("AgentVersion") for one in ready}) > 1:
-        return f"{UNENCRYPTED} yet. Encryption begins when all nodes are upgraded.", ""
+        if is_partial:
+            return f"{UNENCRYPTED} yet. Encryption begins when all nodes are upgraded.", ""
+        return "", f"encryption has not begun: {encryption['reason'] or 'not all nodes are upgraded'}"
     if encryption["state"] == "unsupported":
         return f"{UNENCRYPTED}, because the installed release does not encrypt by default.", ""
     return "", f"encryption has not begun: {encryption['reason'] or 'the feature level is too low'}"
 
 
-def inspect(client: _client.Client, wait_s: float) -> Json:
+def inspect(client: _client.Client, wait_s: float, *, is_partial: bool = False) -> Json:
     deadline = time.monotonic() + wait_s
     while True:
         encryption = _encryption.read_state(client, _client.require_manager(client)["Swarm"])
         if not wait_s:
             return {"changed": False, "encryption": encryption}
-        summary, awaited = judge(client, encryption)
+        summary, awaited = judge(client, encryption, is_partial=is_partial)
         if summary:
             return {"changed": False, "encryption": encryption, "summary": summary}
         if time.monotonic() >= deadline:
@@ -107,10 +113,18 @@ def inspect(client: _client.Client, wait_s: float) -> Json:
 
 
 def main() -> None:
-    spec = {**_client.ARGUMENTS, "wait_timeout": {"type": "int", "default": 0}}
+    spec = {
+        **_client.ARGUMENTS,
+        "wait_timeout": {"type": "int", "default": 0},
+        "partial": {"type": "bool", "default": False},
+    }
     module = PrivateOptionsModule(argument_spec=spec, supports_check_mode=True)
     client = _client.Client.of(module)
-    _outcome.finish(module, "swarm_encryption_info", lambda: inspect(client, module.params["wait_timeout"]))
+    _outcome.finish(
+        module,
+        "swarm_encryption_info",
+        lambda: inspect(client, module.params["wait_timeout"], is_partial=module.params["partial"]),
+    )
 
 
 if __name__ == "__main__":

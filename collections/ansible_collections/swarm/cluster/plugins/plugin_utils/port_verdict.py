@@ -138,22 +138,39 @@ def _judge_tunnels(
 def _describe_unchecked(planned: Json, hosts: Json, missed: list[str]) -> str:
     """Describe the nodes without a checked host. ``missed``: the failed and unreachable hosts."""
     nodes = {node: one for host in hosts.values() for node, one in host.get("node_states", {}).items()}
-    checked = {host["node_id"] for host in hosts.values()}
-    removing = set(planned["removing"])  # scale.yml removes these before it restarts an agent
+    exempt = {host["node_id"] for host in hosts.values()} | _list_former(planned, hosts, nodes)
+    removing = set(planned["removing"])
     unchecked = [
-        one for node, one in nodes.items() if node not in checked and removing.isdisjoint((node, one[0]))
+        name
+        for node, (name, _state) in nodes.items()
+        if node not in exempt and removing.isdisjoint((node, name))
     ]
     if missed and (unchecked or not nodes):
         return (
             f"{_shorten(missed)} could not be checked. Make it reachable and correct any error above, or set "
             "its swarm_node_state to lost and run swarm.cluster.site."
         )
-    if names := sorted(name for name, state in unchecked if state != "down" or not planned["removes_nodes"]):
+    if names := sorted(unchecked):
         return (
             f"The node {_shorten(names)} has no present host in the inventory. Add its host, or remove the "
             f"node: run swarm.cluster.scale with --extra-vars cluster_remove={','.join(names)}."
         )
     return ""
+
+
+def _list_former(planned: Json, hosts: Json, nodes: Json) -> set[str]:
+    """Return the down nodes that come from a restored backup, or have a host's name and address."""
+    addresses = {node: address for host in hosts.values() for node, address in host.get("nodes", {}).items()}
+    identities = {
+        (planned["hostnames"].get(name), address)
+        for name, host in hosts.items()
+        for address in (*host["interfaces"].values(), *host["sources"])
+    }
+    return {
+        node
+        for node, (name, state) in nodes.items()
+        if state == "down" and (planned["is_restore"] or (name, addresses.get(node)) in identities)
+    }
 
 
 def _find_untested(planned: Json, observed: Json, sent: Json, collected: Json) -> dict[str, str]:

@@ -172,3 +172,18 @@ def test_unchanged_run_warns_of_two_hosts_with_one_name(tmp_path):
     write_members(tmp_path, nodes)
     run = run_playbook(tmp_path, "[managers]\nm1\n[workers]\nworker", "swarm.cluster.site")
     assert (run.code, "[WARNING]: the hosts at m1 and worker have the same name" in run.output) == (0, True)
+
+
+def test_changes_of_access_and_firewalls_are_listed():
+    opted_out = {"cluster_opted_out": {"changed": True}}
+    first = {
+        "swarm_manager_identities_set": {"failed": True, "changes": ["ann: suspended identity ann"]},
+        "swarm_manager_policies_set": {"changed": True},
+        "swarm_agent_probe_opened": {"results": [{"item": "a"}, {"item": "c", "changed": True}]},
+    }
+    assert site_summary.list_changes({"a": first | opted_out, "b": opted_out}, [], []) == [
+        "identity ann: suspended identity ann",
+        "update the firewall of c",
+        "turn the encryption between the nodes off",
+        "update the stack policies",
+    ]

@@ -17,4 +17,5 @@
   delegate_to: "{{ cluster_encryption.manager or inventory_hostname }}"
   run_once: true
   any_errors_fatal: true
+  register: cluster_opted_out
   when: cluster_encryption.opts_out

@@ -13,6 +13,7 @@
     - name: Turn encryption on
       swarm.cluster.swarm_settings:
         encrypt_networks: true
+      register: cluster_opted_in
       when: cluster_encryption.opts_in
 
     - name: Wait until the encrypted tunnels work

@@ -15,6 +15,12 @@ _JOINS = {
     "swarm_manager_joined": "join {} as a manager",
     "swarm_worker_joined": "join {} as a worker",
 }
+# Those that show a change of the whole swarm. Several hosts may have the same one.
+_SETTINGS = {
+    "cluster_opted_out": "turn the encryption between the nodes off",
+    "cluster_opted_in": "turn the encryption between the nodes on",
+    "swarm_manager_policies_set": "update the stack policies",
+}
 
 
 def list_changes(
@@ -31,6 +37,13 @@ def list_changes(
             found.append("renew the root CA, which also changes the join tokens")
         settings = filter(_has_changed, own.get("swarm_manager_declared", {}).get("results", ()))
         found += [f"update the swarm's setting {result['item']}" for result in settings]
+        # The module also reports these if another entry has failed.
+        found += [f"identity {one}" for one in own.get("swarm_manager_identities_set", {}).get("changes", ())]
+        opened = filter(_has_changed, own.get("swarm_agent_probe_opened", {}).get("results", ()))
+        found += [f"update the firewall of {result['item']}" for result in opened]
+    for name, text in _SETTINGS.items():
+        if any(_has_changed(own.get(name, {})) for own in hosts.values()):
+            found.append(text)
     return [*found, *(f"remove {host} from the swarm" for host in dict.fromkeys(removed)), *workloads]
 
 

@@ -6,6 +6,7 @@
       swarm.cluster.swarm_settings:
         stack_policies: "{{ swarm_stack_policies }}"
       delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+      register: swarm_manager_policies_set
       when: swarm_stack_policies is defined
   always:
     - name: Declare the identities
@@ -15,4 +16,5 @@
         # A run that lacks some of the user's variables may lack entries, or have the wrong owner.
         owner: "{{ omit if cluster_variable_check.lacks_identities | default(false) else swarm_workloads_owner | default('inventory') }}"
       delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+      register: swarm_manager_identities_set
       when: swarm_identities is defined

@@ -333,7 +333,7 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
     # A terminal's log has no frames, so times would appear inside its long lines.
     notes_start = arguments.tail == "all" and not origins.has_terminal()
     is_stamped = arguments.timestamps or resumes or notes_start
-    notes = _LogNotes(notes_start)
+    notes, joiner = _LogNotes(notes_start), _LineJoiner()
     options |= {"timestamps": 1} if is_stamped else {}
     on_terminal = {1: sys.stdout.isatty(), 2: sys.stderr.isatty()}
 
@@ -353,12 +353,13 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
                 notes.show(stamp)
             is_tracked = resumes and is_logged
             if not is_logged and on_terminal.get(stream):  # in a pipe, every line keeps its columns
-                yield stream, text.replace(b": lines are ", b": lines of %s are " % origins.name(details), 1)
+                text = text.replace(b": lines are ", b": lines of %s are " % origins.name(details), 1)
+                yield stream, joiner.format(stream, b"", b"", text)
             elif not is_tracked or cursor.accept(
                 (details, stream), stamp.decode("latin-1"), time.monotonic()
             ):
-                prefix = stamp + b" " if arguments.timestamps else b""
-                yield stream, prefix + origins.name(details) + b" | " + text
+                prefix = (stamp + b" " if arguments.timestamps else b"") + origins.name(details) + b" | "
+                yield stream, joiner.format(stream, details if is_logged else b"", prefix, text)
 
     for output in read_log(path, f"/{subject}/logs", options, read):
         _print_lines(output, on_terminal)
@@ -376,6 +377,21 @@ def _escape_line(line: bytes) -> bytes:
     parts = _STYLE.split(line.decode(errors="backslashreplace"))
     parts[::2] = map(escape_controls, parts[::2])
     return "".join(parts).encode()
+
+
+class _LineJoiner:
+    """Gives each line one prefix, although the engine sends a long one in pieces of 16 KiB."""
+
+    def __init__(self) -> None:
+        self._unended: dict[int, bytes] = {}  # by stream: the source of a line that has not ended
+
+    def format(self, stream: int, source: bytes, prefix: bytes, piece: bytes) -> bytes:
+        """Return what to write. A piece from another source begins a new line."""
+        if stream in self._unended:
+            prefix = b"" if self._unended.pop(stream) == source else b"\n" + prefix
+        if piece[-1:] != b"\n":
+            self._unended[stream] = source
+        return prefix + piece
 
 
 class _LogNotes:

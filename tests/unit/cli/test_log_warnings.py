@@ -1,4 +1,4 @@
-"""The manager's warning about missing lines is not shown as a task's output."""
+"""The manager's warning about missing lines is not shown as a task's output, nor a prefix inside a line."""
 
 import argparse
 import sys
@@ -21,15 +21,26 @@ GAP = "warning: incomplete log stream: lines"
     ],
 )
 def test_warning_has_no_task_prefix_on_a_terminal(monkeypatch, capsys, is_terminal, sent, shown):
-    line = f"details {sent}\n".encode()
-    chunks = iter([tasks.HEAD.pack(2, len(line)) + line, b""])
+    show_log(monkeypatch, [f"web.1@host1 {sent}\n".encode()], is_terminal=is_terminal)
+    assert capsys.readouterr().err == f"{shown}\n"
+
+
+def test_pieces_of_a_long_line_have_one_prefix(monkeypatch, capsys):
+    show_log(
+        monkeypatch, [b"a one ", b"a two", b"a \n", b"a cut", b"b other\n", b"a rest\n"], is_terminal=False
+    )
+    assert capsys.readouterr().err == "a | one two\na | cut\nb | other\na | rest\n"
+
+
+def show_log(monkeypatch, pieces, *, is_terminal):
+    """Each piece begins with its task's name."""
+    chunks = iter([*(tasks.HEAD.pack(2, len(piece)) + piece for piece in pieces), b""])
     headers = {"Content-Type": tasks.MULTIPLEXED}
     response = SimpleNamespace(getheader=headers.get, read1=lambda _: next(chunks))
     monkeypatch.setattr(tasks, "read_log", lambda path, target, options, read: read(response, None))
     monkeypatch.setattr(tasks._Origins, "find_subject", lambda *_: "services/web")
-    monkeypatch.setattr(tasks._Origins, "name", lambda *_: b"web.1@host1")
+    monkeypatch.setattr(tasks._Origins, "name", lambda _self, details: details)
     monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
     parser = argparse.ArgumentParser()
     tasks.add_log_options(parser)
     tasks.logs("/nowhere", parser.parse_args(["--tail", "5"], argparse.Namespace(task=["web"])))
-    assert capsys.readouterr().err == f"{shown}\n"

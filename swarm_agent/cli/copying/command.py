@@ -84,6 +84,8 @@ def _choose_tasks(path: str, wanted: str, *, needs_all: bool) -> list[CopyTask]:
         )
     if running:
         return running if needs_all else running[:1]
+    if slot and "Replicated" not in service["Spec"]["Mode"]:
+        raise Failed(f"service {name} has no replica {slot}, because it is global or a job: omit .{slot}")
     _report(f"note: {wanted} is not running, so a one-off task with its volumes is used")
     if needs_all and any(mode.startswith("Global") for mode in service["Spec"]["Mode"]):
         _report(

@@ -277,6 +277,13 @@ def test_copy_to_a_stopped_global_service_warns_of_the_other_nodes(web, monkeypa
     assert b"copied to only one node" in web.capsys.readouterr().err
 
 
+def test_replica_of_a_global_service_is_refused_without_a_note(web):
+    web.mode, web.slots = "Global", [0]
+    with pytest.raises(command.Failed, match="has no replica 1"):
+        command._choose_tasks("/unused", "web.1", needs_all=True)
+    assert not web.capsys.readouterr().err
+
+
 def test_nearest_mount_decides():
     table = "overlay / overlay ro 0 0\nsda /my\\040data ext4 rw 0 0\ntmpfs /my\\040data/tmp tmpfs rw 0 0\n"
     mounts = TaskMounts(table, ["/my data"])

@@ -57,6 +57,11 @@ def list_context(context: Path, dockerfile: Path | None) -> dict[str, os.stat_re
     return _list_entries(context, dockerfile, math.inf)
 
 
+def list_top_level(context: Path, dockerfile: Path | None) -> list[str]:
+    """Return the names directly in the context that Docker may send. Raises OSError."""
+    return list(_list_entries(context, dockerfile, 0))
+
+
 def _list_entries(context: Path, dockerfile: Path | None, limit: float) -> dict[str, os.stat_result]:
     found = dict(_walk(context, _read_rules(context / ".dockerignore"), limit))
     own = dockerfile and dockerfile.with_name(f"{dockerfile.name}.dockerignore")

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from swarm_agent.core.objects.json_types import Json
-from swarm_agent.images.builds.context import list_context
+from swarm_agent.images.builds.context import list_context, list_top_level
 from swarm_agent.images.builds.errors import ImageError
 from swarm_agent.images.builds.own_files import OwnFiles
 
@@ -34,6 +34,23 @@ def stage_contexts(options: Json, own: OwnFiles, report: Callable[[str], None]) 
                 Path(folder).chmod(0o700)
 
 
+def describe_variables(options: Json) -> str:
+    """Warn of a ``.env`` in the context; "" without one. It is not omitted, because some builds read it."""
+    context = Path(options["Context"])
+    with contextlib.suppress(OSError):  # the build reports it
+        if (context / ".env").is_file() and ".env" in list_top_level(context, _find_dockerfile(options)):
+            return (
+                f"{context / '.env'} may hold secrets, and `COPY . .` would put it into the image: list it "
+                "in .dockerignore"
+            )
+    return ""
+
+
+def _find_dockerfile(options: Json) -> Path | None:
+    name = options.get("Dockerfile") or "Dockerfile"
+    return None if options.get("DockerfileInline") else Path(options["Context"], name)
+
+
 def _choose_scratch(context: str) -> str | None:
     """Prefer the context's file system, where hard links replace copies."""
     for folder in (tempfile.gettempdir(), os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")):  # noqa: PTH111 - never raises
@@ -45,7 +62,7 @@ def _choose_scratch(context: str) -> str | None:
 
 def _stage_options(options: Json, scratch: Path, own: OwnFiles, report: Callable[[str], None]) -> Json:
     staged, context = dict(options), Path(options["Context"])
-    file = None if options.get("DockerfileInline") else context / (options.get("Dockerfile") or "Dockerfile")
+    file = _find_dockerfile(options)
     try:
         if copy := _stage(context, file, scratch / "main", own, report):
             staged["Context"] = str(copy)

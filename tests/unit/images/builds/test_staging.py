@@ -11,7 +11,7 @@ from swarm_agent.core.manager import backup
 from swarm_agent.core.objects.backup_key import shown
 from swarm_agent.images.builds.context import compute_context_digest
 from swarm_agent.images.builds.own_files import OwnFiles
-from swarm_agent.images.builds.staging import stage_contexts
+from swarm_agent.images.builds.staging import describe_variables, stage_contexts
 
 HEAD = backup.BackupHeader(
     version=1, cluster_id="a" * 25, created=0, index=1, feature_level=1, release="", salt=b"s" * 16
@@ -117,3 +117,11 @@ def test_digest_covers_the_end_of_a_large_file(tmp_path):
         (tmp_path / "large").write_bytes(bytes(1 << 20) + end)
         digests.add(compute_context_digest(tmp_path, None))
     assert len(digests) == 2
+
+
+@pytest.mark.parametrize(
+    ("files", "warns"), [({}, False), ({".env": b""}, True), ({".env": b"", ".dockerignore": b"*env"}, False)]
+)
+def test_variables_in_a_context_cause_a_warning(tmp_path, files, warns):
+    write(tmp_path, files)
+    assert ("list it in .dockerignore" in describe_variables({"Context": str(tmp_path)})) == warns

@@ -49,7 +49,7 @@ def format_choices(
     if claim.current.deleted:
         return without
     move = _format_move(view, claim, node, itertools.chain([target], targets)) if node and target else ""
-    return f"{_format_return(claim, node)}{move}; {without}"
+    return f"{_format_return(view, claim, node)}{move}; {without}"
 
 
 def _format_move(view: View, claim: VolumeClaim, source: Node, targets: Iterable[Node]) -> str:
@@ -95,8 +95,10 @@ def _list_targets(
         yield from (n for n in sorted(others, key=rank) if not refusal_of(usage, requirements, wishes, n))
 
 
-def _format_return(claim: VolumeClaim, node: Node | None) -> str:
+def _format_return(view: View, claim: VolumeClaim, node: Node | None) -> str:
     host = claim.current.hostname
+    if node is None and any(view.nodes.by("hostname", host.lower())):
+        return f"to get the data back, join the former {host} again (the present {host} is a new node)"
     if node is None:
         return f"to get the data back, join {host} again"
     if lost_node(node):

@@ -414,3 +414,10 @@ def test_split_names_at_most_five_hosts(world):
     assert sharing.find_split(world.store, "a", data_map.list_writers(world.store, "a")).endswith(
         "n5 and 1 more"
     )
+
+
+def test_advice_distinguishes_a_removed_node_from_a_new_one_of_its_name(world):
+    service = world.declare("db", "a", REQUIRE)
+    copy = replace(world.copy("gone"), hostname="n2")
+    world.write(claims.make_claim(slot_volumes.sketch_task(service, 1), "a", copy))
+    assert "join the former n2 again (the present n2 is a new node)" in schedule(world, service)

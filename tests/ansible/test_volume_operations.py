@@ -176,3 +176,9 @@ def test_invalid_option_is_rejected_by_name(capsys, tmp_path, module, options, p
 def test_move_still_needs_a_node(capsys, tmp_path):
     result = run_module(capsys, str(tmp_path / "unused"), "swarm_volume_move", name="data")
     assert result["msg"].endswith("missing: node, stack")
+
+
+@pytest.mark.parametrize(("labels", "ends"), [({}, ["data"]), (STOP, [])])
+def test_backup_of_all_volumes_names_those_that_it_omits(swarm, labels, ends):
+    swarm.sim.run(swarm.world.deploy(labels))
+    assert [one.rpartition(": ")[2] for one in swarm.run("swarm_volume_backup")["warnings"]] == ends

@@ -207,6 +207,14 @@ def rekey(volumes: _volumes.VolumeClient, name: str) -> None:
 OPERATIONS = {"backup": back_up, "verify": verify, "rekey": rekey}
 
 
+def warn_of_omitted(volumes: _volumes.VolumeClient) -> None:
+    listed = volumes.client.get(_volumes.PATH) if volumes.level >= _volumes.LEVEL else []
+    if names := [one["Name"] for one in listed if one["Claims"] and not one["Backup"]]:
+        volumes.module.warn(
+            f"these volumes are not backed up, because no backup labels cover them: {', '.join(names)}"
+        )
+
+
 def run(module: AnsibleModule) -> _volumes.Json:
     params = module.params
     if params["backup"] is not None and not (params["operation"] == "verify" and params["name"]):
@@ -224,6 +232,8 @@ def run(module: AnsibleModule) -> _volumes.Json:
         volumes.details["loads"] = {}
     if params["operation"] == "backup":
         volumes.details["shrunk"] = {}
+        if params["name"] is None and params["stack"] is None:
+            warn_of_omitted(volumes)
     if params["remove_old"]:
         volumes.details["removed_keys"] = {}
     return volumes.apply("swarm_volume_backup", lambda name: operate(volumes, name), has_data)

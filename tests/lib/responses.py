@@ -1,5 +1,7 @@
 """Compares API responses from before and after an upgrade."""
 
+from swarm_agent.core.objects.underlay import MTU_OPTION, WIREGUARD_OVERHEAD
+
 VOLATILE = {"Version", "UpdatedAt", "Leader", "AgentVersion", "Timestamp", "PID", "Peers", "Containers"}
 VOLATILE |= {"Since"}  # a restarted agent detects its conditions anew
 CORRECTED = {("routed", "overlay")}  # the driver that format 1 showed for the ingress network
@@ -16,4 +18,6 @@ def find_losses(before, after, path=""):
     elif before != after and before not in (None, "", [], {}) and (before or after):
         if (str(before), str(after)) in CORRECTED:
             return
+        if path.endswith(MTU_OPTION) and int(before) - int(after or 0) == WIREGUARD_OVERHEAD:
+            return  # the upgrade has encrypted the swarm
         yield f"{path}: {before!r} became {after!r}"

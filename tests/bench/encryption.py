@@ -61,7 +61,7 @@ def measure_round(swarm, ways, seconds):
             yield f"{way.name}, {unit}", measure_way(way, kind, seconds)
     yield f"{REPLICAS} replicas on an overlay, s", start_replicas(swarm)
     host = swarm.lab[2]
-    yield "agent of a follower, PSS, MB", pss_mb(swarm.pids(2))
+    yield "agent of a follower, PSS, MB", pss_mb([host.agent.pid, host.netd.pid])
     if host.wireguard is not None:
         yield "wireguard-go on that host, PSS, MB", pss_mb([host.wireguard.pid])
 

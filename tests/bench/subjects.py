@@ -139,7 +139,7 @@ class Ours(Subject):
 
     def pids(self, number: int) -> list[int]:
         host: SwarmHost = self.lab[number]
-        return [p.pid for p in (host.agent, host.netd) if p is not None]
+        return [p.pid for p in (host.agent, host.netd, host.wireguard) if p is not None]
 
 
 class Docker(Subject):

@@ -42,6 +42,12 @@ class SwarmHost(Host):
     def socket(self) -> str:
         return str(self.folder / "agent.sock")
 
+    def provide_wireguard(self) -> None:
+        """Start wireguard-go as a boot does, if the kernel needs it."""
+        self.kill_wireguard()
+        if not kernel_has_it():
+            self.start_wireguard()
+
     def start_agent(
         self, small_state: str = "", more: str = "", module: str = "", timeout_s: float = 30
     ) -> None:
@@ -365,8 +371,8 @@ def swarm_lab(
         def start(host: SwarmHost) -> None:
             if agents:
                 host.start_netd()
-            if wireguard and not kernel_has_it():
-                host.start_wireguard()
+            if wireguard:
+                host.provide_wireguard()
             host.start_engine(live_restore=agents)
             host.docker("import", str(image), f"{IMAGE}:1")
             host.docker("tag", f"{IMAGE}:1", f"{IMAGE}:2")

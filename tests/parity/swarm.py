@@ -49,6 +49,7 @@ class ParityHost(SwarmHost):
         self.router.run("ip", "link", "set", f"h{self.number}", "master", "lan")
         if self.ours:
             self.start_netd()
+            self.provide_wireguard()
         self.start_engine(live_restore=self.ours)  # as installed: swarm mode excludes live-restore
         if self.ours:
             self.start_agent()

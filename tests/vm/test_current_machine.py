@@ -92,6 +92,13 @@ def read_json(server, command):
     return json.loads(server.ssh(SERVER, f"swarmctl {command} --json"))
 
 
+def test_swarm_encrypts_with_the_kernels_wireguard(server):
+    links = json.loads(server.ssh(SERVER, "ip -netns ov-wg -json link show type wireguard"))
+
+    assert [link["ifname"] for link in links if link] == ["swarm-wg"]
+    assert not server.ssh(SERVER, "pidof wireguard-go; ss -Hnul sport = :4789")
+
+
 def test_backup_freezes_the_database(server):
     server.ssh(SERVER, "swarmctl volume backup data")
 

@@ -57,6 +57,7 @@ def reboot(lab, number, witness):
     _wire(router, f"h{number}", host.space, "eth0", f"{host.address}/24", "10.92.0.254")
     router.run("ip", "link", "set", f"h{number}", "master", "lan")
     host.start_netd()
+    host.provide_wireguard()
     host.start_engine()
     host.start_agent(timeout_s=90)
 

@@ -25,7 +25,7 @@ class ConnectionTransport:
     def __init__(self, path: str) -> None:
         self._path = path
         self.is_remote = is_remote(path)
-        self.piece_bytes = 8 << 20  # the allocator reuses memory of this size, but maps larger pieces anew
+        self.piece_bytes = 8 << 20  # the allocator reuses memory of this size, but maps each larger piece
 
     def request(
         self, method: str, target: str, body: bytes | None, headers: Mapping[str, str], timeout_s: float

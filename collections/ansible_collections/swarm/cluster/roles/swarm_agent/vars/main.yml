@@ -210,7 +210,8 @@ swarm_agent_stated_addresses:
   # hostvars lack the one that readdress.yml passes.
   - "{{ hostvars[inventory_hostname].swarm_agent_advertise_addr | default('') }}"
 # The collection's playbooks have compared the variable with the swarm's stored choice.
-swarm_agent_needs_wireguard: "{{ cluster_encryption.is_required | default(swarm_encrypt_networks | default(none) is none or swarm_encrypt_networks | bool) }}"
+swarm_agent_needs_wireguard: >-
+  {{ cluster_encryption.is_required | default(swarm_encrypt_networks | default(none) is none or swarm_encrypt_networks | bool) }}
 # Whether wireguard-go does what the kernel cannot.
 swarm_agent_wireguard_go: "{{ ansible_facts.cluster_host.kernel.wireguard is false }}"
 # Without its program the unit stays inactive, and every run would start it again.
@@ -224,7 +225,8 @@ swarm_agent_without_live_restore: >-
   {%- set stated = swarm_engine_settings | default({}, true) -%}
   {{ (stated | from_yaml if stated is string else stated)['live-restore'] | default(true) is false }}
 # Whether the host is about to serve the ports of a Docker Swarm.
-swarm_agent_takes_over: "{{ cluster_playbook | default('') == 'migrate' and ansible_facts.cluster_host.engine.swarm | default('') == 'active' }}"
+swarm_agent_takes_over: >-
+  {{ cluster_playbook | default('') == 'migrate' and ansible_facts.cluster_host.engine.swarm | default('') == 'active' }}
 swarm_agent_is_proxy: "{{ lookup('swarm.cluster.swarm_group', 'proxies') in group_names }}"
 # Each unit file passes a digest of itself to the process that it starts. A template lookup copies all variables and
 # is slow, so these are rendered once, without the digest, and others only if their file is to exist.

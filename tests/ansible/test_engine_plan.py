@@ -98,7 +98,7 @@ def test_installed_certificates_stay_if_none_are_listed():
 @pytest.mark.part("unit-long")
 def test_role_follows_the_plan(tmp_path):
     """One run with a new host, a member, a host whose storage would switch, and an upgrade."""
-    unit = {"there": True, "process": {"outdated": True}}
+    unit = {"there": True, "state": "active", "enabled": True, "process": {"outdated": True}}
     hosts = {
         "blank-new": build_host({}, has_agent=False, containers=0, **POOLS),
         "member": build_host({}, **POOLS) | {"swarm": {**build_facts("member")["swarm"], "node_id": "id"}},

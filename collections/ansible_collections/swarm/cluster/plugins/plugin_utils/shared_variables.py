@@ -33,6 +33,7 @@ OF_SWARM = (
     "swarm_acme_email",
     "swarm_backup_targets",
     "swarm_defaults",
+    "swarm_encrypt_networks",
     "swarm_identities",
     "swarm_keep_images",
     "swarm_notification_heartbeat_url",
@@ -41,11 +42,11 @@ OF_SWARM = (
     "swarm_stack_policies",
     "swarm_trusted_fronts",
     "swarm_trusted_fronts_proxy_protocol",
+    "swarm_workloads_owner",
 )
 OF_NEW_SWARM = (
     "swarm_data_path_port",
     "swarm_default_addr_pool",
-    "swarm_encrypt_networks",
     "swarm_node_network",
     "swarm_signing_ca_cert",
     "swarm_signing_ca_key",

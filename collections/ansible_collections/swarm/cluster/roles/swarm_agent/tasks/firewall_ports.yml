@@ -4,7 +4,9 @@
   swarm.cluster.swarm_firewall_info:
     sockets: >-
       {{ ([swarm_agent_api] if ansible_facts.cluster_host.firewall.is_bypassed else [])
-         + ([hostvars[item].swarm_engine_socket | default('/var/run/docker.sock', true)] if swarm_agent_takes_over else []) }}
+         + ([swarm_agent_docker_socket] if swarm_agent_takes_over else []) }}
+  vars:
+    swarm_agent_docker_socket: "{{ hostvars[item].swarm_engine_socket | default('/var/run/docker.sock', true) }}"
   delegate_to: "{{ item }}"
   # A host that the inventory demotes or removes may be the only manager.
   loop: >-

@@ -25,7 +25,7 @@ HOSTS = ["m1", "w1", "w2", "w3", "w4", "w5"]
 
 
 def test_constants_are_the_daemons():
-    assert (_encryption.LABEL, _encryption.DEFAULT_LEVEL) == (ENCRYPTED, features.LEVEL_15)
+    assert (_encryption.LABEL, _encryption.DEFAULT_LEVEL) == (ENCRYPTED, features.CURRENT)
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ def swarm(started):
     store = started.cluster.store
     started.sim.run(
         started.cluster.until(
-            "the level", lambda: "" if store.feature_level >= features.LEVEL_15 else "lower"
+            "the level", lambda: "" if features.is_upgraded(store.feature_level) else "lower"
         )
     )
     assert started.run("swarm_settings", defaults="recommended")["changed"]

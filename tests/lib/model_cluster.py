@@ -59,7 +59,7 @@ class ModelCluster(ClusterModel):
                 root_ca=RootCA(cert=b"", key=b"", digest=""),
                 join_tokens=JoinTokens(worker="", manager=""),
                 feature_level=level,
-                encrypted=level >= features.LEVEL_15,
+                encrypted=features.is_upgraded(level),
             )
         )
 

@@ -218,7 +218,7 @@ def _check_owner(backend: Reader, owner: str) -> None:
 
 
 def _require_level_15(backend: Reader, what: str) -> None:
-    if backend.store.feature_level < features.LEVEL_15:
+    if not features.is_upgraded(backend.store.feature_level):
         raise HttpError(501, f"{what} needs feature level 15: {features.ADVICE}")
 
 

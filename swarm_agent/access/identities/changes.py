@@ -233,7 +233,7 @@ def _set_ssh_keys(
     view: View, identity: Identity, wanted: Mapping[str, IdentityKey], owner: str, now: int
 ) -> Identity:
     """Activate the wanted keys. The other SSH keys are withdrawn by an owner, and otherwise removed."""
-    marks_hand = view.cluster is not None and view.cluster.feature_level >= features.LEVEL_15
+    marks_hand = view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
     known = {key.fingerprint for key in identity.all_keys}
     added = [
         replace(key, added_at=now, by_hand=marks_hand)

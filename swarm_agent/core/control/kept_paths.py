@@ -23,7 +23,7 @@ from swarm_agent.core.store import View
 
 
 def is_enabled(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_15
+    return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
 
 
 def runs_once(view: View, service: Service) -> bool:
@@ -58,13 +58,13 @@ def needs_older_agent(view: View, service: Service) -> bool:
         return False
     tasks = (task for task in view.tasks.by("service", service.id) if at_work(task))
     if used := [node for task in tasks if (node := view.nodes.get(task.node_id))]:
-        return any(node.feature_level < features.LEVEL_15 for node in used)
+        return any(not features.is_upgraded(node.feature_level) for node in used)
     constraints = defaults.constraints(service.spec.task_template)
     try:
         levels = [node.feature_level for node in view.nodes.all() if node_matches(constraints, node)]
     except BadConstraint:  # the validation reports it
         return False
-    return max(levels, default=features.LEVEL_15) < features.LEVEL_15
+    return not features.is_upgraded(max(levels, default=features.CURRENT))
 
 
 def record_change(view: View, stored: Service, changed: Service, found: Iterable[str] = ()) -> Service:

@@ -101,7 +101,7 @@ def _check_allowed(view: View, spec: ServiceSpec, before: ServiceSpec | None) ->
             path,
         )
     is_new = before is None or ALLOW_LABEL not in before.labels
-    if is_new and (older := _name_older_nodes(view, features.LEVEL_15)):
+    if is_new and (older := _name_older_nodes(view, features.CURRENT)):
         raise FailedPrecondition(f"label {ALLOW_LABEL} needs feature level 15 on every node: upgrade {older}")
 
 

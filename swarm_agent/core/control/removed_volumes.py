@@ -30,7 +30,7 @@ def list_writes(view: View, service: Service) -> list[Put | Delete]:
     writes: list[Put | Delete] = [
         Put(replace(node, removed_services=(*node.removed_services, service.id)), node.version)
         for node in nodes
-        if node.feature_level >= features.LEVEL_15
+        if features.is_upgraded(node.feature_level)
     ]
     return writes + [
         Delete("volumeclaim", claim.id, claim.version)

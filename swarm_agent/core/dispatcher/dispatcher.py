@@ -82,10 +82,10 @@ _DETAIL_LEVELS = {  # from which level on these fields of a description are stor
     "unchanged_files": features.LEVEL_12,
     "pool": features.LEVEL_13,
     "standby_needs": features.LEVEL_14,
-    "network_mounts": features.LEVEL_15,
-    "unwritten_data": features.LEVEL_15,
-    "firewall": features.LEVEL_15,
-    "tunnel_peers": features.LEVEL_15,
+    "network_mounts": features.CURRENT,
+    "unwritten_data": features.CURRENT,
+    "firewall": features.CURRENT,
+    "tunnel_peers": features.CURRENT,
 }
 
 
@@ -405,7 +405,8 @@ class Dispatcher:
     def _level_changed(self, change: Change) -> None:
         if (
             change.old is not None
-            and change.old.feature_level < features.LEVEL_15 <= change.row.feature_level
+            and features.is_upgraded(change.row.feature_level)
+            and not features.is_upgraded(change.old.feature_level)
         ):
             for session in self.sessions.values():
                 session.outbox.repeat()

@@ -62,7 +62,7 @@ def with_description(store: Store, description: NodeDescription, node: Node) -> 
         taken = msgspec.structs.replace(taken, pool=None)
     if store.feature_level < features.LEVEL_14:
         taken = msgspec.structs.replace(taken, standby_needs={})
-    if store.feature_level < features.LEVEL_15:
+    if not features.is_upgraded(store.feature_level):
         taken = msgspec.structs.replace(
             taken, network_mounts={}, unwritten_data={}, anonymous_volumes=(), firewall=None, tunnel_peers=()
         )

@@ -81,7 +81,7 @@ class StatusWriter:
             return None
         if self._store.feature_level < features.LEVEL_11:
             status = replace(status, message_code="", err_code="")
-        if self._store.feature_level < features.LEVEL_15:
+        if not features.is_upgraded(self._store.feature_level):
             status = replace(status, digests_before={}, digests_after={})
         if (
             task.status.state.terminal

@@ -90,7 +90,7 @@ def bootstrap(
         subnet_size=request.subnet_size or 24,
         underlay=underlay,
         feature_level=level,
-        encrypted=level >= features.LEVEL_15 and not encryption.is_opted_out(spec),
+        encrypted=features.is_upgraded(level) and not encryption.is_opted_out(spec),
     )
     node, membership = _stands(
         cluster, place, node_id, cert, ends, availability=request.availability or "active"

@@ -43,7 +43,8 @@ LEVEL_11 = 11
 LEVEL_12 = 12
 LEVEL_13 = 13
 LEVEL_14 = 14
-LEVEL_15 = 15
+PREVIOUS = 14
+CURRENT = 15
 ADVICE = (
     "upgrade every manager; if swarm_agent_feature_level is set, remove it and run the playbook "
     "swarm.cluster.site"
@@ -236,7 +237,7 @@ LEVELS: dict[int, Level] = {
             "forwarding of a task's ports",
         )
     ),
-    LEVEL_15: Level(
+    CURRENT: Level(
         (
             "volumes of images and anonymous volumes that nodes keep without a mount in the spec",
             "replicas that wait for their host directories, and not for volumes that no task has written",
@@ -247,6 +248,11 @@ LEVELS: dict[int, Level] = {
     ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))
+
+
+def is_upgraded(level: int) -> bool:
+    """Whether the upgrade of a swarm or a node is complete. Only what the newest release adds may ask."""
+    return level >= CURRENT
 
 
 def latest() -> int:

@@ -134,7 +134,7 @@ def list_anonymous(
     view: View, node: Node, images: Mapping[str, ImageFacts]
 ) -> Iterator[tuple[str, str, str]]:
     """Yield the service and the path of each volume that cannot move without a name, and how it gets one."""
-    is_naming = kept_paths.is_enabled(view) and node.feature_level >= features.LEVEL_15
+    is_naming = kept_paths.is_enabled(view) and features.is_upgraded(node.feature_level)
     for service in list_replicated(view, node):
         spec, name = service.spec, service.spec.name or ""
         if is_naming:

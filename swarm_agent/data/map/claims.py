@@ -44,7 +44,7 @@ def is_enabled(view: View) -> bool:
 
 
 def _has_level_15(view: View) -> bool:
-    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_15
+    return view.cluster is not None and features.is_upgraded(view.cluster.feature_level)
 
 
 def list_owned(view: View, task: Task) -> list[str]:

@@ -56,7 +56,7 @@ def _build_view(services: list[Json], containers: list[Json]) -> PendingView:
     mounts: defaultdict[str | None, list[Json]] = defaultdict(list)
     root, tokens = RootCA(cert=b"", key=b"", digest=""), JoinTokens(worker="", manager="")
     view.put(
-        Cluster(id="", spec=ClusterSpec(), root_ca=root, join_tokens=tokens, feature_level=features.LEVEL_15)
+        Cluster(id="", spec=ClusterSpec(), root_ca=root, join_tokens=tokens, feature_level=features.CURRENT)
     )
     for container in containers:
         mounts[(container.get("Labels") or {}).get(_SERVICE_LABEL)] += container.get("Mounts") or ()

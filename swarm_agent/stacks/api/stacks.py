@@ -159,7 +159,7 @@ async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
         if command.spec.standbys:
             raise HttpError(501, "x-swarm-standbys needs feature level 12: upgrade all managers")
         command = msgspec.structs.replace(command, retry=False)
-    if backend.store.feature_level < features.LEVEL_15:
+    if not features.is_upgraded(backend.store.feature_level):
         command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, inputs=None))
     if command.spec.backup and backend.store.feature_level < features.LEVEL_11:  # the leader might ignore it
         raise HttpError(501, "x-swarm-backup needs feature level 11: upgrade all managers")

@@ -20,7 +20,7 @@ WEB = "swarm.internal/shop/web:latest"
 def play(story, workers=0):
     async def run(c):
         await c.start(1, workers)
-        await c.until("the level", lambda: "" if c.store.feature_level >= features.LEVEL_15 else "lower")
+        await c.until("the level", lambda: "" if features.is_upgraded(c.store.feature_level) else "lower")
         await story(c)
 
     with simulation(1) as sim:

@@ -166,7 +166,7 @@ def test_identities_from_before_level_15_are_adopted(run):
         for path, body in (("", {"Owner": "a"}), ("/withdraw", {"Owner": "a"})):
             assert (await swarm.home.refusal("POST", f"{PATH}/ann{path}", body))[0] == 501
 
-        swarm.set_level(features.LEVEL_15)
+        swarm.set_level(features.CURRENT)
         assert "keep their access: bob." in (await swarm.declare(ann=entry(kept)))["warnings"][0]
         assert swarm.accepts("ann", kept, early, late) == [True, False, False]
         await swarm.declare()

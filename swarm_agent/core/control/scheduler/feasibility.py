@@ -111,7 +111,7 @@ def demand_of(revision: Revision, view: View) -> Requirements:
 def _find_volume_level(service: Service | None) -> int:
     """An older agent would mount an empty volume in place of a kept one, which a global task has never left."""
     is_kept = service is not None and service.kept_paths and not defaults.is_global(service.spec)
-    return features.LEVEL_15 if is_kept else features.FIRST
+    return features.CURRENT if is_kept else features.FIRST
 
 
 def is_handed_over(revision: Revision, view: View) -> bool:

@@ -71,7 +71,7 @@ class StackPreparation:
             return mounted
         project = await self._apply_backup_and_host_paths(self._assign_platforms(mounted))
         project, lookups = await self._pin_images(sources, project)
-        if sources.feature_level >= features.LEVEL_15:
+        if features.is_upgraded(sources.feature_level):
             inputs = await asyncio.to_thread(lost_values.record_inputs, read, sources.inputs.get(read.name))
             project = replace(project, spec=replace(project.spec, inputs=inputs))
         return self._review(project, lookups)

@@ -47,7 +47,7 @@ def _find_remedy(view: View, spec: ServiceSpec) -> str:
     if not kept_paths.is_enabled(view):
         return features.ADVICE
     constraints, hosts = defaults.constraints(spec.task_template), []
-    older = (node for node in view.nodes.all() if node.feature_level < features.LEVEL_15)
+    older = (node for node in view.nodes.all() if not features.is_upgraded(node.feature_level))
     with contextlib.suppress(BadConstraint):  # the validation reports it
         hosts = [n.description.hostname for n in older if not lost_node(n) and node_matches(constraints, n)]
     return f"upgrade the agent on {', '.join(sorted(hosts))}" if hosts else ""

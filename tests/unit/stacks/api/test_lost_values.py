@@ -93,7 +93,7 @@ def test_any_field_is_protected_until_the_loss_is_allowed(run, fields, top, vari
     run(story)
 
 
-@pytest.mark.parametrize("level", [features.LEVEL_14, features.LEVEL_15])
+@pytest.mark.parametrize("level", [features.LEVEL_14, features.CURRENT])
 @pytest.mark.parametrize("environment", [["PW"], {"PW": "${PW}"}])
 def test_variable_of_another_shell_is_refused_unless_it_is_empty(run, monkeypatch, level, environment):
     async def story(shop):

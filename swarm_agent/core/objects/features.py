@@ -14,9 +14,11 @@ Levels 2 and 3 are retired: state format 1 used the numbers 1 to 3 for parts of 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from swarm_agent.core.objects.errors import ReleaseTooOld
 from swarm_agent.core.objects.images import is_uploaded
 from swarm_agent.core.objects.labels.declarations import OPTIONS, VERSIONS
 from swarm_agent.core.objects.labels.options import SOCKET, find_label
@@ -29,7 +31,7 @@ from swarm_agent.core.objects.spec.project_files import (
     list_writable_archives,
 )
 from swarm_agent.core.objects.spec.specs import ServiceSpec
-from swarm_agent.core.objects.stored.records import Revision
+from swarm_agent.core.objects.stored.records import Node, Revision
 
 FIRST = 1
 LEVEL_4 = 4
@@ -45,6 +47,13 @@ LEVEL_13 = 13
 LEVEL_14 = 14
 PREVIOUS = 14
 CURRENT = 15
+_PREVIOUS_RELEASE = (0, 12)  # the first that has the level PREVIOUS
+_OLDEST = ".".join(map(str, _PREVIOUS_RELEASE))
+UPGRADE = "run the playbook swarm.cluster.upgrade"
+OLD_CLIENT = (
+    f"this request comes from a swarmctl or a collection before {_OLDEST}: install the release that the "
+    f"swarm runs, and {UPGRADE}"
+)
 ADVICE = (
     "upgrade every manager; if swarm_agent_feature_level is set, remove it and run the playbook "
     "swarm.cluster.site"
@@ -253,6 +262,34 @@ _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(
 def is_upgraded(level: int) -> bool:
     """Whether the upgrade of a swarm or a node is complete. Only what the newest release adds may ask."""
     return level >= CURRENT
+
+
+def compute_level(reported: int, version: str) -> int:
+    """Return the level of a node's agent. A node reports its pin, so a low level needs its version too."""
+    release = re.match(r"([0-9]{1,9})\.([0-9]{1,9})", version) if reported < PREVIOUS else None
+    return PREVIOUS if release and tuple(map(int, release.groups())) >= _PREVIOUS_RELEASE else reported
+
+
+def is_too_old(node: Node) -> bool:
+    """Whether the node's last hello came from a release that is refused. Its containers may still run."""
+    version = node.description.agent_version
+    return bool(node.feature_level or version) and compute_level(node.feature_level, version) < PREVIOUS
+
+
+def describe_too_old(node: Node) -> str:
+    about = node.description
+    release = f"swarm-agent {about.agent_version.partition('+')[0]}".strip()
+    return f"{about.hostname or node.id} runs {release}, and releases before {_OLDEST} are refused: {UPGRADE}"
+
+
+def check_pin(pin: int | None) -> None:
+    """Raise ReleaseTooOld if a manager cannot keep this ``feature_level`` of its agent.toml."""
+    if pin is not None and pin < PREVIOUS:
+        raise ReleaseTooOld(
+            f"feature_level in agent.toml is {pin}, but this release raises a swarm to level {PREVIOUS} at "
+            f"least, which ends the way back to releases before {_OLDEST}. Remove the setting "
+            f"(swarm_agent_feature_level) or set it to {PREVIOUS}, and {UPGRADE}"
+        )
 
 
 def latest() -> int:

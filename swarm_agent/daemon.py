@@ -51,6 +51,7 @@ from swarm_agent.version import compute_version
 from swarm_agent.wiring.api import API
 from swarm_agent.wiring.environment import FeatureEnvironment
 from swarm_agent.wiring.node import LISTENERS, MONITORS, list_node_parts
+from swarm_agent.wiring.stored_forms import STORED_FORMS
 
 if TYPE_CHECKING:
     from swarm_agent.core.manager.extensions import ManagerExtensions
@@ -82,6 +83,7 @@ def build_extensions(environment: FeatureEnvironment) -> Extensions:
             "wiring.manager",
         ),
         api=API,
+        stored_forms=STORED_FORMS,
     )
 
 
@@ -153,7 +155,8 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
 def keep_firewall_bypass(config: AgentConfig, text: str) -> AgentConfig:
     """Turn ``obey_firewall`` off by default on a member of an earlier release: an upgrade closes no port."""
     with contextlib.suppress(InvalidSpec, OSError):  # the daemon's start reports an unreadable membership
-        membership = None if states_obey_firewall(text) else load_membership(Path(config.state_dir))
+        directory, convert = Path(config.state_dir), STORED_FORMS.convert_membership
+        membership = None if states_obey_firewall(text) else load_membership(directory, convert)
         if membership is not None and not membership.obeys_firewall:
             return msgspec.structs.replace(config, obey_firewall=False)
     return config
@@ -166,7 +169,7 @@ def _report_state(config: AgentConfig) -> None:
         return getpass.getpass("Unlock key: ") if sys.stdin.isatty() else sys.stdin.readline()
 
     try:
-        report = check_state(config, read_unlock_key)
+        report = check_state(config, build_extensions(FeatureEnvironment()), read_unlock_key)
     except (SwarmError, CannotApply, OSError, ValueError) as err:
         sys.exit(f"swarm-agent: cannot read {config.state_dir}: {err}")
     sys.stdout.write(msgspec.json.encode(report).decode() + "\n")
@@ -190,7 +193,7 @@ def main() -> None:
     path = arguments.config or DEFAULT_PATH
     try:
         text = read_config(path, must_exist=arguments.config is not None)
-        config = parse_config(path, text)
+        config = parse_config(path, text, STORED_FORMS.convert_config)
         if arguments.check_state:
             _report_state(config)
             return

@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 import ipaddress
-import logging
 import os
 import re
 import tomllib
+from collections.abc import Callable
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 import msgspec
 
-from swarm_agent.core.migrations.files import RENAMED_KEYS, rename_keys
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.stored.records import Generic
 from swarm_agent.core.objects.text_files import decode_text
 from swarm_agent.core.objects.underlay import WIREGUARD_PORT
 from swarm_agent.core.system.log_format import LOG_LEVELS
-
-log = logging.getLogger(__name__)
 
 _KIND = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _ENTRY = re.compile(r"[0-9]+:[0-9a-f]{16}")
@@ -277,15 +274,6 @@ def check_devices(config: AgentConfig) -> None:
             )
 
 
-def load_config(path: Path, *, must_exist: bool) -> AgentConfig:
-    """Read the file. A missing file means defaults, unless ``must_exist``.
-
-    Raises:
-        InvalidSpec: names the file, the key and what is wrong with it.
-    """
-    return parse_config(path, read_config(path, must_exist=must_exist))
-
-
 def read_config(path: Path, *, must_exist: bool) -> str:
     """The file's text; "" if it is missing and need not exist."""
     try:
@@ -303,29 +291,23 @@ def states_obey_firewall(text: str) -> bool:
     return "obey_firewall" in tomllib.loads(text) or bool(os.environ.get(_OBEY_FIREWALL))
 
 
-def parse_config(path: Path, text: str) -> AgentConfig:
-    """Parse the text of the file at ``path``. Raises InvalidSpec."""
+def parse_config(path: Path, text: str, convert: Callable[[dict[str, Any]], dict[str, Any]]) -> AgentConfig:
+    """Parse the text of the file at ``path``. ``convert`` gives its keys their present names.
+
+    Raises:
+        InvalidSpec: names the file, the key and what is wrong with it.
+    """
     try:
         raw = tomllib.loads(text)
     except tomllib.TOMLDecodeError as err:
         raise InvalidSpec(f"{path}: {err}") from err
-    for old in RENAMED_KEYS.keys() & raw.keys():
-        log.warning("%s: %s is deprecated, use %s", path, old, RENAMED_KEYS[old])
-    # The role sets the variables, because a release that does not know the keys would refuse the file.
-    if value := os.environ.get("SWARM_AGENT_TASK_SOCKET"):
-        if value not in ("swarm", "engine"):
-            raise InvalidSpec(f"SWARM_AGENT_TASK_SOCKET: {value!r} is neither swarm nor engine")
-        raw.setdefault("task_socket", value)
-    if value := os.environ.get("SWARM_AGENT_FOLLOW_ADDRESS"):
-        if value not in ("true", "false"):
-            raise InvalidSpec(f"SWARM_AGENT_FOLLOW_ADDRESS: {value!r} is neither true nor false")
-        raw.setdefault("follow_address", value == "true")
+    # The role sets the variable, because the previous release would refuse a file with the key.
     if value := os.environ.get(_OBEY_FIREWALL):
         if value not in ("true", "false"):
             raise InvalidSpec(f"{_OBEY_FIREWALL}: {value!r} is neither true nor false")
         raw.setdefault("obey_firewall", value == "true")
     try:
-        return msgspec.convert(rename_keys(raw), AgentConfig)
+        return msgspec.convert(convert(raw), AgentConfig)
     except (msgspec.ValidationError, ValueError) as err:
         known = ", ".join(f.name for f in msgspec.structs.fields(AgentConfig))
         raise InvalidSpec(f"{path}: {err}. Known keys: {known}") from err

@@ -303,6 +303,7 @@ class Daemon:
         return self.manager.contact.measure_loss()
 
     async def ask_leader(self, order: Order) -> CommandReply:
+        await self.manager.replica.wait_for_conversion()
         return await self.manager.leader.execute(order)
 
     async def _execute(self, order: Order) -> CommandReply:

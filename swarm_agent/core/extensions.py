@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from swarm_agent.core.node.extensions import NodePart
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from swarm_agent.core.daemon import Daemon
     from swarm_agent.core.manager.extensions import ManagerExtensions
     from swarm_agent.core.node.member import LocalMember
+    from swarm_agent.core.store.replay import StateReader
 
 
 class DaemonServer(Protocol):
@@ -24,6 +25,14 @@ class DaemonServer(Protocol):
 
 CreateServer = Callable[["Daemon"], DaemonServer]
 CreateNodePart = Callable[["LocalMember"], NodePart]
+
+
+class StoredForms(NamedTuple):
+    """Reads what any release has stored on a node. The functions return a document with its present keys."""
+
+    state: StateReader
+    convert_config: Callable[[Mapping[str, Any]], dict[str, Any]]
+    convert_membership: Callable[[Mapping[str, Any]], dict[str, Any]]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -44,3 +53,5 @@ class Extensions:
     """Imported one by one before that, so that no single import blocks the node for long."""
 
     api: ApiExtensions
+
+    stored_forms: StoredForms

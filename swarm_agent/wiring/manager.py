@@ -43,6 +43,7 @@ from swarm_agent.stacks.deployments.targets import list_protected_specs
 from swarm_agent.stacks.leader.release_watcher import ReleaseWatcher
 from swarm_agent.stacks.leader.watcher import DeploymentWatcher
 from swarm_agent.wiring.control import CONTROL
+from swarm_agent.wiring.conversions import MIGRATIONS
 from swarm_agent.wiring.dispatcher import DISPATCHER
 from swarm_agent.wiring.environment import FeatureEnvironment
 
@@ -68,6 +69,7 @@ def build_manager_extensions(environment: FeatureEnvironment) -> ManagerExtensio
         return CertificateKeeper(term.store, term.propose, keys, environment.run_certificate_job or run_job)
 
     return ManagerExtensions(
+        migrations=MIGRATIONS,
         control=CONTROL,
         dispatcher=DISPATCHER,
         parts=(

@@ -10,8 +10,9 @@ import jinja2
 import yaml
 from ansible.module_utils.parsing.convert_bool import boolean
 
-from swarm_agent.core.config import AgentConfig, load_config
+from swarm_agent.core.config import AgentConfig
 from swarm_agent.core.objects.stored.records import Generic
+from tests.lib.stored_forms import load_config
 
 ROLE = Path(__file__).parents[2] / "collections/ansible_collections/swarm/cluster/roles/swarm_agent"
 

@@ -14,10 +14,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils._firewall_rules impo
 )
 from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall_info
 
-from swarm_agent.core.config import parse_config
 from swarm_agent.core.node.membership import MembershipRecord
 from swarm_agent.daemon import keep_firewall_bypass
 from tests.ansible.fake_hosts import run_playbook
+from tests.lib.stored_forms import parse_config
 
 UFW = Firewall(
     "ufw",

@@ -15,13 +15,14 @@ from swarm_agent.core.objects.stored.records import (
     TaskStatus,
 )
 from swarm_agent.core.store import Delete, Group, Put, Store, StoreEntry, encode_entry
+from swarm_agent.wiring.stored_forms import STORED_FORMS
 
 
 class DirectLog:
     """While ``error`` is set, ``propose`` and ``confirm`` raise it."""
 
     def __init__(self, *rows, level=None):
-        self.store = Store()
+        self.store = Store(reader=STORED_FORMS.state)
         self.error = None
         self.confirmations = 0
         self.put(make_cluster(feature_level=level or features.latest()), *rows)

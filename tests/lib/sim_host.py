@@ -27,7 +27,6 @@ from swarm_agent.core.environment import Environment
 from swarm_agent.core.http.server import Request, Streamed, error_response
 from swarm_agent.core.manager.manager import Manager
 from swarm_agent.core.network.kernel.bound_sockets import BoundSocket
-from swarm_agent.core.node.membership import load_membership
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.labels.host_paths import list_parents
 from swarm_agent.core.objects.stored.path_records import PathState
@@ -41,6 +40,7 @@ from tests.lib.fake_guard import FakeGuard
 from tests.lib.fake_network import FakeNodeNetwork
 from tests.lib.fake_rpc import FakeLinks, RpcEndpoint, RpcNet
 from tests.lib.inline_writes import write_inline
+from tests.lib.stored_forms import load_membership
 
 T = TypeVar("T")
 EPOCH = 1_800_000_000 * 1_000_000_000

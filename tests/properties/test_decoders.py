@@ -29,7 +29,7 @@ from swarm_agent.core.ca.key_file import KeyFile, LockedKeys, load_keys
 from swarm_agent.core.ca.root import given_root, make_root
 from swarm_agent.core.ca.tokens import new_token, parse_token
 from swarm_agent.core.manager import backup
-from swarm_agent.core.node.membership import MembershipRecord, load_membership, save_membership
+from swarm_agent.core.node.membership import MembershipRecord, save_membership
 from swarm_agent.core.objects.backup_key import shown
 from swarm_agent.core.objects.durations import parse_duration
 from swarm_agent.core.objects.errors import UNDECODABLE, SwarmError
@@ -52,6 +52,7 @@ from swarm_agent.core.store.writes import CannotApply
 from swarm_agent.stacks.compose.sources import FilesNeeded, Sources
 from swarm_agent.stacks.compose.stack import read_stack
 from tests.lib.fake_disk import FakeDisk
+from tests.lib.stored_forms import load_membership
 
 EXAMPLES = int(os.environ.get("SWARM_FUZZ_EXAMPLES", "150"))
 MEMBER = Member(1, "n1", "192.0.2.1:2378")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarm_agent.core.ca.ca import Presented, Subject
-from swarm_agent.core.migrations.certificates import is_last_certificate
 from swarm_agent.core.objects.errors import NodeRemoved, PermissionDenied
+from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.raft import RaftStatus
 from swarm_agent.core.store import Store
 
@@ -20,11 +20,13 @@ class AccessControl:
         store: Store,
         status: Callable[[], RaftStatus | None],
         now: Callable[[], int],
+        is_last_certificate: Callable[[Node, int], bool],
     ) -> None:
         self._cluster_id = cluster_id
         self._store = store
         self._status = status
         self._now = now
+        self._is_last_certificate = is_last_certificate
         self.was_off = False  # this manager's own certificate had expired when it started
 
     def admit(self, caller: Subject) -> None:
@@ -59,7 +61,7 @@ class AccessControl:
         if self.was_off and (status is None or status.leader is None):
             return
         node = self._store.nodes.get(peer.subject.node_id)
-        if node is None or not (peer.key in node.cert_keys or is_last_certificate(node, peer.ends)):
+        if node is None or not (peer.key in node.cert_keys or self._is_last_certificate(node, peer.ends)):
             raise PermissionDenied(
                 f"Permission denied: the certificate of node {peer.subject.node_id} has expired"
             )

@@ -16,7 +16,6 @@ from swarm_agent.core.ca.tokens import role_of
 from swarm_agent.core.control import subnets
 from swarm_agent.core.dispatcher import claims
 from swarm_agent.core.dispatcher.assignments import managers
-from swarm_agent.core.migrations.certificates import is_last_certificate
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import AVAILABILITIES
 from swarm_agent.core.objects.errors import (
@@ -52,9 +51,11 @@ class CertificateIssuer:
         new_id: Callable[[], str],
         source: Source,
         signer: ExternalSigner,
+        is_last_certificate: Callable[[Node, int], bool],
     ) -> None:
         self._source = source
         self._signer = signer
+        self._is_last_certificate = is_last_certificate
         self._store = store
         self._propose = propose
         self._new_id = new_id
@@ -143,7 +144,7 @@ class CertificateIssuer:
         if node is None:
             raise NodeRemoved(f"Permission denied: node {subject.node_id} was removed from swarm")
         known = key in node.cert_keys or (
-            is_last_certificate(node, ca.life_of(request.cert).ends)
+            self._is_last_certificate(node, ca.life_of(request.cert).ends)
             and ca.issued_by(request.cert, cluster.root_ca.cert)
         )
         if not proven or not known:

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from swarm_agent.core.control.extensions import ControlExtensions
 from swarm_agent.core.control.loop import Propose
 from swarm_agent.core.dispatcher.extensions import DispatcherExtensions
+from swarm_agent.core.objects.stored.records import Node
 from swarm_agent.core.rpc.grpc import Method
-from swarm_agent.core.store import Store
+from swarm_agent.core.store import Put, Store
+from swarm_agent.core.store.replay import StateReader
 from swarm_agent.core.system.supervision import Supervisor
 
 if TYPE_CHECKING:
@@ -45,9 +47,20 @@ class LeaderLoop(NamedTuple):
     create: Callable[[Leadership], Runnable]
 
 
+class ManagerMigrations(NamedTuple):
+    """Reads and converts what earlier releases stored. The last argument of a conversion is the time."""
+
+    reader: StateReader
+    list_writes: Callable[[Store, int], list[Put]]
+    convert_state: Callable[[Store, Propose, int], Awaitable[None]]
+    is_last_certificate: Callable[[Node, int], bool]  # by its expiry, if the record has no keys
+
+
 @dataclass(frozen=True, kw_only=True)
 class ManagerExtensions:
     """Each list is applied in order, so a part can use those before it."""
+
+    migrations: ManagerMigrations
 
     control: ControlExtensions
 

@@ -8,19 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
 
 from swarm_agent.core.control.loop import Propose
-from swarm_agent.core.migrations import records as migration
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import SwarmError
 from swarm_agent.core.objects.stored.records import Cluster, Node
 from swarm_agent.core.raft import RaftNode
 from swarm_agent.core.store import Change, Group, Put, Store
-from swarm_agent.core.store.uniqueness import ingress_network
 from swarm_agent.core.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
@@ -45,7 +43,10 @@ def outlook(levels: Mapping[str, int | None]) -> Outlook:
 
 
 class FeatureLevelManager:
-    """``levels``: the levels that nodes reported in their open sessions, by node id."""
+    """``levels``: the levels that nodes reported in their open sessions, by node id.
+
+    ``convert`` runs before a rise, because the higher level means that all rows are converted.
+    """
 
     def __init__(
         self,
@@ -53,11 +54,13 @@ class FeatureLevelManager:
         raft: RaftNode,
         propose: Propose,
         levels: Callable[[], Mapping[str, int]],
+        convert: Callable[[], Awaitable[None]],
     ) -> None:
         self._store = store
         self._raft = raft
         self._propose = propose
         self._levels = levels
+        self._convert = convert
         self._wake = asyncio.Event()
         self._unwatch = store.watch(self._on_commit, Node, Cluster)
 
@@ -94,29 +97,19 @@ class FeatureLevelManager:
         managers |= {m.node_id for m in self._raft.status().members}
         return outlook({i: told.get(i) for i in managers})
 
-    async def _complete_migration(self, cluster: Cluster) -> bool:
-        converted, ingress = migration.build_completion(cluster)
-        writes = [Put(converted, cluster.version)]
-        if ingress_network(self._store.networks) is None:
-            writes.append(Put(ingress, 0))
-        barrier = Group("barrier", (Put(migration.build_barrier(), -1),))  # no row has this version
-        result = await self._propose((Group(migration.COMPLETION, tuple(writes)), barrier))
-        if result.accepted[0]:
-            log.info("migrated the swarm's state from format 1")
-        return result.accepted[0]
-
     async def _raise(self) -> bool:
         """False if it has to be tried again."""
         cluster = self._store.cluster
         if cluster is None:
             return True
-        if migration.is_format_1(cluster):
-            return await self._complete_migration(cluster)
         if cluster.feature_level >= features.latest():  # spares a scan of all nodes for each change
             return True
         level = self.outlook().level
         if level <= cluster.feature_level:
             return True
+        await self._convert()
+        if self.outlook().level != level:
+            return False
         raised = msgspec.structs.replace(cluster, feature_level=level)
         result = await self._propose((Group("feature level", (Put(raised, cluster.version),)),))
         if result.accepted[0]:

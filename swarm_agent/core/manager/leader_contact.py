@@ -68,14 +68,15 @@ class LeaderContact:
         Without a leader, return for how many seconds there has been none: reads may be that stale.
 
         Raises:
-            Unavailable: there is a leader, but this manager is far behind it, or cannot reach it.
+            Unavailable: there is a leader, but this manager is far behind it, or cannot reach it. Or the
+                state is not converted yet.
         """
         replica, now = self._replica, asyncio.get_running_loop().time
         deadline = now() + 2 * LEADER_WAIT_S * slowness.get_factor()
         while not (seconds := self.measure_loss()):
             with contextlib.suppress(NoLeader):
                 await replica.read_barrier()
-                return 0.0
+                break
             if now() > deadline:
                 raise Unavailable(leaderless.explain_read_timeout(leading=replica.status.role == "leader"))
             if replica.status.leader is None and self._lost_at is not None:
@@ -83,4 +84,5 @@ class LeaderContact:
                 await replica.holds(lambda: replica.status.leader is not None, max(left, RETRY_S))
             else:
                 await asyncio.sleep(RETRY_S)
+        await replica.wait_for_conversion()
         return seconds

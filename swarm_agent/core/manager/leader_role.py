@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from swarm_agent.core.manager.leadership import Leadership
 from swarm_agent.core.objects.errors import SwarmError
@@ -19,12 +19,20 @@ FAILED_START_RETRY_S = 1.0
 
 
 class LeaderRole:
-    """``begin`` creates the leadership of one term. ``notify`` is called after ``leadership`` has changed."""
+    """``begin`` creates the leadership of one term, once ``convert`` has returned in that term.
+
+    ``notify`` is called after ``leadership`` has changed.
+    """
 
     def __init__(
-        self, node_id: str, begin: Callable[[RaftNode], Leadership], notify: Callable[[], None]
+        self,
+        node_id: str,
+        convert: Callable[[], Awaitable[None]],
+        begin: Callable[[RaftNode], Leadership],
+        notify: Callable[[], None],
     ) -> None:
         self._node_id = node_id
+        self._convert = convert
         self._begin = begin
         self._notify = notify
         self.leadership: Leadership | None = None
@@ -61,15 +69,24 @@ class LeaderRole:
                 await leadership.stop()
 
     async def _take_over(self, raft: RaftNode) -> None:
-        """Begin to lead once the whole log is applied."""
+        """Begin to lead once the whole log is applied, and its rows are converted."""
+        term = raft.status().term
         try:
             await raft.read_barrier()
+            if raft.status().role == "leader":
+                await self._convert()
         except SwarmError as err:
             log.info("cannot lead yet: %s", err)
             await asyncio.sleep(RETRY_S)
             self.recheck()
             return
-        if raft.status().role == "leader":
+        except Exception:
+            log.exception("cannot convert the swarm's state: transferring the leadership to another manager")
+            await self._transfer(raft, FAILED_START_RETRY_S)
+            return
+        if raft.status().term != term:  # another leader may have written since
+            self.recheck()
+        elif raft.status().role == "leader":
             log.info("this manager is now the leader", extra={"node": self._node_id})
             try:
                 self.leadership = self._begin(raft)

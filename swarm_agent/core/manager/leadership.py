@@ -60,7 +60,9 @@ class Leadership:
                 self.parts.add(create(self))
             self.roles = cleanup.enter_context(contextlib.closing(RoleManager(store, raft, propose)))
             self.root = cleanup.enter_context(contextlib.closing(RootRotation(store, propose, bits)))
-            self.levels = FeatureLevelManager(store, raft, propose, self.dispatcher.levels)
+            self.levels = FeatureLevelManager(
+                store, raft, propose, self.dispatcher.levels, manager.replica.convert_state
+            )
             cleanup.callback(self.levels.close)
             self.cleanup = cleanup.pop_all()
         self.dispatcher.on_level, self.dispatcher.contain = self.levels.wake, self.supervisor.contain

@@ -44,7 +44,7 @@ from swarm_agent.core.objects.errors import (
     Unavailable,
 )
 from swarm_agent.core.objects.spec import defaults
-from swarm_agent.core.objects.stored.records import AnyRecord, Cluster, Node
+from swarm_agent.core.objects.stored.records import AnyRecord, Cluster, GroupPart, Node
 from swarm_agent.core.raft import (
     Disk,
     LoopHost,
@@ -84,7 +84,10 @@ class Manager:
         self.settings = settings
         self.extensions = extensions
         self.environment = environment
-        replica = self.replica = Replica(settings, identity, environment, lambda raft: Leadership(self, raft))
+        migrations = extensions.migrations
+        replica = self.replica = Replica(
+            settings, identity, environment, migrations, lambda raft: Leadership(self, raft)
+        )
         self.store = replica.store
         self.supervisor = Supervisor()
         with self.supervisor.adopt("state comparison"):
@@ -101,7 +104,12 @@ class Manager:
         self.backed_up_at = 0  # time of the last backup made here; 0: none since the start
         self.former_nodes: frozenset[str] = frozenset()  # ids from the backup that this start has restored
         issuer = CertificateIssuer(
-            self.store, replica.propose, new_id, environment.certificates, ExternalSigner(identity)
+            self.store,
+            replica.propose,
+            new_id,
+            environment.certificates,
+            ExternalSigner(identity),
+            migrations.is_last_certificate,
         )
         self._unwatch: list[Callable[[], None]] = []
         self.keys = KeyManager(self.store, keys, renew, environment.certificates.entropy)
@@ -199,6 +207,7 @@ class Manager:
         self._unwatch = [
             self.store.watch(self._cluster_changed, Cluster),
             self.store.watch(self._nodes_changed, Node),
+            self.store.watch(replica.follow_conversion, Cluster, GroupPart),
         ]
         self._retain()
         replica.role.start(raft)

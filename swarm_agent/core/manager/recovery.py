@@ -9,8 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.core.ca.tokens import new_tokens
 from swarm_agent.core.control.loop import Propose
 from swarm_agent.core.manager.backup import Recovery
-from swarm_agent.core.objects import backup_choice, features
-from swarm_agent.core.objects.errors import FailedPrecondition
+from swarm_agent.core.objects import backup_choice
 from swarm_agent.core.objects.labels.options import options
 from swarm_agent.core.objects.stored.identity_records import Identity
 from swarm_agent.core.objects.stored.records import AnyRecord, Cluster, JobStatus, Node, Service, Task
@@ -30,8 +29,6 @@ def choose_log_start(me: Member, recovery: Recovery | None, *, alone: bool) -> B
 
 def begin_rehearsal(state: Store, meta: SnapshotMeta, mode: str) -> tuple[SnapshotMeta, tuple[bytes, ...]]:
     """Return the first snapshot of a rehearsal. A later write would leave a moment without the mode."""
-    if state.level < features.LEVEL_11:
-        raise FailedPrecondition("a rehearsal needs feature level 11: remove feature_level from agent.toml")
     former = tuple(replace(member, addr="") for member in (*meta.conf.members, *meta.conf.removed))
     view = SnapshotView(state.index, state.now, state.feature_level, _convert_rows(state, mode))
     return SnapshotMeta(meta.index, meta.term, ConfState((), former)), tuple(view)
@@ -74,11 +71,8 @@ async def replace_join_tokens(store: Store, propose: Propose, bits: Callable[[in
 
 
 async def extend_lineage(store: Store, propose: Propose, recovery: Recovery, now: int) -> None:
-    """Distinguish the restored swarm's backups from those of its source, which may still be running.
-
-    This is the only manager, so its own feature level counts, and not that of the backup.
-    """
-    while (cluster := store.cluster) and store.level >= features.LEVEL_11:
+    """Distinguish the restored swarm's backups from those of its source, which may still be running."""
+    while cluster := store.cluster:
         lineage = backup_choice.extend_lineage(
             cluster.lineage, recovery.meta.index, recovery.node.id, now, by_default=recovery.by_default
         )

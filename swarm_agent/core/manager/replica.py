@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
 from swarm_agent.core.ca.identity_files import NodeIdentity
 from swarm_agent.core.environment import Environment
 from swarm_agent.core.manager.access import AccessControl
+from swarm_agent.core.manager.extensions import ManagerMigrations
 from swarm_agent.core.manager.leader_role import LeaderRole
 from swarm_agent.core.manager.leadership import Leadership
 from swarm_agent.core.manager.settings import ManagerSettings
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import (
     NoLeader,
     NotLeading,
@@ -21,7 +21,7 @@ from swarm_agent.core.objects.errors import (
     Unavailable,
 )
 from swarm_agent.core.objects.spec.defaults import SECOND
-from swarm_agent.core.objects.stored.records import Service, Stack
+from swarm_agent.core.objects.stored.records import Cluster, Service, Stack
 from swarm_agent.core.raft import (
     NotLeader,
     RaftNode,
@@ -33,13 +33,18 @@ from swarm_agent.core.rpc.messages import (
 )
 from swarm_agent.core.rpc.raft_links import Tls
 from swarm_agent.core.rpc.raft_transport import PeerTransport
-from swarm_agent.core.store import ApplyResult, Group, Put, Store, StoreEntry, encode_entry, staging
+from swarm_agent.core.store import ApplyResult, Change, Group, Put, Store, StoreEntry, encode_entry, staging
+from swarm_agent.core.store.store import CONVERSION_MARKER
 from swarm_agent.core.system import slowness
 
 log = logging.getLogger(__name__)
 
 LEADER_WAIT_S = 5.0  # how long a call waits for an election before it fails for want of a leader
 CATCH_UP_RATE = 0.5  # of ``ClusterClock``, while it is ahead of the wall clock
+NOT_CONVERTED = (
+    "the swarm's state is of an earlier release, and no leader has converted it yet. If this lasts, run the "
+    "playbook swarm.cluster.upgrade, so that a majority of the managers runs this release"
+)
 
 
 class ClusterClock:
@@ -74,19 +79,25 @@ class Replica:
         settings: ManagerSettings,
         identity: Callable[[], NodeIdentity],
         environment: Environment,
+        migrations: ManagerMigrations,
         begin_leadership: Callable[[RaftNode], Leadership],
     ) -> None:
         self.settings = settings
         self._clock = ClusterClock(environment.now, environment.boottime)
-        self.store = Store(settings.feature_level, settings.skipped)
+        self._migrations = migrations
+        self.store = Store(settings.feature_level, settings.skipped, migrations.reader)
         self.raft: RaftNode | None = None
         self.access = AccessControl(
-            settings.cluster_id, self.store, lambda: self.status if self.raft is not None else None, self.now
+            settings.cluster_id,
+            self.store,
+            lambda: self.status if self.raft is not None else None,
+            self.now,
+            migrations.is_last_certificate,
         )
         checks = self.access.admit_link, self.access.admit_date
         self.transport = PeerTransport(identity, environment.links or Tls(), settings.raft_port, *checks)
         self.transport.hints = settings.hints
-        self.role = LeaderRole(settings.node_id, begin_leadership, self.notify)
+        self.role = LeaderRole(settings.node_id, self.convert_state, begin_leadership, self.notify)
         self._listeners: list[Callable[[], None]] = []
         self._waiting: dict[asyncio.Event, None] = {}  # ordered, so that a simulation is repeatable
         self._hold = asyncio.Lock()
@@ -151,6 +162,24 @@ class Replica:
             del self._waiting[changed]
         return True
 
+    async def convert_state(self) -> None:
+        """Convert the rows of earlier releases. Raises SwarmError if that has to be repeated."""
+        await self._migrations.convert_state(self.store, self.propose, self.now())
+
+    async def wait_for_conversion(self) -> None:
+        """Raises Unavailable if the store's rows stay in a form that the API cannot read."""
+        if self.store.awaits_conversion and not await self.holds(
+            lambda: not self.store.awaits_conversion, LEADER_WAIT_S
+        ):
+            raise Unavailable(NOT_CONVERTED)
+
+    def follow_conversion(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature
+        """Take a snapshot after a conversion or a rise of the level, so that no start replays old entries."""
+        if not self.store.awaits_conversion and any(map(_ends_conversion, changes)):
+            assert self.raft is not None
+            self.raft.request_snapshot()
+            self.notify()
+
     def now(self) -> int:
         """The clock for decisions. Never behind the store's time, which may be another leader's."""
         return self._clock.read(self.store.now)
@@ -172,9 +201,7 @@ class Replica:
 
     def _needs_staging(self, groups: tuple[Group, ...]) -> bool:
         """Only stacks are staged: other writers divide their work, and their rows must fit an entry."""
-        is_stack = len(groups) == 1 and _puts(groups, Stack)
-        is_possible = is_stack and self.store.feature_level >= features.LEVEL_10
-        return is_possible and staging.needs_parts(groups[0].writes)
+        return len(groups) == 1 and _puts(groups, Stack) and staging.needs_parts(groups[0].writes)
 
     async def _stage(self, group: Group) -> Group:
         """Commit a group's writes as parts, and return the group that applies them."""
@@ -262,6 +289,12 @@ class Replica:
         active = {p.raft_id for p in status.peers if p.active} | {status.raft_id}
         left = [m for m in voters if m.node_id != node_id]
         return sum(1 for m in left if m.raft_id in active) >= len(left) // 2 + 1
+
+
+def _ends_conversion(change: Change) -> bool:
+    if change.new is None:
+        return bool(change.old.id == CONVERSION_MARKER)
+    return isinstance(change.old, Cluster) and change.old.feature_level != change.new.feature_level
 
 
 def _puts(groups: tuple[Group, ...], kind: type[Service | Stack]) -> bool:

@@ -1,6 +1,6 @@
-"""Converts what earlier releases left behind. ``docs/reference/feature-levels.md`` describes the upgrade.
+"""Reads and converts what earlier releases stored. Only ``swarm_agent.wiring`` imports this package.
 
-Format 2 is the present one, and grows by feature levels. The conversions from format 1 are:
-``records`` (log, snapshots, backups), ``files`` (agent.toml, membership.json) and ``certificates``.
-``network.host.migration`` converts kernel state and running containers.
+``replay`` and ``format_1`` read old logs, snapshots and backups. ``conversion`` then rewrites their rows,
+with the functions of ``rows`` and of the features' own ``migrations``. ``files`` reads agent.toml and
+membership.json, and ``certificates`` recognizes old certificates. ``docs/design/state.md`` has the design.
 """

@@ -24,7 +24,6 @@ from swarm_agent.core.config import AgentConfig
 from swarm_agent.core.environment import Environment
 from swarm_agent.core.http.client import EngineUnreachable
 from swarm_agent.core.http.server import HttpError
-from swarm_agent.core.migrations import records as migration
 from swarm_agent.core.node.bootstrap import ManagerAddresses, bootstrap, recover
 from swarm_agent.core.node.membership import MembershipRecord
 from swarm_agent.core.objects import features
@@ -34,6 +33,7 @@ from swarm_agent.core.objects.spec.specs import InitRequest, JoinRequest, Recove
 from swarm_agent.core.objects.stored.records import AnyRecord, HostNet, UnlockKey
 from swarm_agent.core.objects.underlay import VXLAN_PORT, Underlay
 from swarm_agent.core.store import Store
+from swarm_agent.core.store.replay import StateReader
 from swarm_agent.core.system.addresses import own_address, split_addr
 
 if TYPE_CHECKING:
@@ -75,7 +75,9 @@ class Enrollment:
         new_id: Callable[[], str],
         environment: Environment,
         host_net: Callable[[], Awaitable[HostNet]],
+        reader: StateReader,
     ) -> None:
+        self._reader = reader
         self._config = config
         self._host_net = host_net
         self._engine = engine
@@ -142,9 +144,9 @@ class Enrollment:
 
         await self._check_engine()
         head, meta, pieces = unseal(data, key)
-        if why := features.too_low(self._config.level, migration.convert_level(head.feature_level)):
+        if why := features.too_low(self._config.level, self._reader.read_level(head.feature_level)):
             raise HttpError(400, f"this backup cannot be recovered here: {why}")
-        state = Store(self._config.level)
+        state = Store(self._config.level, reader=self._reader)
         state.restore(meta.index, pieces)
         if state.cluster is None:
             raise HttpError(400, "this backup does not contain a cluster")

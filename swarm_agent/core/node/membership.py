@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 import msgspec
 
 from swarm_agent.core.ca.join_server import ManagerAddress
-from swarm_agent.core.migrations.files import rename_keys
 from swarm_agent.core.objects.errors import UNDECODABLE, InvalidSpec
 from swarm_agent.core.system.durable_files import (
     read_written,
@@ -19,6 +20,7 @@ from swarm_agent.core.system.durable_files import (
 )
 
 Phase = Literal["joining", "member", "leaving"]
+ConvertKeys = Callable[[dict[str, Any]], dict[str, Any]]  # gives the keys of the file their present names
 
 
 class MembershipRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,11 +52,11 @@ def save_membership(state_dir: Path, membership: MembershipRecord) -> None:
     write_atomically(state_dir / "membership.json", msgspec.json.encode(membership))
 
 
-def load_membership(state_dir: Path) -> MembershipRecord | None:
+def load_membership(state_dir: Path, convert: ConvertKeys) -> MembershipRecord | None:
     """None if there is no file. Raises InvalidSpec if it cannot be parsed."""
     path = state_dir / "membership.json"
     try:
-        return _parse(read_written(path, _parse))
+        return _parse(convert, read_written(path, partial(_parse, convert)))
     except FileNotFoundError:
         return None
     except (*UNDECODABLE, ValueError) as err:
@@ -63,18 +65,18 @@ def load_membership(state_dir: Path) -> MembershipRecord | None:
         ) from err
 
 
-def _parse(data: bytes) -> MembershipRecord:
-    return msgspec.convert(rename_keys(msgspec.json.decode(data, type=dict[str, object])), MembershipRecord)
+def _parse(convert: ConvertKeys, data: bytes) -> MembershipRecord:
+    return msgspec.convert(convert(msgspec.json.decode(data, type=dict[str, object])), MembershipRecord)
 
 
-def repair_membership(state_dir: Path) -> None:
-    repair_written(state_dir / "membership.json", _parse)
+def repair_membership(state_dir: Path, convert: ConvertKeys) -> None:
+    repair_written(state_dir / "membership.json", partial(_parse, convert))
 
 
-def upgrade_membership(state_dir: Path, membership: MembershipRecord) -> None:
-    """Rewrite a file of format 1: the playbooks identify hosts that need the migration by its keys."""
-    document = msgspec.json.decode(read_written(state_dir / "membership.json", _parse))
-    if rename_keys(document) != document:
+def upgrade_membership(state_dir: Path, membership: MembershipRecord, convert: ConvertKeys) -> None:
+    """Rewrite a file that has former keys."""
+    document = msgspec.json.decode(read_written(state_dir / "membership.json", partial(_parse, convert)))
+    if convert(document) != document:
         with contextlib.suppress(OSError):  # on a full disk; the next start retries
             save_membership(state_dir, membership)
 

@@ -66,9 +66,12 @@ class LocalNode:
         config, engine, environment = context.config, context.engine, context.environment
         self._context, self._environment = context, environment
         self._state_dir = Path(config.state_dir)
-        self._enrollment = Enrollment(config, engine, context.new_id, environment, context.network.host_net)
+        self._forms = forms = context.extensions.stored_forms
+        self._enrollment = Enrollment(
+            config, engine, context.new_id, environment, context.network.host_net, forms.state
+        )
         self._plan: EnrollmentPlan | None = None  # the member this host is about to become
-        self._stored = StoredMember(config, environment.certificates.entropy)
+        self._stored = StoredMember(config, environment.certificates.entropy, forms.convert_membership)
         self._running: LocalMember | None = None
         self._error = ""  # why the member cannot start yet
         self._leftovers = Leftovers(self._state_dir, engine, environment)
@@ -113,7 +116,7 @@ class LocalNode:
     def resume(self) -> None:
         """Resume the membership found in the state directory, if any; complete or undo a change that was interrupted."""
         keep_private(self._state_dir)
-        repair_files(self._state_dir)
+        repair_files(self._state_dir, self._forms.convert_membership)
         self._leftovers.resume()
         found = self._stored.find()
         if found is not None:
@@ -376,7 +379,7 @@ class LocalNode:
     def _node_files_to_give_up(self) -> NodeStateFiles | None:
         if self._running is not None:
             return self._running.node_files
-        membership = load_membership(self._state_dir)
+        membership = load_membership(self._state_dir, self._forms.convert_membership)
         if membership is None:
             return None
         identity = load_certificate(self._state_dir) or NodeIdentity(b"", b"", b"")

@@ -20,6 +20,7 @@ from swarm_agent.core.config import AUDIT_FOLDER as AUDIT
 from swarm_agent.core.config import LEADER_LOSS_FILE, PULLED_IMAGES_FILE, SAVED_ENDPOINTS_FILE
 from swarm_agent.core.node.address_hints import AddressHints
 from swarm_agent.core.node.membership import (
+    ConvertKeys,
     MembershipRecord,
     forget_membership,
     load_membership,
@@ -138,9 +139,9 @@ def read_stopped_tasks(state_dir: Path) -> frozenset[str]:
         return frozenset()
 
 
-def repair_files(state_dir: Path) -> None:
+def repair_files(state_dir: Path, convert: ConvertKeys) -> None:
     """Repair the files without which this host would lose its membership."""
-    repair_membership(state_dir)
+    repair_membership(state_dir, convert)
     repair_keys(state_dir)
     repair_identity(state_dir)
 
@@ -149,7 +150,7 @@ def forget(state_dir: Path) -> None:
     """Remove all state files of the member. Safe to interrupt: a membership in phase "member" is removed first, one in phase "joining" or
     "leaving" last, so that a restarted daemon continues the removal."""
     try:
-        membership = load_membership(state_dir)
+        membership = load_membership(state_dir, dict)  # only its phase counts
     except InvalidSpec:
         membership = None
     if membership is None or membership.phase == "member":

@@ -14,9 +14,8 @@ from swarm_agent.core.ca.identity_files import load_identity
 from swarm_agent.core.ca.key_file import KeyFile, LockedKeys, load_keys
 from swarm_agent.core.ca.unlock import parse_unlock_key
 from swarm_agent.core.config import AgentConfig
-from swarm_agent.core.migrations.records import is_format_1
+from swarm_agent.core.extensions import Extensions
 from swarm_agent.core.node.membership import load_membership
-from swarm_agent.core.objects import features
 from swarm_agent.core.raft.core.messages import EntryKind
 from swarm_agent.core.raft.disk import RealDisk
 from swarm_agent.core.raft.log import witness
@@ -34,13 +33,15 @@ class StateReport(msgspec.Struct, rename="pascal"):
     role: str = "none"
     locked: bool = False  # no unlock key was given, so the log was not read
     records: int = 0
-    required_level: int = features.FIRST
+    required_level: int = 1
 
 
-def check_state(config: AgentConfig, read_unlock_key: Callable[[], str]) -> StateReport:
-    """Raise whatever would stop this release from using the state. Changes nothing."""
+def check_state(
+    config: AgentConfig, extensions: Extensions, read_unlock_key: Callable[[], str]
+) -> StateReport:
+    """Raise whatever would stop this release from reading and converting the state. Changes nothing."""
     directory = Path(config.state_dir)
-    membership = load_membership(directory)
+    membership = load_membership(directory, extensions.stored_forms.convert_membership)
     if membership is None or membership.phase != "member":
         return StateReport()
     report = StateReport(membership.role)
@@ -58,18 +59,16 @@ def check_state(config: AgentConfig, read_unlock_key: Callable[[], str]) -> Stat
     log = _read_log(
         directory / "raft", Owner(membership.cluster_id, membership.node_id, membership.raft_id), keys
     )
-    store = Store(skipped=config.skipped)
+    store = Store(skipped=config.skipped, reader=extensions.stored_forms.state)
     if log.snapshot is not None:
         store.restore(log.snapshot.index, log.snapshot_pieces)
-    converted = is_format_1(store.cluster)
     # Also entries beyond the stored commit index, which lags behind.
     for entry in log.entries:
         if entry.kind == EntryKind.DATA and entry.index > store.index:
             store.apply(entry.index, entry.term, entry.data)
-            converted = converted or is_format_1(store.cluster)
     report.records = sum(map(len, store.tables.values()))
-    # No release before level 4 converts format 1.
-    report.required_level = max(store.feature_level, features.LEVEL_4 if converted else features.FIRST)
+    report.required_level = store.feature_level
+    extensions.load_manager().migrations.list_writes(store, store.now)
     return report
 
 

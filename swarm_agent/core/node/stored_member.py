@@ -15,6 +15,7 @@ from swarm_agent.core.http.server import HttpError
 from swarm_agent.core.node.enrollment import PlainUnavailable
 from swarm_agent.core.node.lifecycle import Event
 from swarm_agent.core.node.membership import (
+    ConvertKeys,
     MembershipRecord,
     load_membership,
     save_membership,
@@ -26,21 +27,22 @@ log = logging.getLogger(__name__)
 
 
 class StoredMember:
-    def __init__(self, config: AgentConfig, entropy: Entropy) -> None:
+    def __init__(self, config: AgentConfig, entropy: Entropy, convert: ConvertKeys) -> None:
         self._config = config
         self._entropy = entropy
+        self._convert = convert
         self._state_dir = Path(config.state_dir)
         self.files: NodeStateFiles | None = None  # of the member to be started
         self.locked: LockedKeys | None = None  # keys that need the unlock key
 
     def find(self) -> Event | None:
-        membership = load_membership(self._state_dir)
+        membership = load_membership(self._state_dir, self._convert)
         if membership is None:
             return None
         if membership.phase != "member":
             log.warning("a change of this host's membership was interrupted (phase: %s)", membership.phase)
             return Event.FOUND_REMAINS
-        upgrade_membership(self._state_dir, membership)
+        upgrade_membership(self._state_dir, membership, self._convert)
         membership = self._readdressed(membership)
         keys = load_keys(self._state_dir, self._entropy)
         if isinstance(keys, LockedKeys) and membership.role == "worker" and self._drop_a_workers_lock():
@@ -93,7 +95,7 @@ class StoredMember:
         return moved
 
     def unlock(self, unlock_key: bytes) -> None:
-        membership = load_membership(self._state_dir)
+        membership = load_membership(self._state_dir, self._convert)
         if self.locked is None or membership is None:
             raise HttpError(409, NOT_LOCKED)
         keys = self.locked.unlock(unlock_key)

@@ -126,6 +126,7 @@ class RaftNode:
         self._reads = Reads(rng.getrandbits(60))
         self._callbacks: list[Callable[[RaftStatus], None]] = []
         self._accepting = True
+        self._wants_snapshot = False
         self._drained: asyncio.Future[None] | None = None
         self._failure: Exception | None = None
         self._closed: asyncio.Future[None] = self._loop.create_future()
@@ -148,6 +149,10 @@ class RaftNode:
         """Use these settings from the next snapshot on."""
         self._retention = retention
         self._home.raft.put(self.driver.retain, retention)
+
+    def request_snapshot(self) -> None:
+        """Take a snapshot after the entries that are being applied. Call this from the state machine."""
+        self._wants_snapshot = True
 
     async def propose(self, data: bytes) -> object:
         """Replicate ``data``, and return what ``apply`` returns for it once it is applied here. Cancelling does not undo what is in the log.
@@ -382,7 +387,8 @@ class RaftNode:
             self._applied - self._kept >= self._retention.snapshot_interval
             or self._bytes_since_snapshot >= config.snapshot_bytes
         )
-        if due:
+        if due or self._wants_snapshot:
+            self._wants_snapshot = False
             self._kept = self._applied
             self._bytes_since_snapshot = 0
             self._home.raft.put(self.driver.keep_snapshot, self._meta(), self._fsm.snapshot())

@@ -9,13 +9,11 @@ snapshot is detected. The stream is produced in pieces whose boundaries have no 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 
 import msgspec
 
-from swarm_agent.core.migrations import records as migration
-from swarm_agent.core.objects import features
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.errors import UNDECODABLE
 from swarm_agent.core.objects.stored.records import (
@@ -34,6 +32,8 @@ MARK = b"\xc1"
 FORMAT = 1
 PIECE_BYTES = 1 << 20  # a piece has at least this size, except the last, and less than twice as much
 
+_DecodeRows = Callable[[bytes], list[AnyRecord]]
+_decoder = msgspec.msgpack.Decoder(list[AnyRecord])
 _LENGTH = 4
 _PER_FRAME: dict[type[Record], int] = {
     Task: 256,
@@ -57,7 +57,7 @@ class SnapshotHeader(msgspec.Struct, frozen=True):
     index: int
     now: int
     rows: int
-    level: int = features.FIRST  # the cluster's feature level; a manager with a lower one stops reading here
+    level: int = 1  # the cluster's feature level; a manager with a lower one stops reading here
 
 
 class SnapshotView:
@@ -102,40 +102,31 @@ def _frame(payload: bytes) -> bytes:
     return len(payload).to_bytes(_LENGTH, "big") + payload
 
 
-def read_snapshot(pieces: Iterable[bytes]) -> tuple[SnapshotHeader, Iterator[list[AnyRecord]]]:
-    """The header, and the rows in lists that are decoded lazily.
+def read_snapshot(
+    pieces: Iterable[bytes], expected: int = FORMAT, decode: _DecodeRows = _decoder.decode
+) -> tuple[SnapshotHeader, Iterator[list[AnyRecord]]]:
+    """The header, and the rows in lists that are decoded lazily. ``expected``: the number of the format.
 
     Raises:
         DamagedSnapshot: also while the rows are iterated, so read all of them before applying any.
     """
     stream = _Stream(pieces)
     try:
-        if stream.peek() == migration.ARRAY_SNAPSHOT:
-            index, rows, now = msgspec.msgpack.decode(
-                stream.rest(), type=tuple[int, list[migration.Row], int]
-            )
-            return SnapshotHeader(index, now, len(rows)), iter([migration.convert_rows(rows)])
         if stream.peek() != MARK:
             raise DamagedSnapshot("this is not a snapshot: it has the wrong first byte")
         number = stream.take(2)[1]
-        if number not in (FORMAT, migration.FRAMED_SNAPSHOT):
+        if number != expected:
             raise NewerFormat(f"the snapshot has format {number}, but this release reads format {FORMAT}")
         head = msgspec.msgpack.decode(stream.frame(), type=SnapshotHeader)
     except UNDECODABLE as err:
         raise DamagedSnapshot(f"the snapshot cannot be read: {err}") from err
-    return head, _rows(stream, head.rows, convert=number != FORMAT)
+    return head, _rows(stream, head.rows, decode)
 
 
-def _rows(stream: _Stream, left: int, *, convert: bool) -> Iterator[list[AnyRecord]]:
-    decoder = msgspec.msgpack.Decoder(list[AnyRecord])
+def _rows(stream: _Stream, left: int, decode: _DecodeRows) -> Iterator[list[AnyRecord]]:
     while left > 0:
         try:
-            if convert:
-                rows = migration.convert_rows(
-                    msgspec.msgpack.decode(stream.frame(), type=list[migration.Row])
-                )
-            else:
-                rows = decoder.decode(stream.frame())
+            rows = decode(stream.frame())
         except UNDECODABLE as err:
             raise DamagedSnapshot(f"a row of the snapshot cannot be read: {err}") from err
         left -= len(rows)
@@ -171,9 +162,6 @@ class _Stream:
             self._at += len(part)
             count -= len(part)
         return parts[0] if len(parts) == 1 else b"".join(parts)
-
-    def rest(self) -> bytes:
-        return b"".join((self._piece[self._at :], *self._pieces))
 
     def frame(self) -> bytes:
         return self.take(int.from_bytes(self.take(_LENGTH), "big"))

@@ -10,7 +10,6 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec.structs import force_setattr
 
-from swarm_agent.core.migrations import records as migration
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.base import Record
 from swarm_agent.core.objects.errors import ReleaseTooOld
@@ -42,8 +41,9 @@ from swarm_agent.core.objects.stored.volume_records import ManagedVolume
 from swarm_agent.core.store import staging
 from swarm_agent.core.store.derived import DerivedValues
 from swarm_agent.core.store.pending_view import PendingView
+from swarm_agent.core.store.replay import StateReader
 from swarm_agent.core.store.sharing import Sharing
-from swarm_agent.core.store.snapshots import NewerFormat, SnapshotView, read_snapshot
+from swarm_agent.core.store.snapshots import NewerFormat, SnapshotView
 from swarm_agent.core.store.tables import INDEXES, KINDS, Table, View
 from swarm_agent.core.store.uniqueness import may_be_stored
 from swarm_agent.core.store.writes import (
@@ -63,6 +63,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 REFERENCED = ("secret", "config", "network")
+CONVERSION_MARKER = "conversion"  # the id of a ``GroupPart``, which the previous release can store too
 
 
 class Change(msgspec.Struct, frozen=True, gc=False):
@@ -88,6 +89,7 @@ _WITH_SPEC_VERSION = frozenset((Node, Service, Cluster, Secret, Config))
 
 Watcher = Callable[[int, Sequence[Change]], None]
 _NONE: Mapping[int, str] = MappingProxyType({})
+_PRESENT_FORM = StateReader()
 
 
 class Store:
@@ -99,7 +101,12 @@ class Store:
     Watchers are called after each entry, in order, with all its changes. They must not raise or write.
     """
 
-    def __init__(self, level: int | None = None, skipped: Mapping[int, str] = _NONE) -> None:
+    def __init__(
+        self,
+        level: int | None = None,
+        skipped: Mapping[int, str] = _NONE,
+        reader: StateReader = _PRESENT_FORM,
+    ) -> None:
         """``skipped``: digests of the entries to do without, by index."""
         # the highest feature level that this manager accepts
         self.level = features.latest() if level is None else level
@@ -111,6 +118,7 @@ class Store:
         self.mark = ""  # as in ``StoreEntry``, of that entry
         self.skipped = ""  # digest of that entry, if this manager does without it
         self._skipped = skipped
+        self._reader = reader
         self.jumped = False  # true while watchers are called for a restored state, not for an entry
         self._derived = derived = DerivedValues()
         self.tables: dict[type[Record], Table[Any]] = {cls: Table(cls, derived) for cls in INDEXES}
@@ -200,7 +208,13 @@ class Store:
     def feature_level(self) -> int:
         """The cluster's feature level, which limits what may be written."""
         cluster = self.cluster
-        return features.FIRST if cluster is None else migration.convert_level(cluster.feature_level)
+        return features.PREVIOUS if cluster is None else self._reader.read_level(cluster.feature_level)
+
+    @property
+    def awaits_conversion(self) -> bool:
+        """Whether the rows are of a release before the previous one, so that only a leader may read them."""
+        is_low = self.feature_level < min(self.level, features.PREVIOUS)
+        return is_low or CONVERSION_MARKER in self.tables[GroupPart].rows
 
     # --- state machine -----------------------------------------------------------------------------------------
     def apply(self, index: int, term: int, data: bytes) -> ApplyResult:  # noqa: ARG002 - the log's signature
@@ -250,7 +264,7 @@ class Store:
 
     def _apply(self, index: int, data: bytes) -> tuple[ApplyResult, list[Change]]:
         try:
-            entry = decode_entry(migration.convert_entry(data, self.cluster))
+            entry = decode_entry(self._reader.read_entry(data, self.cluster))
             groups = [self._join(group) if group.parts else group for group in entry.groups]
         except UnknownEntry as err:
             raise self._refusal(
@@ -286,7 +300,7 @@ class Store:
     def restore(self, index: int, pieces: Iterable[bytes]) -> None:
         """Replace the whole state; watchers get the difference. An unreadable snapshot changes nothing."""
         try:
-            head, found = read_snapshot(pieces)
+            head, found = self._reader.read_snapshot(pieces)
         except NewerFormat as err:
             raise self._refusal(str(err)) from err
         self._check_level(head.level)
@@ -312,7 +326,7 @@ class Store:
         self.jumped = False
 
     def _check_level(self, level: int) -> None:
-        why = features.too_low(self.level, migration.convert_level(level))
+        why = features.too_low(self.level, self._reader.read_level(level))
         if why:
             self.refused = why
             raise ReleaseTooOld(why)
@@ -357,11 +371,12 @@ class Store:
                 return False
             claiming = claiming or (type(write) is Put and type(write.record) in _WITH_CLAIMS)
             releasing = releasing or (type(write) is Delete and write.kind in REFERENCED)
-        # Format 1 had no such check, and a replay must accept what was accepted then.
-        if claiming and not migration.is_format_1(self.cluster) and not self._is_unique(group):
+        if not (claiming or releasing):
+            return True
+        rules = self._reader.get_rules(self.cluster)
+        if claiming and rules.checks_uniqueness and not self._is_unique(group):
             return False
-        checked = (claiming or releasing) and self.feature_level >= features.LEVEL_4
-        return not checked or keeps_references(self, group)
+        return not rules.checks_references or keeps_references(self, group)
 
     def _group(self, group: Group, index: int, now: int, changes: list[Change]) -> bool:
         if not self.accepts(group):
@@ -411,8 +426,8 @@ class Store:
         if kind is Task:
             self._sharing.task(record, old)
         elif kind in _WITH_SPEC_VERSION:
-            # Format 1 kept none for these, so a replay must arrive at the value that its snapshots are given.
-            untracked = kind in (Secret, Config) and migration.is_format_1(self.cluster)
+            rules = self._reader.get_rules(self.cluster)
+            untracked = kind in (Secret, Config) and not rules.keeps_content_spec_version
             if old is not None and old.spec == record.spec and not untracked:
                 force_setattr(record, "spec", old.spec)
                 force_setattr(record, "spec_version", old.spec_version)

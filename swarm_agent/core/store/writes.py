@@ -56,7 +56,7 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
     key: str
     writes: tuple[Write, ...]
-    parts: tuple[str, ...] = ()  # ids of the rows that hold its writes instead; feature level 10
+    parts: tuple[str, ...] = ()  # ids of the rows that hold its writes instead
 
 
 class StoreEntry(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):

@@ -4,13 +4,13 @@ import asyncio
 
 import pytest
 
-from swarm_agent.core.node.membership import load_membership
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.stored.conditions import ADDRESS_LOST, DUPLICATE_IDENTITY, MANAGER_UNREACHABLE
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_faults import clone
 from tests.lib.sim_host import ApiError
+from tests.lib.stored_forms import load_membership
 
 NEW = "10.9.0.200"
 SEEDS = (1, 2, 3)

@@ -11,7 +11,6 @@ import pytest
 from swarm_agent.core.ca import ca
 from swarm_agent.core.ca.identity_files import NodeIdentity
 from swarm_agent.core.node.lifecycle import State
-from swarm_agent.core.node.membership import load_membership
 from swarm_agent.core.objects.errors import PermissionDenied
 from swarm_agent.core.objects.spec.specs import RecoverOptions
 from tests.lib.cut_files import Scissors
@@ -19,6 +18,7 @@ from tests.lib.optional import unwrap
 from tests.lib.sim_checks import unsettled
 from tests.lib.sim_cluster import SimCluster, simulation
 from tests.lib.sim_host import ApiError, Killed, SimHost
+from tests.lib.stored_forms import load_membership
 
 INIT = {"ListenAddr": "0.0.0.0:2377"}
 AUTOLOCK = {**INIT, "AutoLockManagers": True}

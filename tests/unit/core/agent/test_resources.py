@@ -13,12 +13,13 @@ import pytest
 from swarm_agent.core.agent.session.describe import Certified, describe, volume_events
 from swarm_agent.core.agent.tasks.container import create_body
 from swarm_agent.core.agent.tasks.resources import environment, reported
-from swarm_agent.core.config import AgentConfig, check_devices, load_config
+from swarm_agent.core.config import AgentConfig, check_devices
 from swarm_agent.core.network.model.contract import ContainerNetwork
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec.specs import ContainerSpec, TaskTemplate
 from swarm_agent.core.objects.stored.records import Generic, Revision, Task
 from tests.lib.fake_engine import FakeEngine, Program
+from tests.lib.stored_forms import load_config
 from tests.lib.virtual_loop import run
 
 GPUS = (Generic(kind="gpu", name="/dev/nvidia0"), Generic(kind="gpu", name="/dev/nvidia1"))

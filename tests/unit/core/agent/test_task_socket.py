@@ -8,12 +8,12 @@ import pytest
 
 from swarm_agent.core.agent.engine.engine_client import EngineError
 from swarm_agent.core.agent.tasks.task_socket import TaskSocket, mounts_deleted_file
-from swarm_agent.core.config import parse_config
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.objects.spec import validate
 from swarm_agent.core.objects.spec.normalise import normalise
 from swarm_agent.core.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.core.objects.stored.records import Revision, Task
+from tests.lib.stored_forms import parse_config
 
 AGENT, ENGINE, USUAL = "/run/swarm-agent/docker.sock", "/run/docker-engine.sock", "/var/run/docker.sock"
 DISCOVERY = f"{AGENT}.discovery/api"

@@ -30,7 +30,7 @@ def manager(
         cluster=SimpleNamespace(removed_nodes=removed), nodes={"old": node} if role else {}
     )
     status: Any = SimpleNamespace(leader=leader, members=members)
-    return AccessControl("c", store, lambda: status, lambda: 1)
+    return AccessControl("c", store, lambda: status, lambda: 1, lambda *_: False)
 
 
 def test_a_demoted_node_that_raft_has_let_go_is_refused() -> None:

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.core.config import load_config
 from swarm_agent.core.manager.feature_level import Outlook, outlook
 from swarm_agent.core.objects import features
 from swarm_agent.core.objects.errors import InvalidSpec, ReleaseTooOld
@@ -15,6 +14,7 @@ from swarm_agent.core.objects.spec.specs import ContainerSpec, ServiceSpec, Task
 from swarm_agent.core.objects.stored.records import Revision
 from swarm_agent.core.rpc.grpc import error_of, refusal_of
 from tests.lib import next_level
+from tests.lib.stored_forms import load_config
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,7 @@ class Leader:
     def __init__(self) -> None:
         self.nodes = {"n1": node("n1", "manager"), "n2": node("n2", "worker")}
         store: Any = SimpleNamespace(cluster=SimpleNamespace(removed_nodes={}), nodes=self.nodes)
-        self.access = AccessControl("c", store, lambda: None, lambda: 0)
+        self.access = AccessControl("c", store, lambda: None, lambda: 0, lambda *_: False)
         self.taken: list[LogPiece] = []
         replica: Any = self
         nothing: Any = None

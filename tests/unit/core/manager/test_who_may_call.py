@@ -92,7 +92,9 @@ def handlers() -> RpcHandlers:
         removed_nodes={"gone": 1},
     )
     store: Any = SimpleNamespace(cluster=cluster, nodes=nodes)
-    replica: Any = SimpleNamespace(store=store, access=AccessControl("c", store, lambda: None, lambda: 0))
+    replica: Any = SimpleNamespace(
+        store=store, access=AccessControl("c", store, lambda: None, lambda: 0, lambda *_: False)
+    )
     nothing: Any = None
     return RpcHandlers(replica, nothing, nothing, nothing, nothing)
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from swarm_agent.core.config import parse_config
 from swarm_agent.core.node.address_tracker import AddressLoss, find_losses, locate_addresses
 from swarm_agent.core.node.membership import MembershipRecord
 from swarm_agent.core.objects.errors import InvalidSpec
+from tests.lib.stored_forms import parse_config
 
 
 @pytest.mark.parametrize(

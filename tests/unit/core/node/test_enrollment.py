@@ -16,6 +16,7 @@ from swarm_agent.core.node.enrollment import Enrollment, EnrollmentPlan
 from swarm_agent.core.objects.errors import FailedPrecondition
 from swarm_agent.core.objects.spec.specs import InitRequest
 from swarm_agent.core.objects.stored.records import HostNet
+from swarm_agent.core.store.replay import StateReader
 
 DOCKER_DEFAULT = "0.0.0.0:2377"
 
@@ -40,7 +41,9 @@ def init(config: AgentConfig, swarm: Mapping[str, Any] | None = None, **request:
 
     ids = iter(f"id{n}" for n in range(100))
     engine = Engine(swarm or {"LocalNodeState": "inactive"})
-    enrollment = Enrollment(config, engine, lambda: next(ids), Environment(address=address), host_net)
+    enrollment = Enrollment(
+        config, engine, lambda: next(ids), Environment(address=address), host_net, StateReader()
+    )
     return asyncio.run(enrollment.to_init(InitRequest(listen_addr=DOCKER_DEFAULT, **request)))
 
 

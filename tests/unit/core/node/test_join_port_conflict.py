@@ -12,6 +12,7 @@ from swarm_agent.core.node import enrollment
 from swarm_agent.core.objects.errors import UserError
 from swarm_agent.core.objects.spec.specs import JoinRequest
 from swarm_agent.core.objects.stored.records import HostNet
+from swarm_agent.core.store.replay import StateReader
 from tests.unit.core.node.test_enrollment import Engine, init
 
 
@@ -24,13 +25,16 @@ def join(port, engine_swarm, propose):
         lambda: "new",
         environment.certificates,
         None,
+        lambda *_: False,
     )
 
     async def issue(_transport, _address, _root, request):
         return await issuer.issue(request)
 
     host_net = mock.AsyncMock(return_value=HostNet())
-    host = enrollment.Enrollment(AgentConfig(guest=True), Engine(engine_swarm), str, environment, host_net)
+    host = enrollment.Enrollment(
+        AgentConfig(guest=True), Engine(engine_swarm), str, environment, host_net, StateReader()
+    )
     request = JoinRequest(
         advertise_addr="192.0.2.2", remote_addrs=("192.0.2.1",), join_token=cluster.join_tokens.worker
     )

@@ -15,11 +15,12 @@ from swarm_agent.core.ca.identity_files import NodeIdentity, load_identity
 from swarm_agent.core.ca.key_file import KeyFile, load_keys
 from swarm_agent.core.ca.root import make_root
 from swarm_agent.core.ca.unlock import new_unlock_key
-from swarm_agent.core.node.membership import MembershipRecord, load_membership
+from swarm_agent.core.node.membership import MembershipRecord
 from swarm_agent.core.node.state import NodeStateFiles, begin, forget
 from swarm_agent.core.objects.stored.records import UnlockKey
 from tests.lib.cut_files import Scissors
 from tests.lib.fake_disk import PowerCut
+from tests.lib.stored_forms import load_membership
 
 ROOT = make_root(ca.SYSTEM)
 

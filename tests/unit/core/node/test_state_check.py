@@ -24,16 +24,24 @@ from devtools.released import (
     LATEST,
     WITH_EVERY_KIND,
 )
-from swarm_agent.core.config import AgentConfig, parse_config
+from swarm_agent.core.config import AgentConfig
 from swarm_agent.core.manager.backup import unseal
 from swarm_agent.core.node import state_check
-from swarm_agent.core.node.state_check import StateReport, check_state
+from swarm_agent.core.node.state_check import StateReport
 from swarm_agent.core.objects.enums import NodeState
 from swarm_agent.core.objects.errors import InvalidSpec
 from swarm_agent.core.raft.errors import LogCorrupt
 from swarm_agent.core.store import Store
+from swarm_agent.daemon import build_extensions
+from swarm_agent.wiring.environment import FeatureEnvironment
+from swarm_agent.wiring.stored_forms import STORED_FORMS
 from tests.fixtures.releases.every_kind import list_fields
 from tests.lib.released_state import RELEASES, load_fixture, write_files
+from tests.lib.stored_forms import parse_config
+
+
+def check_state(config, read_unlock_key):
+    return state_check.check_state(config, build_extensions(FeatureEnvironment()), read_unlock_key)
 
 
 def install(directory, host):
@@ -72,7 +80,7 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
         LAST_0_11: 13,
         LAST_0_12: 14,
     }
-    assert report.required_level == levels.get(release, 4)
+    assert report.required_level == levels.get(release, 4 if release == "41dcaea" else 1)
     assert read_files(tmp_path) == before
 
 
@@ -104,7 +112,7 @@ def list_changes(old, new, path):
 @pytest.mark.parametrize("source", ["m1", "m2", "backup"], ids=["log", "snapshot", "backup"])
 @pytest.mark.parametrize("release", WITH_EVERY_KIND)
 def test_every_field_of_every_row_has_its_recorded_value(tmp_path, monkeypatch, release, source):
-    fixture, store = load_fixture(release), Store()
+    fixture, store = load_fixture(release), Store(reader=STORED_FORMS.state)
     if source == "backup":
         _, meta, pieces = unseal(fixture["backup"], fixture["backup_key"])
         store.restore(meta.index, pieces)

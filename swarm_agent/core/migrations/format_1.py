@@ -8,16 +8,18 @@ ends, whichever snapshot each of them starts from.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import msgspec
 
-from swarm_agent.core.objects import features
+from swarm_agent.core.objects.errors import UNDECODABLE
 from swarm_agent.core.objects.spec.specs import NetworkCreate
-from swarm_agent.core.objects.stored.records import AnyRecord, Cluster, Login, Network
+from swarm_agent.core.objects.stored.records import AnyRecord, Cluster, Network
+from swarm_agent.core.store.snapshots import MARK, DamagedSnapshot, SnapshotHeader, read_snapshot
 
 COMPLETION = "migrate from format 1"
-FRAMED_SNAPSHOT = 2  # the byte after the mark; later snapshot formats must skip this number
+FRAMED_SNAPSHOT = MARK + b"\x02"  # later snapshot formats must skip this number
 ARRAY_SNAPSHOT = b"\x93"  # first byte of [index, rows, now], written at level 1
 
 _FIRST_GROUP = "founding"
@@ -32,7 +34,7 @@ def is_format_1(cluster: Cluster | None) -> bool:
 
 def convert_level(level: int) -> int:
     """Levels 1 to 3 of format 1 are all part of the present level 1."""
-    return features.FIRST if level <= _MARKER_LEVEL else level
+    return 1 if level <= _MARKER_LEVEL else level
 
 
 def convert_entry(data: bytes, cluster: Cluster | None) -> bytes:
@@ -49,8 +51,23 @@ def convert_entry(data: bytes, cluster: Cluster | None) -> bytes:
     return msgspec.msgpack.encode(entry)
 
 
-def convert_rows(rows: list[Row]) -> list[AnyRecord]:
-    """Convert rows of a snapshot. Raises msgspec.ValidationError."""
+def read_array_snapshot(data: bytes) -> tuple[SnapshotHeader, Iterator[list[AnyRecord]]]:
+    try:
+        index, rows, now = msgspec.msgpack.decode(data, type=tuple[int, list[Row], int])
+        return SnapshotHeader(index, now, len(rows)), iter([_convert_rows(rows)])
+    except UNDECODABLE as err:
+        raise DamagedSnapshot(f"the snapshot cannot be read: {err}") from err
+
+
+def read_framed_snapshot(pieces: Iterable[bytes]) -> tuple[SnapshotHeader, Iterator[list[AnyRecord]]]:
+    return read_snapshot(
+        pieces,
+        FRAMED_SNAPSHOT[-1],
+        lambda frame: _convert_rows(msgspec.msgpack.decode(frame, type=list[Row])),
+    )
+
+
+def _convert_rows(rows: list[Row]) -> list[AnyRecord]:
     for row in rows:
         _convert_row(row)
     return msgspec.convert(rows, list[AnyRecord])
@@ -68,12 +85,6 @@ def _convert_row(row: Row) -> None:
             row["spec_version"] = row.get("version", 0)
 
 
-def build_completion(cluster: Cluster) -> tuple[Cluster, Network]:
-    """The rows of ``COMPLETION``. Format 1 showed an ingress network with this id but stored none."""
-    ingress = Network(id="ingress", spec=NetworkCreate(name="ingress", driver="overlay", ingress=True))
-    return msgspec.structs.replace(cluster, feature_level=features.FIRST), ingress
-
-
-def build_barrier() -> Login:
-    """A record that a manager of format 1 cannot decode. It stops instead of dropping unknown fields."""
-    return Login(id="")
+def build_ingress() -> Network:
+    """Return the ingress network, which format 1 showed with this id but did not store."""
+    return Network(id="ingress", spec=NetworkCreate(name="ingress", driver="overlay", ingress=True))

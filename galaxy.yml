@@ -38,9 +38,9 @@ build_ignore: [
   "collections/[!a]*", "collections/ansible_collections/[!s]*", "collections/ansible_collections/s[!w]*",
   # Inside the allowed directories.
   "*/.*", "*.backup", "*.key", "*.pem", "*/group_vars", "*/host_vars",
-  # The folders "backups" in swarm_agent/data and swarm_agent/aliases are source code.
+  # The folder "backups" in swarm_agent/data is source code.
   "[!s]*/backups", "swarm_agent/backups", "swarm_agent/*/*/backups",
-  "swarm_agent/[!ad]*/backups", "swarm_agent/a[!l]*/backups", "swarm_agent/d[!a]*/backups",
+  "swarm_agent/[!d]*/backups", "swarm_agent/d[!a]*/backups",
   "docs/design", "docs/images", "docs/*.json", "docs/*.yml", # swarm_agent/docs links to the other pages
   "*/cluster/galaxy.yml", "*/cluster/tests", "*/cluster/tools",
 ]

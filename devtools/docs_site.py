@@ -2,7 +2,6 @@
 
 The site has the README, ``docs``, and every file that their links lead to. All keep their paths, so the same
 links work in the repository and on the site. The README's tables of pages become the navigation.
-A page with the title "Moved" becomes a redirect.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from urllib.parse import unquote, urlsplit
 
 from markdown_it import MarkdownIt
 
-from devtools.links import is_moved, list_anchors, list_links
+from devtools.links import list_links
 from devtools.source_files import is_checkout, list_files
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -40,12 +39,6 @@ FOR_CONTRIBUTORS = {
     "Test hosts": "tests/hosts.md",
     "Tested flags": "tests/flags.md",
 }
-REDIRECT = """<!doctype html>
-<meta charset="utf-8">
-<title>Moved</title>
-<script>location.replace({sections}[location.hash] ?? "{default}")</script>
-<p>This page has <a href="{default}">moved</a>.</p>
-"""
 SETTINGS = {
     "site_name": "swarm-agent",
     "docs_dir": "pages",
@@ -112,17 +105,6 @@ def render_page(page: Path, text: str) -> str:
     return f"---\nsearch: {{exclude: true}}\n---\n{text}" if any(map(page.match, NOT_SEARCHED)) else text
 
 
-def render_redirect(page: Path) -> str:
-    """Return HTML that opens the first linked page with the requested section, or else the first link."""
-    links = list_links(page.read_text())
-    sections = {
-        f"#{anchor}": f"{path.removesuffix('.md')}.html#{anchor}"
-        for path in (urlsplit(link).path for link in reversed(links))
-        for anchor in sorted(list_anchors(page.parent / path))
-    }
-    return REDIRECT.format(sections=json.dumps(sections), default=links[0].replace(".md", ".html"))
-
-
 def collect_files(root: Path, tracked: set[Path]) -> Iterator[tuple[Path, bytes]]:
     """Yield the site's files. Raises FileNotFoundError for a link to anything that git does not track."""
     waiting = [(path, path) for path in tracked if path == Path("README.md") or path.parts[0] == "docs"]
@@ -135,8 +117,6 @@ def collect_files(root: Path, tracked: set[Path]) -> Iterator[tuple[Path, bytes]
             yield path, render_directory(root, path.parent, tracked).encode()
         elif path.suffix != ".md":
             yield path, (root / path).read_bytes()
-        elif is_moved((root / path).read_text()):
-            yield path.with_suffix(".html"), render_redirect(root / path).encode()
         else:
             text = link_to_pages(root, path, (root / path).read_text())
             yield path, render_page(path, text).encode()
@@ -174,7 +154,7 @@ def main() -> int:
     except FileNotFoundError as error:
         sys.exit(str(error))
     shutil.copytree(ASSETS, WORK / "pages" / "assets")
-    published = {path for path in tracked if (WORK / "pages" / path).exists()}  # without the redirects
+    published = {path for path in tracked if (WORK / "pages" / path).exists()}
     navigation = build_navigation((ROOT / "README.md").read_text(), published)
     (WORK / "mkdocs.yml").write_text(json.dumps({**SETTINGS, "nav": navigation}))
     command = [sys.executable, "-m", "zensical", "build", "--strict"]

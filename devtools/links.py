@@ -32,11 +32,6 @@ def list_links(markdown: str) -> list[str]:
     return [str(token.attrs[key]) for token in tokens for key in {"href", "src"} & {*token.attrs}]
 
 
-def is_moved(markdown: str) -> bool:
-    """Return whether a page only keeps an old address working, by linking to its successors."""
-    return markdown.startswith("# Moved\n")
-
-
 def find_broken_links(file: Path) -> Iterator[str]:
     text = file.read_text()
     if file.suffix == ".md":
@@ -51,8 +46,6 @@ def find_broken_links(file: Path) -> Iterator[str]:
         has_anchor = url.fragment and target.suffix == ".md"
         if not target.exists() or (has_anchor and unquote(url.fragment) not in list_anchors(target)):
             yield link
-        elif file.suffix == target.suffix == ".md" and is_moved(target.read_text()):
-            yield f"{link}, which has moved"
 
 
 def main() -> int:

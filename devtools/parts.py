@@ -30,7 +30,6 @@ class Part(NamedTuple):
     timeout: int = 600  # seconds per test
     split: str = ""  # pytest-xdist's --dist, if the tests mostly wait
     workers: int = 2  # with ``split``; at most two if each has a lab
-    aliases: tuple[str, ...] = ()  # other names, such as those of the parts that it replaces
     covers: str = ""  # beginnings of the paths whose changes make the part stale, besides its own tests
     measures: bool = False  # whether other work on the machine would change its results
 
@@ -44,19 +43,16 @@ class Part(NamedTuple):
         return self.needs.startswith(HOSTS)
 
 
-def _cluster(name: str, minutes: int, needs: str = ENGINE, *aliases: str, **fields: Any) -> Part:
-    aliases = (*aliases, "real processes and engines")
+def _cluster(name: str, minutes: int, needs: str = ENGINE, **fields: Any) -> Part:
     fields = {"setup": PREPARE, "split": "loadfile", **fields}
-    return Part(f"cluster-{name}", "long", minutes, needs, aliases=aliases, **fields)
+    return Part(f"cluster-{name}", "long", minutes, needs, **fields)
 
 
-def _molecule(
-    name: str, minutes: int, *aliases: str, scenario: str = "", env: str = "", **fields: Any
-) -> Part:
+def _molecule(name: str, minutes: int, scenario: str = "", env: str = "", **fields: Any) -> Part:
     scenario = scenario or name
-    command, aliases = f"molecule test --scenario-name {scenario}", (*aliases, f"molecule {scenario}")
+    command = f"molecule test --scenario-name {scenario}"
     fields = {"tier": "long", "setup": PREPARE, "env": f"{env} NO_COLOR=1", **fields}
-    return Part(f"molecule-{name}", minutes=minutes, needs=HOSTS, command=command, aliases=aliases, **fields)
+    return Part(f"molecule-{name}", minutes=minutes, needs=HOSTS, command=command, **fields)
 
 
 def _daemon(packages: str) -> str:
@@ -116,7 +112,7 @@ _PACKAGING = "pyproject.toml setup.py MANIFEST.in requirements.lock galaxy.yml "
 _PLATFORMS = _collection(
     "roles/swarm_engine/ plugins/modules/swarm_packages.py plugins/module_utils/_programs.py"
 )
-_FORMATS = _core("migrations/ objects/stored/ objects/features.py raft/log/") + _daemon("aliases/")
+_FORMATS = _core("migrations/ objects/stored/ objects/features.py raft/log/")
 _FORMATS += _collection("playbooks/upgrade.yml plugins/modules/swarm_migration.py")
 _FORMATS += _collection("playbooks/tasks/check_format.yml playbooks/tasks/migrate_format.yml")
 _TAKEOVER = "tests/takeover/ " + _daemon("takeover/") + _collection("playbooks/migrate.yml")
@@ -128,7 +124,7 @@ LINT = Part("lint", "quick", 2, command="devtools.lint")  # not in PARTS: ./run 
 _CI = (
     Part("unit", "quick", 5, timeout=180),
     Part("sim-quick", "quick", 3, timeout=180),
-    Part("browser", "integration", 1, BROWSER, aliases=("pages in a browser",)),
+    Part("browser", "integration", 1, BROWSER),
     _cluster(
         "core",
         6,
@@ -150,7 +146,6 @@ _WITHOUT_HOSTS = (
         "long",
         20,
         env="SWARM_SIM_SEEDS=6 SWARM_VOLUME_SEEDS=4",
-        aliases=("sim-scripted", "sim-raft", "sim-cluster"),
         covers=_SIMULATION
         + _CONTROL
         + _AGENT
@@ -185,7 +180,6 @@ _WITHOUT_HOSTS = (
         5,
         setup="devtools.sanity --prime-venvs",
         command="devtools.sanity",
-        aliases=("ansible-test sanity",),
         covers="devtools/sanity.py devtools/galaxy_import.py devtools/locks/galaxy. galaxy.yml "
         + _collection("plugins/ meta/ tests/ tools/"),
     ),
@@ -195,8 +189,6 @@ _FEATURES = (
         "api",
         9,
         HOSTS,
-        "compose",
-        "identities",
         setup=f"{UNPACK}, devtools.hosts.releases",
         env=_PREINSTALLED,
         covers="examples/monitoring/ docs/alerts.yml docs/grafana.json "
@@ -212,8 +204,6 @@ _FEATURES = (
         "services",
         11,
         f"{HOSTS} skopeo",
-        "builds",
-        "image-copies",
         setup=f"{UNPACK}, {_BUILDX}, devtools.hosts.images.notes",
         timeout=1200,
         covers="examples/notes/app/ " + _CONTROL + _AGENT + _NETWORK + _IMAGES,
@@ -223,7 +213,6 @@ _FEATURES = (
         "network",
         18,
         HOSTS,
-        "applications",
         setup=f"{UNPACK}, devtools.hosts.images.applications",
         covers="tests/cluster/applications/ "
         + _NETWORK
@@ -269,7 +258,6 @@ _FEATURES = (
         "volumes",
         18,
         f"{HOSTS} rsync btrfs restic",
-        "volume-backups",
         setup=f"{UNPACK}, {_RESTIC}, devtools.hosts.images.vendors, devtools.hosts.images.stores",
         env=_PREINSTALLED,
         timeout=1500,
@@ -285,7 +273,6 @@ _FEATURES = (
         _RESTIC,
         split="worksteal",
         workers=6,
-        aliases=("volume-backups",),
         covers=_BACKUPS + _daemon("data/node/"),
     ),
     Part(
@@ -306,7 +293,6 @@ _FEATURES = (
         UNPACK,
         env=_PREINSTALLED,
         split="loadfile",
-        aliases=("certificates", "cluster-https", "https-role"),
         covers="tests/cluster/https/ "
         + _PROXY
         + _UNITS
@@ -324,7 +310,6 @@ _FAULTS = (
         env=_PREINSTALLED,
         timeout=1800,
         split="loadgroup",
-        aliases=("fault-notifications",),
         covers="tests/faults/ " + _AGENT + _NETWORK + _FINDINGS + _core("environment.py system/addresses.py"),
     ),
     Part(
@@ -360,7 +345,6 @@ _FAULTS = (
         PREPARE,
         env="SWARM_SATURATED_MINUTES=30 SWARM_OFFICE_MINUTES=60",
         timeout=8400,
-        aliases=("saturated", "half an hour saturated", "ordinary-work", "screen", "an hour on a screen"),
         covers=_LOOP + _FINDINGS + _DASHBOARD + _DISPATCHER + _core("raft/"),
     ),
     Part(
@@ -370,7 +354,6 @@ _FAULTS = (
         f"{HOSTS} restic",
         f"{UNPACK} pebble, tests.getting_started.world",
         timeout=14400,
-        aliases=("cluster-random",),
         covers="tests/operations/ tests/faults/catalogue.py examples/notes/ swarm_agent/ " + _ROLES,
     ),
 )
@@ -393,7 +376,6 @@ _RELEASES = (
         f"{PACKAGES}, tests.platforms.portable_python, {PREPARE} rocky9",
         timeout=1800,
         split="loadgroup",
-        aliases=("install", "platform-ubuntu", "platform-dnf"),
         covers="tests/platforms/ " + _PLATFORMS + _PACKAGING,
     ),
     Part(
@@ -404,7 +386,6 @@ _RELEASES = (
         f"{PREPARE}, {_RESTIC}, tests.servers prepare, devtools.hosts.releases",
         timeout=3600,
         split="loadgroup",
-        aliases=("upgrade-format-1", "upgrade-format-2"),
         covers="tests/upgrade/stack.yml tests/servers/ devtools/released.py "
         + _FORMATS
         + _collection("playbooks/restore.yml playbooks/tasks/restored.yml"),
@@ -416,7 +397,6 @@ _RELEASES = (
         HOSTS,
         PREPARE,
         timeout=3600,
-        aliases=("takeover-move-20", "takeover-move-28", "takeover-kills-20", "takeover-kills-28"),
         covers=_TAKEOVER,
     ),
 )
@@ -424,8 +404,6 @@ _MOLECULE = (
     _molecule(
         "default",
         25,
-        "molecule-inventory",
-        "molecule inventory",
         setup=f"{PREPARE} trixie",
         env="SWARM_RUNS=0",
         covers="molecule/default/ molecule/inventory/ " + _ROLES + _collection("plugins/"),
@@ -442,9 +420,6 @@ _MOLECULE = (
     _molecule(
         "maintenance",
         18,
-        "molecule-tasks",
-        "molecule-reset",
-        "molecule reset",
         setup=f"{PREPARE} trixie",
         covers="molecule/maintenance/ molecule/readme/tests/ molecule/reset/ " + _ROLES + _DOCKER_API,
     ),
@@ -473,8 +448,6 @@ _MOLECULE = (
     _molecule(
         "cuts",
         60,
-        "molecule-cuts-odd",
-        "molecule-cuts-even",
         scenario="bare",
         tier="optional",
         setup=_BARE,
@@ -527,11 +500,6 @@ PARTS = {
     part.name: part
     for part in (*_CI, *_WITHOUT_HOSTS, *_FEATURES, *_FAULTS, *_RELEASES, *_MOLECULE, *_EMULATED)
 }
-
-
-def resolve_alias(name: str) -> str:
-    """Return the name of the first part that has this alias, or else the name itself."""
-    return next((part.name for part in PARTS.values() if name in part.aliases), name)
 
 
 def is_ci() -> bool:

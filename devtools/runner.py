@@ -34,10 +34,8 @@ def select_parts(command: str, words: list[str]) -> list[Part]:
     """The parts with one of ``words`` in their name; those of the command's own tiers take precedence."""
     own = [part for part in PARTS.values() if part.tier in TIERS[command]]
     selected = [] if words else own
-    names = {part: (part.name, *part.aliases) for part in PARTS.values()}
     for word in words:
-        matches = [part for part, known in names.items() if word in known]
-        matches = matches or [part for part, known in names.items() if any(word in name for name in known)]
+        matches = [PARTS[word]] if word in PARTS else [part for part in PARTS.values() if word in part.name]
         if not matches:
             sys.exit(f"unknown part {word!r}: choose from {', '.join(PARTS)}")
         selected += [part for part in matches if part in own] or matches

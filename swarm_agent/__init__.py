@@ -4,5 +4,3 @@
 """
 
 __version__ = "0.13.0"
-
-__path__.append(f"{__path__[0]}/aliases")  # the released names of entry points

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from devtools.parts import PARTS, TIERS, find_missing, is_ci, resolve_alias
+from devtools.parts import PARTS, TIERS, find_missing, is_ci
 from devtools.places import LONGEST, PLACES
 from devtools.reservation import HostsInUse, reserve
 
@@ -57,7 +57,7 @@ def split_seeds(seeds, part, quick=1):
 
 def pytest_addoption(parser):
     names = [name for name, part in PARTS.items() if not part.command]
-    parser.addoption("--part", type=resolve_alias, choices=names, help="run only the tests of this part")
+    parser.addoption("--part", choices=names, help="run only the tests of this part")
 
 
 def pytest_ignore_collect(collection_path, config):

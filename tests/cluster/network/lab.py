@@ -20,6 +20,7 @@ import subprocess
 import sys
 import tarfile
 import time
+import tomllib
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -304,11 +305,13 @@ class Host:
     def start_netd(self) -> None:
         ready = self.folder / "notify.sock"
         ready.unlink(missing_ok=True)
+        scripts = tomllib.loads((self.source / "pyproject.toml").read_text())["project"]["scripts"]
+        module = scripts["swarm-agent-net"].removesuffix(":main")  # each release has its own
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify:
             notify.bind(str(ready))
             notify.settimeout(20)
             self.netd = self.spawn(
-                sys.executable, "-P", "-m", "swarm_agent.network.netd", "--state-dir", str(self.state), "--log-level", self.log_level,
+                sys.executable, "-P", "-m", module, "--state-dir", str(self.state), "--log-level", self.log_level,
                 log="netd.log", env={**os.environ, "NOTIFY_SOCKET": str(ready), "PYTHONPATH": str(self.source)},
             )  # fmt: skip
             assert notify.recv(100) == b"READY=1"

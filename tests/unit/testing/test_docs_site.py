@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from devtools import docs_site, links
+from devtools import docs_site
 
 
 def collect(root, files, untracked=()):
@@ -40,24 +40,6 @@ def test_nested_lists_are_indented_but_code_is_not():
     )
 
 
-def test_moved_page_redirects_each_section_to_the_page_that_has_it(tmp_path):
-    pages = {
-        "old.md": "# Moved\n\n[a](a.md#start) and [b](rules/b.md)",
-        "a.md": "# Start\n## Both",
-        "rules/b.md": "# Both\n## Limits",
-    }
-    site = collect(tmp_path, {str(Path("docs", name)): text for name, text in pages.items()})
-    assert [name for name in site if "old" in name] == ["docs/old.html"]
-    for expected in ('"#both": "a.html#both"', '"#limits": "rules/b.html#limits"', 'href="a.html#start"'):
-        assert expected in site["docs/old.html"]
-
-
-def test_link_to_moved_page_is_reported(tmp_path):
-    (tmp_path / "old.md").write_text("# Moved\n\n[new](new.md)")
-    (tmp_path / "new.md").write_text("[old](old.md)")
-    assert list(links.find_broken_links(tmp_path / "new.md")) == ["old.md, which has moved"]
-
-
 @pytest.mark.parametrize(
     ("page", "excluded"),
     [
@@ -79,7 +61,7 @@ def test_warning_becomes_a_callout():
 def test_navigation_has_every_page_of_the_manual_once():
     root = docs_site.ROOT
     files = (*root.glob("docs/*.md"), *root.glob("docs/reference/*.md"))
-    pages = {file.relative_to(root) for file in files if not links.is_moved(file.read_text())}
+    pages = {file.relative_to(root) for file in files}
     navigation = json.dumps(docs_site.build_navigation((root / "README.md").read_text(), pages))
     assert not [page for page in pages if navigation.count(f'"{page}"') != 1], "see the README's tables"
 

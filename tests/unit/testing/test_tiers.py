@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from devtools import runner
-from devtools.parts import PARTS, Part, resolve_alias
+from devtools.parts import PARTS, Part
 from devtools.places import LONGEST, PLACES
 
 PASSING = "def test_it(): pass"
@@ -47,7 +47,7 @@ def run_pytest(*arguments, **env):
         (("-m", "integration"), {"cluster", "unit"}),
         (("-m", "long"), {"sim", "ansible"}),
         (("--part=load",), {"ansible"}),
-        (("--part=sim-raft",), {"sim"}),
+        (("--part=sim-long",), {"sim"}),
         (("--part=cluster-core",), {"cluster", "unit"}),
         (("tests/sim",), {"sim"}),
     ],
@@ -128,34 +128,13 @@ def test_runner_counts_every_outcome(project, monkeypatch, capsys, ci, total):
     ("command", "word", "expected"),
     [
         ("check", "sim", ["sim-quick"]),
-        ("test", "real processes and engines", ["cluster-core"]),
-        ("test-all", "https-role", ["https"]),
-        ("test-all", "takeover-move", ["takeover"]),
+        ("test", "cluster", ["cluster-core"]),
         ("test-all", "sim", ["sim-quick", "sim-long"]),
-        ("test-all", "volume-backups", ["cluster-volumes", "restic"]),
-        ("test-all", "ordinary-work", ["soak"]),
-        ("test", "molecule reset", ["molecule-maintenance"]),
         *[("test-all", name, [name]) for name in PARTS],
     ],
 )
 def test_parts_are_selected_by_name(command, word, expected):
     assert [part.name for part in runner.select_parts(command, [word])] == expected
-
-
-RELEASED_PARTS = """
-    unit sim-quick browser cluster-core molecule-readme molecule-tasks browser-long sim-scripted sim-raft
-    sim-cluster cluster-api cluster-services cluster-faults cluster-network cluster-random cluster-volumes
-    host-faults fault-notifications certificates compose cluster-parity builds cluster-https https-role
-    applications volume-backups identities image-copies install platform-ubuntu platform-dnf upgrade-format-1
-    upgrade-format-2 takeover-move-20 takeover-move-28 takeover-kills-20 takeover-kills-28 molecule-default
-    molecule-inventory molecule-bare molecule-cuts-odd molecule-cuts-even molecule-reset molecule-edges
-    molecule-maintenance sanity vm vm-selinux vm-arm64 load saturated ordinary-work screen
-"""
-
-
-def test_each_released_name_selects_its_part():
-    for name in RELEASED_PARTS.split():
-        assert runner.select_parts("test-all", [name])[0] == PARTS[resolve_alias(name)]
 
 
 def test_optional_parts_run_only_by_name():

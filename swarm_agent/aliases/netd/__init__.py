@@ -1,1 +1,0 @@
-"""The released entry points of ``swarm_agent.netd``."""

@@ -1,1 +1,0 @@
-../../devtools/audit.py

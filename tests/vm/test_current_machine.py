@@ -126,9 +126,10 @@ def test_memory_limit_is_enforced_and_reported(server):
 def test_agent_survives_oom_kill_of_restic(server):
     read_unit = "systemctl show --property=MainPID,NRestarts,ActiveState swarm-agent"
     before = server.ssh(SERVER, read_unit)
-    # The kernel's own OOM killer chooses the victim.
+    # The kernel's own OOM killer chooses the victim. A restic that is already exiting cannot be stopped.
     script = """swarmctl volume backup data 2>&1 &
-        until pid=$(pidof -s restic) && kill -STOP $pid; do sleep 0.2; done
+        until pid=$(pidof -s restic) && kill -STOP $pid && sleep 1 && grep -q stopped /proc/$pid/status
+        do sleep 0.2; done
         echo f >/proc/sysrq-trigger; wait $!; echo exit code $?"""
 
     output = server.ssh(SERVER, script)

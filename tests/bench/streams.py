@@ -206,7 +206,7 @@ def main(argv):
         sides = list(zip(*rounds, strict=True))
         cells = [f"{statistics.median(one):.2f} ({min(one):.2f} to {max(one):.2f})" for one in sides]
         ratio = statistics.median(sides[0]) / statistics.median(sides[1])
-        rows.append(f"| {name} | {' | '.join(cells)} | {ratio:.1f} | {target:g} |\n")
+        rows.append(f"| {name} | {' | '.join(cells)} | {ratio:.1f} |\n")
         missed += [name] if ratio > target else []
     text = f"""## Forwarded ports, copies and logs
 
@@ -219,8 +219,8 @@ The task runs on a worker. Median of {runs} alternating rounds, with the range.
 - **CPU time** is that of the client, both agents, and the worker's engine and container. `swarmctl` runs on
   the manager. The baseline is `docker cp` or `docker logs` on the worker, so its data crosses no network.
 
-| work | swarmctl | baseline | ratio | target |
-|---|---|---|---|---|
+| work | swarmctl | baseline | ratio |
+|---|---|---|---|
 {"".join(rows)}"""
     print(text)
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
